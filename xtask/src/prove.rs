@@ -57,6 +57,8 @@ const PARTS: &[Part] = &[
     Part { name: "models", run: harness::models,
         about: "Two million states and a hundred million random steps of each model" },
     Part { name: "simulation", run: harness::simulation, about: "10,000 simulated fault scenarios" },
+    Part { name: "job-simulation", run: harness::job_simulation,
+        about: "350 simulated years or days of scheduled jobs" },
     Part { name: "mutants", run: harness::mutants, about: "Every mutant fails its test" },
     Part { name: "known-bugs", run: known_bugs::run, about: "Our checks detect known bugs of other systems" },
     Part { name: "foreign", run: foreign::run, about: "Third-party clients and ours contend for one lock" },

@@ -87,6 +87,15 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "once_looks_away": "leasehold", "integration",
         "engine::once::runs_once_and_returns_the_remembered_value",
         "the work ran a second time";
+    "nested_job_shares_markers": "leasehold-simulation", "integration",
+        "jobs::jobs_keep_their_guarantees_under_random_faults",
+        "a nested job was skipped, but its enclosing run was not";
+    "periods_share_markers": "leasehold-simulation", "integration",
+        "jobs::jobs_keep_their_guarantees_under_random_faults",
+        "a period was skipped as done, but had not run";
+    "waiter_forgets_marker": "leasehold-simulation", "integration",
+        "jobs::jobs_keep_their_guarantees_under_random_faults",
+        "a period that is marked at its start has started twice";
     "upgrade_keeps_token": "leasehold", "integration",
         "engine::rwlock::upgrade_waits_for_readers_and_gets_a_new_token",
         "an upgrade must get a new token";

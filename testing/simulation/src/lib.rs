@@ -4,6 +4,8 @@
 //! The simulated parts are the [server](redis::Server), which speaks the protocol and runs the scripts, the
 //! [network links](network::Link), the [hosts](host::Host) and the [faults](faults::Fault). A failing
 //! [scenario](scenario::Scenario) can be replayed exactly from its seed.
+//!
+//! [`jobs`] simulates scheduled jobs in the same way, on the in-memory store.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::disallowed_methods,
@@ -13,6 +15,7 @@
 pub mod buggify;
 pub mod faults;
 pub mod host;
+pub mod jobs;
 pub mod network;
 pub mod redis;
 pub mod scenario;

@@ -1,8 +1,9 @@
 //! Runs scenarios (`leasehold-simulation --stories 500`) or replays one by seed
-//! (`leasehold-simulation --story 17`).
+//! (`leasehold-simulation --story 17`). With `--jobs` they are scenarios of jobs instead of locks.
 //!
 //! Each runs in its own process, so that it depends only on its seed. Exits with 1 if any fails.
 
+mod job_runs;
 mod random;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use clap::Parser;
 use leasehold_core::{BootTime, Clock};
 use leasehold_simulation::buggify::Point;
 use leasehold_simulation::scenario::Scenario;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Every buggify point must fire, and every path be taken, within this many scenarios.
@@ -39,6 +41,12 @@ struct Args {
     /// Prints the result as one line of JSON.
     #[arg(long, requires = "story")]
     json: bool,
+    /// Simulates five hosts that run scheduled jobs instead.
+    #[arg(long)]
+    jobs: bool,
+    /// Ends each scenario of jobs after this many periods, instead of after a year or a day.
+    #[arg(long, requires = "jobs")]
+    periods: Option<u32>,
 }
 
 /// The result of one scenario.
@@ -60,19 +68,31 @@ struct Summary {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    match args.story {
-        Some(seed) => run(seed, args.json),
-        None => run_all(args.seed, args.seconds.map_or(Until::Count(args.stories), Until::after)),
-    }
-}
-
-fn run(seed: u64, json: bool) -> ExitCode {
+    let Some(seed) = args.story else {
+        let until = args.seconds.map_or(Until::Count(args.stories), Until::after);
+        if !args.jobs {
+            return report(&run_all(args.seed, &until, &[]));
+        }
+        let mut flags = vec!["--jobs".to_owned()];
+        flags.extend(args.periods.map(|periods| format!("--periods={periods}")));
+        return job_runs::report(run_all(args.seed, &until, &flags), &flags);
+    };
     random::seed(seed);
     // Otherwise a panic would end only its task, and the scenario would continue.
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}\n{}", std::backtrace::Backtrace::capture());
         std::process::exit(101);
     }));
+    if !args.jobs {
+        return run(seed, args.json);
+    }
+    job_runs::run(seed, args.periods, args.json).unwrap_or_else(|error| {
+        eprintln!("{error}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(seed: u64, json: bool) -> ExitCode {
     let scenario = Scenario::of(seed);
     let plan = format!("{scenario:#?}");
     let Some(outcome) = scenario.run() else {
@@ -140,7 +160,12 @@ impl Until {
     }
 }
 
-fn run_all(first: u64, until: Until) -> ExitCode {
+/// Runs scenarios on all processors, and returns their summaries. Each child gets `flags`.
+fn run_all<S: DeserializeOwned + Send>(
+    first: u64,
+    until: &Until,
+    flags: &[String],
+) -> Vec<Result<S, (u64, String)>> {
     let (next, summaries) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
@@ -150,21 +175,20 @@ fn run_all(first: u64, until: Until) -> ExitCode {
                     if until.is_over(number) {
                         break;
                     }
-                    let summary = run_in_child(first.wrapping_add(number));
+                    let summary = run_in_child(first.wrapping_add(number), flags);
                     summaries.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(summary);
                 }
             });
         }
     });
-    let summaries = summaries.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    report(&summaries)
+    summaries.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 /// Runs a scenario in a child process.
-fn run_in_child(seed: u64) -> Result<Summary, (u64, String)> {
+fn run_in_child<S: DeserializeOwned>(seed: u64, flags: &[String]) -> Result<S, (u64, String)> {
     let with_seed = |error: String| (seed, error);
     let program = std::env::current_exe().map_err(|error| with_seed(error.to_string()))?;
-    let output = Command::new(program).args(["--json", "--story", &seed.to_string()]).output();
+    let output = Command::new(program).args(flags).args(["--json", "--story", &seed.to_string()]).output();
     let output = output.map_err(|error| with_seed(error.to_string()))?;
     serde_json::from_slice(&output.stdout)
         .map_err(|_| with_seed(String::from_utf8_lossy(&output.stderr).into_owned()))

@@ -39,6 +39,16 @@ pub(super) fn simulation(job: &mut Job) -> Result<bool> {
     job.run(&mut command)
 }
 
+pub(super) fn job_simulation(job: &mut Job) -> Result<bool> {
+    let mut command = Command::new(job.build("leasehold-simulation", "leasehold-simulation")?);
+    command.args(["--jobs", "--seed", &job.seed.to_string()]);
+    match job.seconds {
+        Some(seconds) => command.args(["--seconds", &seconds.to_string()]),
+        None => command.args(["--stories", "350"]),
+    };
+    job.run(&mut command)
+}
+
 pub(super) fn mutants(job: &mut Job) -> Result<bool> {
     job.run(Command::new("cargo").args(["xtask", "test", "--full", "build", "mutants"]))
 }

@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Output};
 
-fn run(args: &[&str]) -> (Output, String) {
+pub(crate) fn run(args: &[&str]) -> (Output, String) {
     run_as("simulation", args)
 }
 

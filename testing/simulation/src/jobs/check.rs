@@ -1,0 +1,132 @@
+//! Judges a log by the documented rules. It knows nothing of markers, or of how attempts are stored.
+//!
+//! Where a fault makes it uncertain what the store has learnt, each rule assumes what is kindest to the library.
+
+mod calls;
+mod progress;
+mod starts;
+mod tally;
+
+use std::collections::BTreeMap;
+
+pub use self::tally::{Event, Tally};
+use super::calendar::{Period, timestamp};
+use super::log::{Log, Process, Run};
+use super::plan::{Line, Plan};
+
+/// The time in which a process with a working link sends the requests that follow an event, in milliseconds.
+const PROMPT: i64 = 200;
+/// How often a period may be taken over from a run that died.
+const MAX_TAKEOVERS: usize = 2;
+
+/// The result of the checks.
+#[derive(Debug, Default)]
+pub struct Verdict {
+    /// The rules that were broken.
+    pub violations: Vec<String>,
+    /// How often the situations occurred that the rules are about.
+    pub tally: Tally,
+}
+
+/// One period of one line, and all that was done for it.
+struct Work<'a> {
+    plan: &'a Plan,
+    log: &'a Log,
+    line: &'a Line,
+    calls: Vec<Call<'a>>,
+    /// In the order of their starts.
+    runs: Vec<(Call<'a>, &'a Run)>,
+    /// When a later period of the line first started.
+    superseded_at: i64,
+    /// When one may first have told the store of its start. A fault can keep its work from beginning after that.
+    maybe_superseded_at: i64,
+}
+
+/// A process, and the period that it is for.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    id: usize,
+    process: &'a Process,
+    period: Period,
+}
+
+/// Checks everything that has happened in a scenario.
+#[must_use]
+pub fn verify(plan: &Plan, log: &Log) -> Verdict {
+    let mut verdict = Verdict::default();
+    let mut runs: Vec<&Run> = log.processes.iter().flat_map(|process| &process.runs).collect();
+    runs.sort_by_key(|run| run.from);
+    for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
+        verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
+    }
+    let quiet = progress::quiet_times(log);
+    for work in Work::all(plan, log) {
+        calls::check(&work, &mut verdict);
+        starts::check(&work, &mut verdict);
+        progress::check(&work, &quiet, &mut verdict);
+        verdict.tally.count_work(&work);
+    }
+    verdict.tally.count_scenario(plan, log);
+    verdict
+}
+
+impl Verdict {
+    fn fail(&mut self, call: Call<'_>, time: i64, rule: &str) {
+        self.violations.push(format!("{}, process {}: {rule}", timestamp(time), call.id));
+    }
+}
+
+impl<'a> Work<'a> {
+    fn all(plan: &'a Plan, log: &'a Log) -> Vec<Self> {
+        let mut by_period: BTreeMap<(usize, i64), Vec<Call<'a>>> = BTreeMap::new();
+        for (id, process) in log.processes.iter().enumerate() {
+            let period = plan.period_at(&process.firing, process.wall);
+            by_period.entry((process.firing.line, period.id)).or_default().push(Call { id, process, period });
+        }
+        let mut all = Vec::new();
+        let mut later_start = vec![i64::MAX; plan.lines.len()];
+        let mut later_claim = later_start.clone();
+        for ((line, _), calls) in by_period.into_iter().rev() {
+            let runs_of =
+                |call: &Call<'a>| call.process.runs.iter().map(|run| (*call, run)).collect::<Vec<_>>();
+            let mut runs: Vec<_> = calls.iter().flat_map(runs_of).collect();
+            runs.sort_by_key(|(_, run)| run.from);
+            let work = Self {
+                plan,
+                log,
+                line: &plan.lines[line],
+                calls,
+                runs,
+                superseded_at: later_start[line],
+                maybe_superseded_at: later_claim[line].min(later_start[line]),
+            };
+            later_start[line] = work.runs.iter().map(|(_, run)| run.from).fold(later_start[line], i64::min);
+            let disturbed = work.calls.iter().filter(|call| work.was_ever_disturbed(**call));
+            later_claim[line] =
+                disturbed.filter_map(|call| call.process.claimed_at).fold(later_claim[line], i64::min);
+            all.push(work);
+        }
+        all.reverse();
+        all
+    }
+
+    /// Returns whether the store was down for a process at some time between `from` and `to`.
+    fn was_cut_off(&self, call: Call<'_>, from: i64, to: i64) -> bool {
+        self.log.outages.iter().any(|outage| outage.hits(call.id, from, to))
+    }
+
+    /// Returns whether any fault affected a process between `from` and `to`.
+    fn was_disturbed(&self, call: Call<'_>, from: i64, to: i64) -> bool {
+        call.process.aborted_at().is_some_and(|time| (from..=to).contains(&time))
+            || self.was_cut_off(call, from, to)
+    }
+
+    fn was_ever_disturbed(&self, call: Call<'_>) -> bool {
+        self.was_disturbed(call, call.process.called_at, call.process.ended_at)
+    }
+
+    /// Returns the delay before the retry that follows this many failures.
+    fn retry_delay(&self, failures: usize) -> i64 {
+        self.line.retry_delay << failures.saturating_sub(1).min(20)
+    }
+}

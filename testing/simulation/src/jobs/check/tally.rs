@@ -1,0 +1,148 @@
+//! Counts the situations that have occurred, so that a run in which a rule had nothing to judge does not pass.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{MAX_TAKEOVERS, Work};
+use crate::jobs::calendar::HOUR;
+use crate::jobs::log::{Ending, Log, Outcome};
+use crate::jobs::plan::{Fault, Plan, Trigger};
+
+macro_rules! events {
+    ($($name:ident: $about:literal,)+) => {
+        /// A situation that every run of several scenarios must have.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Event {
+            $(#[doc = $about] $name,)+
+        }
+
+        impl Event {
+            /// All events.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+        }
+    };
+}
+
+events! {
+    Call: "A host has called a job.",
+    Period: "A period had a call.",
+    PeriodDone: "A period has succeeded.",
+    Start: "The work has started.",
+    Retry: "It has started after a failure.",
+    TakeoverAfterKill: "A standby has started after a kill.",
+    TakeoverAfterStop: "A standby has started after an orderly stop.",
+    TakeoverAfterLoss: "A standby has started after a lost lease.",
+    NoRetryLeft: "A standby has given up after the last failure.",
+    NoTakeoverLeft: "A standby has given up after the third death.",
+    DirectRunBeyondLimits: "A library's call has started although a standby could not have.",
+    Repeat: "The work has started again after a success.",
+    TimedStandby: "A standby was timed while an attempt was due.",
+    KillBeforeWork: "A process was killed between its claim and its work.",
+    KillInWork: "A process was killed during its work.",
+    KillAfterWork: "A process was killed after its work.",
+    Outage: "The store was down.",
+    NestedRun: "A nested job has run.",
+    SharedStart: "A period began together with one of another line.",
+    WaitBeyondMarker: "A call has waited for a run of its period that outlasted its marker.",
+    ClockChange: "A period had a change of the zone's offset.",
+    EarlyCall: "A call came before its period, within the tolerance.",
+    SkewedCall: "A host's clock was in another period than the true time.",
+}
+
+/// How often each event has occurred.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Tally {
+    events: BTreeMap<Event, u64>,
+    /// The simulated time.
+    pub hours: i64,
+    /// The distinct steps at which a process was killed.
+    pub kill_steps: BTreeSet<String>,
+}
+
+impl Tally {
+    /// Returns how often an event has occurred.
+    #[must_use]
+    pub fn of(&self, event: Event) -> u64 {
+        self.events.get(&event).copied().unwrap_or_default()
+    }
+
+    /// Adds the counts of another scenario.
+    pub fn merge(&mut self, other: Self) {
+        let Self { events, hours, kill_steps } = other;
+        events.into_iter().for_each(|(event, count)| *self.events.entry(event).or_default() += count);
+        self.hours += hours;
+        self.kill_steps.extend(kill_steps);
+    }
+
+    pub(super) fn add(&mut self, event: Event) {
+        self.add_if(event, true);
+    }
+
+    fn add_if(&mut self, event: Event, has_occurred: bool) {
+        *self.events.entry(event).or_default() += u64::from(has_occurred);
+    }
+
+    pub(super) fn count_scenario(&mut self, plan: &Plan, log: &Log) {
+        self.hours += plan.length / HOUR;
+        log.outages.iter().for_each(|_| self.add(Event::Outage));
+        let mut lines_by_start: BTreeMap<i64, BTreeSet<usize>> = BTreeMap::new();
+        for process in &log.processes {
+            let period = plan.period_at(&process.firing, process.wall);
+            lines_by_start.entry(period.start).or_default().insert(process.firing.line);
+            self.add(Event::Call);
+            self.add_if(Event::EarlyCall, process.wall < period.start);
+            self.add_if(Event::SkewedCall, plan.period_at(&process.firing, process.called_at) != period);
+            if process.time_of(Fault::Kill).is_none() {
+                continue;
+            }
+            if let Some((Trigger::Step(milestone, step), _)) = process.firing.fault {
+                self.kill_steps.insert(format!("{milestone:?} {step}"));
+            }
+            match process.runs.last().map(|run| run.ending) {
+                None => self.add_if(Event::KillBeforeWork, process.claimed_at.is_some()),
+                Some(Ending::Killed) => self.add(Event::KillInWork),
+                Some(_) => self.add(Event::KillAfterWork),
+            }
+        }
+        lines_by_start.values().for_each(|lines| self.add_if(Event::SharedStart, lines.len() > 1));
+    }
+
+    pub(super) fn count_work(&mut self, work: &Work<'_>) {
+        let count =
+            |endings: &[Ending]| work.runs.iter().filter(|(_, run)| endings.contains(&run.ending)).count();
+        let has_standby = work.line.standby > 0;
+        let has_given_up = work.calls.iter().any(|call| matches!(call.process.outcome, Outcome::GaveUp(_)));
+        self.add(Event::Period);
+        self.add_if(Event::PeriodDone, count(&[Ending::Succeeded]) > 0);
+        self.add_if(Event::ClockChange, work.calls.iter().any(|call| call.period.has_clock_change));
+        self.add_if(
+            Event::NoRetryLeft,
+            has_given_up && count(&[Ending::Failed]) > work.line.retries as usize,
+        );
+        self.add_if(
+            Event::NoTakeoverLeft,
+            has_given_up && count(&[Ending::Killed, Ending::Lost]) > MAX_TAKEOVERS,
+        );
+        for (_, run) in &work.runs {
+            self.add(Event::Start);
+            self.add_if(Event::NestedRun, run.inner.first() == Some(&Outcome::Succeeded));
+            let marker_end = run.from + 2 * work.line.schedule.length();
+            let has_waited = work.calls.iter().any(|call| {
+                call.process.runs.is_empty()
+                    && call.process.called_at < run.from
+                    && call.process.ended_at > marker_end
+            });
+            self.add_if(Event::WaitBeyondMarker, work.line.is_marked_at_start && has_waited);
+        }
+        for (_, run) in work.runs.iter().rev().skip(1) {
+            match run.ending {
+                Ending::Succeeded => self.add(Event::Repeat),
+                Ending::Failed => self.add_if(Event::Retry, work.line.retries > 0),
+                Ending::Killed => self.add_if(Event::TakeoverAfterKill, has_standby),
+                Ending::Stopped => self.add_if(Event::TakeoverAfterStop, has_standby),
+                Ending::Lost => self.add_if(Event::TakeoverAfterLoss, has_standby),
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The connection of one process to the store. It delays requests, and lets the process's fault strike between them.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use async_trait::async_trait;
+use leasehold_core::store_support::{claim_each, release_each};
+use leasehold_core::wrapper::Wrapper;
+use leasehold_core::{
+    Claim, ClaimId, ClaimStatus, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Record,
+    RecordId, Release, Result, Store, StoreError, StoreErrorKind,
+};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::fleet::{World, duration};
+use super::log::{Outage, Process};
+use super::plan::{Fault, Milestone, Trigger};
+
+/// The longest time that a request or a response travels, in milliseconds.
+const MAX_LATENCY: i64 = 5;
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) world: Arc<World>,
+    /// The index of its process in the log.
+    id: usize,
+    /// The fault that has yet to strike, and the steps until then once its milestone is reached.
+    pending: Mutex<Option<Pending>>,
+    pub(super) killed: CancellationToken,
+    pub(super) stopped: CancellationToken,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Pending {
+    trigger: Trigger,
+    fault: Fault,
+    steps_left: Option<u32>,
+}
+
+impl Link {
+    pub(super) fn new(world: Arc<World>, id: usize, fault: Option<(Trigger, Fault)>) -> Self {
+        let pending = Mutex::new(fault.map(|(trigger, fault)| Pending { trigger, fault, steps_left: None }));
+        Self { world, id, pending, killed: CancellationToken::new(), stopped: CancellationToken::new() }
+    }
+
+    /// Changes the record of its process. `change` also gets the time.
+    pub(super) fn note<T>(&self, change: impl FnOnce(&mut Process, i64) -> T) -> T {
+        change(&mut self.world.log().processes[self.id], self.world.now())
+    }
+
+    fn with_pending<T>(&self, change: impl FnOnce(&mut Option<Pending>) -> T) -> T {
+        change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Starts counting steps, if the fault follows this milestone.
+    pub(super) fn reach(&self, milestone: Milestone) {
+        self.with_pending(|pending| {
+            if let Some(Pending { trigger: Trigger::Step(after, steps), steps_left, .. }) = pending
+                && *after == milestone
+            {
+                steps_left.get_or_insert(*steps);
+            }
+        });
+    }
+
+    /// Injects the fault, unless it has already struck.
+    pub(super) fn strike(&self) {
+        let Some(Pending { fault, .. }) = self.with_pending(Option::take) else { return };
+        let now = self.note(|process, now| *process.struck_at.insert(now));
+        match fault {
+            Fault::Kill => self.killed.cancel(),
+            Fault::Stop => self.stopped.cancel(),
+            Fault::Outage { length, is_for_all, hangs } => {
+                let only = (!is_for_all).then_some(self.id);
+                self.world.log().outages.push(Outage { from: now, to: now + length, only, hangs });
+            }
+        }
+    }
+
+    /// Never returns in a process that was killed, whose tasks may still be polled before they are dropped.
+    pub(super) async fn halt_if_killed(&self) {
+        if self.killed.is_cancelled() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    fn count_step(&self) {
+        let is_due = self.with_pending(|pending| {
+            let Some(Pending { steps_left: Some(left), .. }) = pending else { return false };
+            left.checked_sub(1).map(|fewer| *left = fewer).is_none()
+        });
+        if is_due {
+            self.strike();
+        }
+    }
+
+    /// Carries a request or a response, and returns whether it has arrived.
+    async fn carry(&self, op: Op) -> bool {
+        // A wait has no effect on the store.
+        if op != Op::Wait {
+            self.count_step();
+        }
+        self.halt_if_killed().await;
+        loop {
+            let now = self.world.now();
+            let is_current = |outage: &&Outage| now < outage.to && outage.hits(self.id, now, now);
+            let outage = self.world.log().outages.iter().rev().find(is_current).copied();
+            match outage {
+                Some(Outage { hangs: true, to, .. }) => sleep(duration(to - now)).await,
+                Some(_) | None => {
+                    sleep(duration(fastrand::i64(1..=MAX_LATENCY))).await;
+                    self.halt_if_killed().await;
+                    return outage.is_none();
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("simulated store")
+    }
+}
+
+#[async_trait]
+impl Wrapper for Link {
+    fn inner(&self) -> &dyn Store {
+        &self.world.store
+    }
+
+    async fn around<T: Send>(
+        &self,
+        op: Op,
+        _: Option<&LockName>,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        let error =
+            || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("simulated outage");
+        if op == Op::Claim {
+            self.note(|process, now| *process.claimed_at.get_or_insert(now));
+            self.reach(Milestone::Claimed);
+        }
+        if !self.carry(op).await {
+            return Err(error().into());
+        }
+        let response = request.await;
+        if self.carry(op).await { response } else { Err(error().unknown().into()) }
+    }
+
+    /// Sends each claim as an ordinary request, because a batch reports its results before they have travelled.
+    async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
+        claim_each(self, claims, on_result).await;
+    }
+
+    async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
+        release_each(self, leases, on_result).await;
+    }
+
+    fn ledger(&self) -> Option<&dyn Ledger> {
+        Some(self)
+    }
+
+    /// Leaves the store open for the other processes.
+    async fn close(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Ledger for Link {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
+        self.around(Op::Ledger, None, self.world.store.mark(mark)).await
+    }
+
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.around(Op::Ledger, None, self.world.store.marks(kind, name)).await
+    }
+
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
+        self.around(Op::Ledger, None, self.world.store.unmark(kind, name, key)).await
+    }
+
+    async fn record(&self, record: &Record) -> Result<RecordId> {
+        self.around(Op::Ledger, None, self.world.store.record(record)).await
+    }
+
+    async fn records(
+        &self,
+        name: Option<&LockName>,
+        after: RecordId,
+        limit: usize,
+    ) -> Result<Vec<(RecordId, Record)>> {
+        self.around(Op::Ledger, None, self.world.store.records(name, after, limit)).await
+    }
+}

@@ -1,0 +1,396 @@
+//! What a seed decides before the simulation starts: the crontab, the hosts' clocks, and each firing with its fault.
+
+use std::fmt;
+
+use fastrand::Rng;
+use jiff::tz::TimeZone;
+
+use super::calendar::{self, DAY, Days, HOUR, MINUTE, Period, Schedule};
+
+const HOSTS: usize = 5;
+/// 2026-01-01.
+const EARLIEST_START: i64 = 1_767_225_600_000;
+/// Santiago changes its clocks at midnight.
+const ZONES: [&str; 7] = [
+    "Europe/Berlin",
+    "America/New_York",
+    "America/Santiago",
+    "Australia/Sydney",
+    "Asia/Kolkata",
+    "Asia/Shanghai",
+    "UTC",
+];
+/// The zones at the start of [`ZONES`] that have daylight saving.
+const ZONES_WITH_CHANGES: usize = 4;
+/// One in this many runs that are marked at their start outlasts its marker.
+const LONG_RUN_EVERY: i64 = 16;
+const DAILY: Schedule = Schedule::At(Days::All, 0);
+
+/// What a scenario is about. Consecutive seeds take turns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Theme {
+    /// A daily or longer period with a standby.
+    LongPeriod,
+    /// A period of minutes with a standby.
+    ShortPeriod,
+    SeveralPeriods,
+    Nested,
+    /// A job that is marked at its start, has waiters, and sometimes outlasts its marker.
+    MarkedAtStart,
+    WithoutStandby,
+    /// A daily job on hosts in different zones.
+    SeveralZones,
+}
+
+const THEMES: [Theme; 7] = [
+    Theme::LongPeriod,
+    Theme::ShortPeriod,
+    Theme::SeveralPeriods,
+    Theme::Nested,
+    Theme::MarkedAtStart,
+    Theme::WithoutStandby,
+    Theme::SeveralZones,
+];
+
+/// A scenario. All times are in milliseconds, and instants count from 1970.
+#[derive(Debug)]
+pub struct Plan {
+    pub(super) seed: u64,
+    pub(super) start: i64,
+    pub(super) length: i64,
+    pub(super) ttl: i64,
+    /// All lines have the same name, and different schedules.
+    pub(super) lines: Vec<Line>,
+    pub(super) hosts: Vec<HostPlan>,
+    /// In the order of their times.
+    pub(super) firings: Vec<Firing>,
+}
+
+/// A line of the crontab. A time of zero turns its option off.
+#[derive(Debug, Clone)]
+pub(super) struct Line {
+    pub(super) schedule: Schedule,
+    /// How each host writes the schedule.
+    pub(super) spellings: Vec<String>,
+    /// How long after the start of a period the hosts fire.
+    fires_after: i64,
+    pub(super) tolerance: i64,
+    pub(super) is_marked_at_start: bool,
+    pub(super) wait: i64,
+    pub(super) standby: i64,
+    pub(super) retries: u32,
+    pub(super) retry_delay: i64,
+    /// The zone of a job with the same name and period that the work runs.
+    pub(super) inner_zone: Option<&'static str>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct HostPlan {
+    pub(super) zone: &'static str,
+    /// How far its wall clock is ahead.
+    pub(super) skew: i64,
+    /// The periods of each line, in its zone.
+    periods: Vec<Vec<Period>>,
+}
+
+/// One start of a line on a host.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Firing {
+    pub(super) at: i64,
+    pub(super) line: usize,
+    pub(super) host: usize,
+    pub(super) caller: Caller,
+    /// The time that the work takes.
+    pub(super) work: i64,
+    /// The chance in a hundred that the work fails.
+    pub(super) failure_percent: u8,
+    pub(super) fault: Option<(Trigger, Fault)>,
+}
+
+/// How a process calls the job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// Like `leasehold run`: the stored attempts bind it, and it repeats its own work.
+    Command,
+    /// A library's `run`.
+    Run,
+    /// A library's `run_retrying`.
+    RunRetrying,
+}
+
+/// When a fault strikes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Trigger {
+    /// This many steps after a milestone. Each request has two steps: before the store executes it, and after.
+    Step(Milestone, u32),
+    /// After this percentage of the work.
+    Work(i64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Milestone {
+    Fired,
+    Claimed,
+    WorkStarted,
+    WorkEnded,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    /// The call is cancelled, and the process exits in order.
+    Stop,
+    /// The store is down for this long, for all hosts or only for this process. Requests hang, or are refused.
+    Outage {
+        length: i64,
+        is_for_all: bool,
+        hangs: bool,
+    },
+}
+
+/// What goes wrong in a period.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    None,
+    Failures,
+    Kills,
+    /// The work kills its host.
+    DeadlyWork,
+    Stops,
+    Outages,
+    /// Outages outlast the lease of the work.
+    LostLeases,
+    Everything,
+}
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.usize(..choices.len())]
+}
+
+impl Plan {
+    /// Generates the scenario of a seed. It lasts a year, or a day if it has a period shorter than that. `max_periods`
+    /// shortens it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a time zone is unknown.
+    pub fn of(seed: u64, max_periods: Option<u32>) -> Result<Self, jiff::Error> {
+        let mut rng = Rng::with_seed(seed);
+        let theme = THEMES[usize::try_from(seed % THEMES.len() as u64).unwrap_or_default()];
+        let ttl = if theme == Theme::MarkedAtStart { 9000 } else { pick(&mut rng, &[9000, 30_000]) };
+        let lines = Line::all(theme, ttl, &mut rng);
+        let zone = match theme {
+            // The date of the nightly run differs from that of the job inside it.
+            Theme::Nested => pick(&mut rng, &["Asia/Shanghai", "Australia/Sydney"]),
+            Theme::LongPeriod | Theme::ShortPeriod => pick(&mut rng, &ZONES[..ZONES_WITH_CHANGES]),
+            Theme::SeveralPeriods | Theme::MarkedAtStart | Theme::WithoutStandby | Theme::SeveralZones => {
+                pick(&mut rng, &ZONES)
+            }
+        };
+        let shortest = lines.iter().map(|line| line.schedule.length()).min().unwrap_or(DAY);
+        let whole = if shortest < DAY { DAY } else { 365 * DAY };
+        let length = max_periods.map_or(whole, |count| whole.min(shortest * i64::from(count)));
+        let some_day = EARLIEST_START + rng.i64(365..730) * DAY;
+        let start = calendar::next_clock_change(&TimeZone::get(zone)?, some_day) - length / 2;
+        let mut hosts: Vec<HostPlan> = Vec::new();
+        for host in 0..HOSTS {
+            let zone = if theme == Theme::SeveralZones { pick(&mut rng, &ZONES) } else { zone };
+            let rules = TimeZone::get(zone)?;
+            let periods = match hosts.iter().find(|other| other.zone == zone) {
+                Some(other) => other.periods.clone(),
+                None => {
+                    lines.iter().map(|line| line.schedule.periods(&rules, start, start + length)).collect()
+                }
+            };
+            // Three hosts agree on the time, so that they race.
+            let skew = if host < 3 { 0 } else { rng.i64(-25_000..25_000) };
+            hosts.push(HostPlan { zone, skew, periods });
+        }
+        let mut plan = Self { seed, start, length, ttl, lines, hosts, firings: Vec::new() };
+        plan.firings = plan.draw_firings(&mut rng);
+        Ok(plan)
+    }
+
+    /// Returns the period that a firing is for, if the host's clock showed `wall`.
+    pub(super) fn period_at(&self, firing: &Firing, wall: i64) -> Period {
+        let periods = &self.hosts[firing.host].periods[firing.line];
+        let time = wall + self.lines[firing.line].tolerance;
+        periods[periods.partition_point(|period| period.start <= time).saturating_sub(1)]
+    }
+
+    fn draw_firings(&self, rng: &mut Rng) -> Vec<Firing> {
+        let mut firings = Vec::new();
+        for (host, HostPlan { periods, .. }) in self.hosts.iter().enumerate() {
+            for (line, periods) in periods.iter().enumerate() {
+                firings
+                    .extend(periods.iter().filter_map(|period| self.draw_firing(host, line, *period, rng)));
+            }
+        }
+        firings.retain(|firing| (self.start..self.start + self.length).contains(&firing.at));
+        firings.sort_by_key(|firing| firing.at);
+        firings
+    }
+
+    /// Returns `None` if the host is down.
+    fn draw_firing(&self, host: usize, index: usize, period: Period, rng: &mut Rng) -> Option<Firing> {
+        let line = &self.lines[index];
+        let skew = self.hosts[host].skew;
+        let on_time = Firing {
+            at: period.start + line.fires_after - skew,
+            line: index,
+            host,
+            caller: Caller::Command,
+            work: line.schedule.length() * 9 / 4,
+            failure_percent: 0,
+            fault: None,
+        };
+        // A host waits for a run of its own period only if both have looked before either has written the marker.
+        if line.is_marked_at_start && period.start / line.schedule.length() % LONG_RUN_EVERY == 0 {
+            return (skew == 0).then_some(on_time);
+        }
+        // A host with a wrong clock is often down, or a fast one would always be first.
+        if rng.u8(..100) < if skew == 0 { 10 } else { 60 } {
+            return None;
+        }
+        // All hosts draw the same values for a period.
+        let mut shared = Rng::with_seed(self.seed ^ period.id.unsigned_abs() ^ ((index as u64) << 60));
+        let trouble = Trouble::draw(&mut shared);
+        let has_libraries = shared.u8(..3) == 0;
+        let callers = [Caller::Command, Caller::Run, Caller::RunRetrying];
+        let work = match rng.u8(..3) {
+            _ if trouble == Trouble::LostLeases => self.ttl * 3 / 2,
+            0 => rng.i64(1..100),
+            _ => rng.i64(100..self.ttl * 3 / 2),
+        };
+        Some(Firing {
+            at: on_time.at + line.draw_lateness(self.ttl, rng),
+            caller: if has_libraries { pick(rng, &callers) } else { Caller::Command },
+            work,
+            failure_percent: trouble.failure_percent(),
+            fault: trouble.draw_fault(self.ttl, line.inner_zone.is_some(), rng),
+            ..on_time
+        })
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let start = calendar::timestamp(self.start);
+        writeln!(f, "seed {}: {} hours from {start}, TTL {} ms", self.seed, self.length / HOUR, self.ttl)?;
+        self.lines.iter().try_for_each(|line| writeln!(f, "{line:?}"))?;
+        self.hosts.iter().try_for_each(|host| writeln!(f, "host in {}, {} ms ahead", host.zone, host.skew))
+    }
+}
+
+impl Line {
+    fn all(theme: Theme, ttl: i64, rng: &mut Rng) -> Vec<Self> {
+        // Most zones skip or repeat 02:30.
+        let nightly = Schedule::At(Days::All, 150);
+        let weekly = Schedule::At(Days::Mondays, 0);
+        let monthly = Schedule::At(Days::FirstOfMonth, 0);
+        let schedules = match theme {
+            Theme::LongPeriod => vec![pick(rng, &[DAILY, DAILY, nightly, nightly, weekly, monthly])],
+            Theme::ShortPeriod => vec![Schedule::Every(pick(rng, &[5, 15, 60]))],
+            Theme::SeveralPeriods if rng.bool() => vec![Schedule::Every(15), Schedule::Every(60), nightly],
+            Theme::SeveralPeriods => {
+                [Days::All, Days::Mondays, Days::FirstOfMonth].map(|days| Schedule::At(days, 150)).to_vec()
+            }
+            Theme::Nested | Theme::SeveralZones => vec![DAILY],
+            Theme::MarkedAtStart => vec![Schedule::Every(2)],
+            Theme::WithoutStandby => vec![pick(rng, &[DAILY, nightly, weekly, Schedule::Every(15)])],
+        };
+        schedules.into_iter().map(|schedule| Self::draw(theme, schedule, ttl, rng)).collect()
+    }
+
+    fn draw(theme: Theme, schedule: Schedule, ttl: i64, rng: &mut Rng) -> Self {
+        let length = schedule.length();
+        let is_word = match theme {
+            Theme::Nested | Theme::SeveralZones => true,
+            // Only `hourly` has keys that no other period has.
+            Theme::SeveralPeriods if schedule == Schedule::Every(60) => false,
+            _ => rng.bool(),
+        };
+        // Comparing two spellings is slow, so only the rarest schedule has both.
+        let has_both = theme == Theme::LongPeriod && length > 7 * DAY;
+        let spell = |host| if is_word ^ (has_both && host == 0) { schedule.word() } else { schedule.cron() };
+        let may_fire_later = matches!(schedule, Schedule::At(_, 0));
+        let line = Self {
+            schedule,
+            spellings: (0..HOSTS).map(spell).collect(),
+            fires_after: if may_fire_later { pick(rng, &[0, 2 * HOUR, DAY - 2 * MINUTE]) } else { 0 },
+            tolerance: pick(rng, &[0, 5000]),
+            is_marked_at_start: false,
+            wait: 0,
+            standby: pick(rng, &[8 * ttl, 20 * MINUTE, 2 * HOUR]),
+            retries: rng.u32(..=3),
+            retry_delay: pick(rng, &[ttl / 9, ttl, 2 * ttl]),
+            inner_zone: None,
+        };
+        match theme {
+            Theme::LongPeriod | Theme::ShortPeriod | Theme::SeveralPeriods | Theme::SeveralZones => line,
+            Theme::Nested => Self { fires_after: 2 * HOUR, inner_zone: Some("UTC"), ..line },
+            Theme::MarkedAtStart => {
+                Self { is_marked_at_start: true, wait: 3 * length, standby: 0, retries: 0, ..line }
+            }
+            Theme::WithoutStandby => {
+                Self { wait: pick(rng, &[0, 3 * ttl]), standby: 0, retries: rng.u32(..2), ..line }
+            }
+        }
+    }
+
+    /// Returns how late a host fires by its own clock.
+    fn draw_lateness(&self, ttl: i64, rng: &mut Rng) -> i64 {
+        match rng.u8(..20) {
+            0 => -rng.i64(1..3000),
+            1 => rng.i64(0..self.schedule.length().min(3 * HOUR)),
+            2..=5 => rng.i64(0..3 * ttl),
+            _ => rng.i64(0..10),
+        }
+    }
+}
+
+impl Trouble {
+    fn draw(rng: &mut Rng) -> Self {
+        use Trouble::{DeadlyWork, Everything, Failures, Kills, LostLeases, None, Outages, Stops};
+        pick(
+            rng,
+            &[
+                None, None, Failures, Kills, Kills, DeadlyWork, Stops, Outages, Outages, LostLeases,
+                Everything,
+            ],
+        )
+    }
+
+    fn failure_percent(self) -> u8 {
+        match self {
+            Self::Failures => 75,
+            Self::Everything => 40,
+            Self::None | Self::Kills | Self::DeadlyWork | Self::Stops | Self::Outages | Self::LostLeases => 0,
+        }
+    }
+
+    fn draw_fault(self, ttl: i64, is_nested: bool, rng: &mut Rng) -> Option<(Trigger, Fault)> {
+        let in_work = Trigger::Work(rng.i64(0..100));
+        let trigger = match rng.u8(..8) {
+            0 => Trigger::Step(Milestone::Fired, rng.u32(..16)),
+            1 | 2 => Trigger::Step(Milestone::Claimed, rng.u32(..24)),
+            3 => Trigger::Step(Milestone::WorkStarted, rng.u32(..if is_nested { 40 } else { 4 })),
+            4 => Trigger::Step(Milestone::WorkEnded, rng.u32(..14)),
+            // The marker is written in these steps.
+            5 => Trigger::Step(Milestone::WorkEnded, rng.u32(..2)),
+            _ => in_work,
+        };
+        let length = if self == Self::LostLeases { rng.i64(ttl..ttl * 3) } else { rng.i64(100..ttl * 2) };
+        let outage = Fault::Outage { length, is_for_all: rng.u8(..3) > 0, hangs: rng.bool() };
+        let (percent, fault) = match self {
+            Self::None | Self::Failures => return None,
+            Self::DeadlyWork => return (rng.u8(..5) > 0).then_some((in_work, Fault::Kill)),
+            Self::LostLeases => return (rng.u8(..5) > 1).then_some((Trigger::Work(10), outage)),
+            Self::Kills => (60, Fault::Kill),
+            Self::Stops => (85, Fault::Stop),
+            Self::Outages => (60, outage),
+            Self::Everything => (50, pick(rng, &[Fault::Kill, Fault::Stop, outage])),
+        };
+        (rng.u8(..100) < percent).then_some((trigger, fault))
+    }
+}
