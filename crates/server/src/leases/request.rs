@@ -219,6 +219,12 @@ impl Leases {
         if let Some(recovery) = &mut settings.recovery {
             recovery.standby = recovery.standby.min(MAX_WAIT);
         }
+        let spec = settings.once.as_ref().map(|once| &once.spec);
+        if let Some(warning) =
+            spec.and_then(|spec| spec.lookalike_warning().or_else(|| spec.template_warning()))
+        {
+            self.log.warn(&format!("{name}: {warning}"));
+        }
         let has_standby = settings.standby().is_some();
         let attempt = Attempt::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
         // A standby must see a pause that begins while it waits.
