@@ -13,12 +13,12 @@ parser.add_argument("--tz", default="UTC", help="the time zone of the day")
 arguments = parser.parse_args()
 
 with leasehold.connect() as locks:
-    # With `wait`, the others stand by, and one takes over if the running process fails or dies.
-    today = locks.once_per("daily", "interest", tz=arguments.tz, wait="1h")
+    # The others stand by, and one takes over if the running process dies.
+    today = locks.job("interest", period="daily", tz=arguments.tz, standby="1h")
     match today.run(ledger.deposit, account=17, amount=1):
         case leasehold.Ran(balance):
             print("paid, and the balance is", balance)
-        case leasehold.AlreadyDone(by):
+        case leasehold.Skipped("done", by=by):
             print("already paid by", by)
-        case leasehold.InProgress():
-            raise SystemExit("another process is still paying after an hour")
+        case leasehold.Skipped(reason):
+            raise SystemExit(f"not paid: {reason}")

@@ -2,15 +2,16 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Run, Skipped, check_period};
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, check_period};
 use leasehold::bindings::leases;
 use leasehold::bindings::lock::Setting;
 use leasehold::jobs::{Ending, Rules};
 use leasehold::{Lost, LostReason};
-use pyo3::exceptions::PyTypeError;
+use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
+use pyo3::types::{PyBool, PyDict, PyInt};
 
 use crate::call::Call;
 use crate::client::Client;
@@ -26,9 +27,22 @@ fn method_rules(method: &str) -> (Rules, &'static str) {
         "only_one" => (Rules::OnlyOne, "ttl wait max_hold at_least note fair respect_pauses"),
         _ => (
             Rules::All,
-            "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note",
+            "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note \
+             standby retries retry_delay",
         ),
     }
+}
+
+fn retries(value: &Bound<'_, PyAny>) -> PyResult<u32> {
+    if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+        return Err(PyTypeError::new_err(format!(
+            "retries must be an int, not {}",
+            value.get_type().name()?
+        )));
+    }
+    let out_of_range =
+        |_| PyValueError::new_err(format!("retries must be from 0 to {}, not {value}", u32::MAX));
+    value.extract().map_err(out_of_range)
 }
 
 fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResult<Options> {
@@ -48,6 +62,9 @@ fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResul
             Some("at_most") => options.at_most = Some(duration(&value)?),
             Some("overdue") => options.overdue = Some(duration(&value)?),
             Some("remember") => options.remember = Some(duration(&value)?),
+            Some("standby") => options.standby = Some(duration(&value)?),
+            Some("retries") => options.retries = Some(retries(&value)?),
+            Some("retry_delay") => options.retry_delay = Some(duration(&value)?),
             Some("respect_pauses") => options.respect_pauses = Some(value.extract()?),
             Some("ttl") => options.lock.push(Setting::Ttl(duration(&value)?)),
             Some("max_hold") => options.lock.push(Setting::MaxHold(duration(&value)?)),
@@ -94,12 +111,27 @@ impl Job {
                     // The lease of a `Once` was released with the namespace in its name.
                     let full_name = is_once.then(|| run.leases()[0].name().to_string());
                     let name = full_name.unwrap_or_else(|| description.name().to_owned());
-                    Begun::Run(JobRun { name, run: Owned::new(run) })
+                    Begun::Run(JobRun::new(name, run))
                 }
                 ControlFlow::Break(skip) if is_once => Begun::OnceSkipped(skip.into()),
                 ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
             })
         })
+    }
+
+    /// Returns a call that stands by for the attempt after a run that has ended, if one is left. Its result is that of
+    /// `begin`, or `None` if the outcome of that run stands.
+    fn begin_after(&self, py: Python<'_>, run: &JobRun) -> Option<Call> {
+        let previous = run.previous.take(py).ok().flatten().filter(Previous::has_next)?;
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
+        Some(Call::new(async move {
+            let begun = description.begin_after(connection.client().await?, &previous).await;
+            Ok(begun.map(|begun| match begun {
+                ControlFlow::Continue(run) => Begun::Run(JobRun::new(description.name().to_owned(), run)),
+                ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
+            }))
+        }))
     }
 
     fn forget(&self, py: Python<'_>) -> Call {
@@ -116,7 +148,7 @@ enum Begun {
 
 impl ToPython for Begun {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let seconds = |time: Option<std::time::Duration>| time.map(|time| time.as_secs_f64());
+        let seconds = |time: Option<Duration>| time.map(|time| time.as_secs_f64());
         match self {
             Self::Run(run) => Ok(Py::new(py, run)?.into_any()),
             Self::Skipped(Skipped { reason, busy, by, note, left, age }) => {
@@ -134,8 +166,29 @@ impl ToPython for Begun {
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct JobRun {
+    /// The job's name.
+    #[pyo3(get)]
     name: String,
+    #[pyo3(get)]
+    attempt: u32,
+    /// In seconds since the epoch.
+    #[pyo3(get)]
+    period_start: Option<f64>,
     run: Owned<Run>,
+    previous: Owned<Previous>,
+}
+
+impl JobRun {
+    fn new(name: String, run: Run) -> Self {
+        let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+        Self {
+            name,
+            attempt: run.attempt(),
+            period_start: period_start.as_ref().map(Duration::as_secs_f64),
+            previous: Owned::new(run.previous()),
+            run: Owned::new(run),
+        }
+    }
 }
 
 #[pymethods]
@@ -156,9 +209,13 @@ impl JobRun {
         drop(self.run.read(py, |run| run.set_failure_reason(&reason)));
     }
 
-    /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid.
-    fn end(&self, py: Python<'_>, failure: Option<String>) -> Call {
+    /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid. A caller that `is_stopped` makes
+    /// no further attempt, even if the run counts as lost or as too long.
+    fn end(&self, py: Python<'_>, failure: Option<String>, is_stopped: bool) -> Call {
+        if is_stopped {
+            drop(self.previous.take(py));
+        }
         let run = self.run.take(py).and_then(|run| run.ok_or(Lost::new(LostReason::Released)));
-        Call::new(async move { run?.finish(Ending { failure, ..Ending::default() }).await })
+        Call::new(async move { run?.finish(Ending { failure, cooldown: None, is_stopped }).await })
     }
 }

@@ -5,6 +5,7 @@ import datetime
 import http.client
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -67,6 +68,10 @@ def finish_deposit(pipe):
         writer.write("100")
 
 
+def zone_at_noon():
+    return f"Etc/GMT{datetime.datetime.now(datetime.timezone.utc).hour - 12:+}"
+
+
 def waiters(client, name):
     return {waiter.pid for waiter in client.inspect(name).waiters}
 
@@ -90,6 +95,64 @@ def test_celery_prefork_workers_exclude_each_other(start, client, balance, monke
         assert not balance.exists()
     until(lambda: balance.exists() and balance.read_text() == "12")
     until(lambda: is_free(client, LOCK))
+
+
+@pytest.fixture
+def interrupted_report(start, name, tmp_path, monkeypatch):
+    """Sends the guide's daily task to a real worker, and kills the child that runs it.
+
+    Its function returns the task's result, the number of starts, and the path of the worker's log.
+    """
+    # The embedded store would free the lock of a dead process at once.
+    monkeypatch.setenv("LEASEHOLD_STORE", REDIS)
+    monkeypatch.setenv("LEASEHOLD_NAMESPACE", name)
+    broker = urlsplit(REDIS)._replace(path="/10", query="").geturl()
+    monkeypatch.setenv("CELERY_BROKER_URL", broker)
+    monkeypatch.setenv("CELERY_RESULT_BACKEND", broker)
+    starts = tmp_path / "starts"
+    starts.touch()
+    guide = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text()
+    [sample] = re.findall(r"^## Celery\n.*?^```python\n(.*?)^```", guide, re.DOTALL | re.MULTILINE)
+    # Only the first start hangs.
+    body = """import os, pathlib, time
+    with open("starts", "a") as starts:
+        print(os.getpid(), file=starts)
+    if len(pathlib.Path("starts").read_text().split()) == 1:
+        time.sleep(600)
+    return "report.pdf"
+"""
+    # The day does not end during the test.
+    rule = f'[[lock]]\nmatch = "report"\ntz = "{zone_at_noon()}"\n'
+    monkeypatch.setenv("LEASEHOLD_CONFIG", str(tmp_path / "config.toml"))
+
+    def run(ttl, without=""):
+        assert without in sample
+        (tmp_path / "config.toml").write_text(f'{rule}ttl = "{ttl}"\n')
+        (tmp_path / "guide_tasks.py").write_text(sample.replace(without, "").replace('return "report.pdf"\n', body))
+        options = f"--pool prefork --concurrency 2 --without-mingle --queues {name} --logfile worker.log"
+        start(f"celery --app guide_tasks worker {options}")
+        with celery.Celery() as app:
+            task = app.send_task("guide_tasks.report", queue=name)
+            [child] = until(lambda: starts.read_text().split())
+            os.kill(int(child), signal.SIGKILL)
+            result = task.get(TIMEOUT)
+        return result, len(starts.read_text().split()), tmp_path / "worker.log"
+
+    return run
+
+
+@pytest.mark.full
+def test_celery_gets_a_daily_job_done_although_its_child_is_killed(interrupted_report):
+    # The lease outlasts the few seconds in which Celery notices the death.
+    result, starts, _ = interrupted_report(ttl="15s")
+    assert (result, starts) == ({"outcome": "ran", "value": "report.pdf"}, 2)
+
+
+@pytest.mark.full
+def test_celery_without_a_standby_warns_that_the_holder_is_gone(interrupted_report):
+    result, starts, log = interrupted_report(ttl="10m", without=', standby="10m"')
+    assert (result["outcome"], result["reason"], starts) == ("skipped", "held", 1)
+    assert "standby" in until(lambda: log.read_text().partition("is gone")[2])
 
 
 def test_preloaded_gunicorn_workers_exclude_each_other(start, balance, monkeypatch):
@@ -136,10 +199,9 @@ def test_a_second_django_command_is_refused(start, client, blocked_balance, tmp_
 
 
 def test_five_processes_run_a_daily_job_once_although_the_first_dies(start, client, blocked_balance):
-    at_noon = f"Etc/GMT{datetime.datetime.now(datetime.timezone.utc).hour - 12:+}"
+    at_noon = zone_at_noon()
     processes = {process.pid: process for process in [start(f"daily_job --tz {at_noon}") for _ in range(5)]}
     [name] = until(client.list)
-    until(lambda: len(waiters(client, name)) == 4)
     first = processes.pop(client.inspect(name).holders[0].pid)
     first.kill()
     first.wait()

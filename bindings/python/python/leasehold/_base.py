@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
 
 from leasehold import _native, _transactions
@@ -180,6 +180,23 @@ class JobLease(HeldOne):
     def __init__(self, run: _native.JobRun) -> None:
         super().__init__(run.lease())
         self._run = run
+
+    @property
+    def attempt(self) -> int:
+        """The number of this run among the attempts at its period or key, on all hosts.
+
+        It starts at 1, and is always 1 for a job without `standby` or `retries`.
+        """
+        return self._run.attempt
+
+    @property
+    def period_start(self) -> datetime | None:
+        """When the run's period began, in UTC, or `None` for a job without a period.
+
+        Name the work by it, because a takeover or a retry may start after the period has ended.
+        """
+        seconds = self._run.period_start
+        return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
 
     def set_failure_reason(self, reason: str) -> None:
         """Sets what is recorded if the job raises, instead of the exception's type.

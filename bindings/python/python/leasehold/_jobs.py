@@ -9,12 +9,15 @@ import signal
 import traceback
 from collections.abc import Iterator, Mapping
 from types import FrameType
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, TypeVar
 
 from leasehold import _native, _transactions
 from leasehold._base import Duration, LockOptions, report_end
 from leasehold._names import Name, Named
+from leasehold._process import logger
 from leasehold.errors import ForkedLease, LeaseholdError
+
+_S = TypeVar("_S")
 
 
 class JobOptions(TypedDict, total=False):
@@ -22,11 +25,16 @@ class JobOptions(TypedDict, total=False):
 
     Attributes:
         period: The job is skipped once it has succeeded in this period: ``"hourly"``, ``"daily"``, ``"weekly"``,
-            ``"monthly"``, a duration such as ``"15m"``, or a cron expression.
+            ``"monthly"``, a duration such as ``"15m"``, or a cron expression of five fields, or six with seconds first.
         key: The job is skipped once it has succeeded for this key, such as the version of a migration.
         tz: The time zone of the period, such as ``"Europe/Berlin"`` or ``"local"``.
         tolerance: A run that starts at most this long before a period counts for that period.
         wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
+        standby: How long a call that cannot start stays, to take over if the run in progress is stopped, dies or fails
+            with a retry left. It also waits out a cooldown and a store that is down. It needs a period or a key.
+        retries: How many times a failed job starts again in a period or for a key, on all hosts together. The call
+            that failed stands by for the next attempt, and raises if none succeeds. The default is 0.
+        retry_delay: The delay before the first retry, which then doubles. The default is one minute.
         at_least: For how long after its start a run keeps others out, even if it ends sooner.
         at_most: The time after which a run loses its lease.
         overdue: The time without a success after which the job is reported as overdue.
@@ -42,6 +50,9 @@ class JobOptions(TypedDict, total=False):
     tz: str | None
     tolerance: Duration | None
     wait: Duration | None
+    standby: Duration | None
+    retries: int | None
+    retry_delay: Duration | None
     at_least: Duration | None
     at_most: Duration | None
     overdue: Duration | None
@@ -119,16 +130,33 @@ def _failure(method: str, error: BaseException | None) -> str | None:
     return None if not error.code and method in ("job", "only_one") else f"SystemExit({int(error.code or 0)})"
 
 
+def _is_stop(error: BaseException | None) -> bool:
+    """Returns whether an exception tells the program or task to stop, or has replaced a `KeyboardInterrupt`."""
+    return error is not None and (not isinstance(error, Exception) or isinstance(error.__context__, KeyboardInterrupt))
+
+
 @contextlib.contextmanager
-def ending(method: str, run: _native.JobRun, error: BaseException | None) -> Iterator[_native.Call[None]]:
+def ending(
+    method: str, run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
+) -> Iterator[_native.Call[None]]:
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
     failure = _failure(method, error)
     if failure is None:
         _transactions.check_committed("a job ends before its transaction commits, so a rollback leaves it done")
     try:
-        yield run.end(failure)
+        yield run.end(failure, is_cancelled or _is_stop(error))
     except LeaseholdError as problem:
         is_exit_of_child = error is not None and isinstance(problem, ForkedLease)
         if failure is None and method != "only_one" and not is_exit_of_child:
             raise
         report_end(problem, error)
+
+
+def next_attempt(
+    job: _native.Job[_S], run: _native.JobRun, error: Exception
+) -> _native.Call[_native.JobRun | _S | None] | None:
+    """Returns the call that stands by after a run that raised `error`, if an attempt is left."""
+    if (call := job.begin_after(run)) is not None:
+        # The caller never sees this exception if a later attempt is made.
+        logger.warning("attempt %d of %s has failed; standing by for the next", run.attempt, run.name, exc_info=error)
+    return call

@@ -85,15 +85,16 @@ class Skipped:
     """A `Job` did not start. A field that does not apply to the reason is `None`.
 
     Attributes:
-        reason: Why. Later releases may add reasons.
+        reason: Why. Later releases may add reasons. With ``"gave_up"``, the work may not be done, but a standby must
+            not start it: no attempt is left, an operator has broken the last run, or a later period has begun to run.
         busy: The state of a lock that is held or in cooldown.
         by: Who paused the job, or the process that did it.
-        note: The note of the pause or cooldown.
+        note: The note of the pause or cooldown, or why the call gave up.
         left: The time until the pause or cooldown ends.
         age: The time since the job was done.
     """
 
-    reason: Literal["held", "cooldown", "paused", "done"]
+    reason: Literal["held", "cooldown", "paused", "done", "gave_up"]
     busy: BusyInfo | None = None
     by: str | None = None
     note: str | None = None

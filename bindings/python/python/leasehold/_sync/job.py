@@ -55,6 +55,9 @@ class Runner(Generic[_S]):
     def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
         """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
 
+        With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
+        last attempt did, or is skipped as done if another caller has succeeded.
+
         Raises:
             LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
             StoreError: The store failed, before the job or while it was being marked.
@@ -69,9 +72,17 @@ class Runner(Generic[_S]):
         return self._run(self._named.fixed, job)
 
     def _run(self, native: _native.Job[_S], job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
-        run, method = wait(native.begin()), native.method
-        if not isinstance(run, _native.JobRun):
-            return run
+        begun = wait(native.begin())
+        while isinstance(begun, _native.JobRun):
+            try:
+                return self._perform(native.method, begun, job)
+            except Exception as error:
+                if (standby := _jobs.next_attempt(native, begun, error)) is None or (after := wait(standby)) is None:
+                    raise
+                begun = after
+        return begun
+
+    def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
         lease = JobRun(run)
         try:
             value = check_result(job(lease))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar
 
@@ -41,6 +42,14 @@ async def _complete(value: object) -> None:
         value = check_result(await asyncio.wrap_future(value))
 
 
+def _cancellations() -> int:
+    """Returns the number of pending requests to cancel the current task. Python 3.10 does not count them."""
+    task = asyncio.current_task()
+    if sys.version_info >= (3, 11) and task is not None:
+        return task.cancelling()
+    return 0
+
+
 class Runner(Generic[_S]):
     """Runs functions as a job whose skips have the type `_S`."""
 
@@ -50,6 +59,9 @@ class Runner(Generic[_S]):
 
     async def run(self, job: Callable[_P, Awaitable[_R]], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
         """Awaits `job`, unless the run is skipped. If it raises, it is not marked as done.
+
+        With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
+        last attempt did, or is skipped as done if another caller has succeeded.
 
         Raises:
             LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
@@ -65,10 +77,20 @@ class Runner(Generic[_S]):
         return await self._run(self._named.fixed, job)
 
     async def _run(self, native: _native.Job[_S], job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | _S:
-        run, method = await wait(native.begin()), native.method
-        if not isinstance(run, _native.JobRun):
-            return run
+        begun = await wait(native.begin())
+        while isinstance(begun, _native.JobRun):
+            try:
+                return await self._perform(native.method, begun, job)
+            except Exception as error:
+                standby = _jobs.next_attempt(native, begun, error)
+                if standby is None or (after := await wait(standby)) is None:
+                    raise
+                begun = after
+        return begun
+
+    async def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R]:
         lease = JobRun(run)
+        earlier_cancellations = _cancellations()
         watcher = LossWatcher(lease, self._on_lost)
         try:
             result = job(lease)
@@ -78,11 +100,13 @@ class Runner(Generic[_S]):
                 await _complete(value)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
-            run.end("GeneratorExit").cancel()
+            run.end("GeneratorExit", True).cancel()
             watcher.stop(None)
             raise
         except BaseException as error:
-            with _jobs.ending(method, run, watcher.stop(error)) as end:
+            own_error = watcher.stop(error)
+            # The function may have turned a cancellation into another exception.
+            with _jobs.ending(method, run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
                 await wait(end)
             raise
         with _jobs.ending(method, run, watcher.stop(None)) as end:
