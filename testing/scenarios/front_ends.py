@@ -3,17 +3,19 @@
 Each library has a driver, which takes `KIND NAME OPTION=VALUE...` and reads its configuration as the CLI does:
 
 1. It prints `ready`, reads a line, and makes the call.
-2. If user code gets to run, it prints `held` or `unprotected`, and reads an `Ending`.
-3. It prints `released`, `busy`, `skipped`, `paused`, `done`, or an error's code followed by `cooldown` or the reason
-   for a loss.
+2. If user code gets to run, it prints `held` or `unprotected`, and reads an `Ending`. If a `job` reads `describe`
+   instead, it prints the fields of its `Attempt` and reads again. A retry repeats this step.
+3. It prints `released`, `busy`, `skipped`, `paused`, `done`, `gave_up`, or an error's code followed by `cooldown` or
+   the reason for a loss.
 """
 
 import json
 import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, Protocol, TypedDict
+from typing import Any, Literal, NamedTuple, Protocol, TypedDict
 
 import api
 from programs import EXECUTABLE, Program
@@ -28,7 +30,7 @@ Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
 
 | kind | libraries | HTTP |
 |---|---|---|
-| `job` | `client.job` | `"job": true` |
+| `job` | `client.job`; in Rust, with `run_retrying` | `"job": true` |
 | `once` | `once_per` | `"once"` |
 | `only_one` | Python's `only_one`, the ShedLock provider's run, Rust's `try_run` | a plain acquire |
 """
@@ -54,6 +56,10 @@ class Options(TypedDict, total=False):
     shared: bool
     note: str
     period: str
+    key: str
+    standby: int
+    retries: int
+    retry_delay: int
     url: str
     timeout: int
     connected: bool
@@ -67,9 +73,18 @@ class Request:
 
     def fields(self) -> dict[str, object]:
         """Returns the options as the CLI and HTTP write them."""
-        names, times = {"period": "once", "url": "store"}, ("wait", "ttl", "at_least", "overdue", "timeout")
+        names = {"period": "once", "key": "once_key", "url": "store"}
+        times = ("wait", "ttl", "at_least", "overdue", "standby", "retry_delay", "timeout")
         options = {key: value for key, value in self.options.items() if key != "connected"}
         return {names.get(key, key): f"{value}ms" if key in times else value for key, value in options.items()}
+
+
+class Attempt(NamedTuple):
+    """What the user code of a job learns about its run."""
+
+    number: int
+    period_start: int
+    """In seconds since the epoch."""
 
 
 class Call(Protocol):
@@ -80,7 +95,13 @@ class Call(Protocol):
         """Waits until user code runs or the call ends."""
 
     def end(self, ending: Ending = "succeed") -> str:
-        """Ends the user code, and returns the result of the release."""
+        """Ends the user code, and returns the result of the release, or `held` if the code runs again."""
+
+    def attempt(self) -> Attempt:
+        """Asks the user code of a job with a period about its run."""
+
+    def crash(self) -> None:
+        """Ends the caller as the failure of its host would."""
 
     def messages(self) -> str:
         """Returns what the front end has written to standard error."""
@@ -127,6 +148,13 @@ class LibraryCall:
         self._program.send(ending)
         return self.outcome()
 
+    def attempt(self) -> Attempt:
+        self._program.send("describe")
+        return Attempt(*map(int, self._program.receive().split()))
+
+    def crash(self) -> None:
+        self._program.crash()
+
     def messages(self) -> str:
         return self._program.stderr()
 
@@ -137,6 +165,10 @@ class CliCall:
     _USER_CODE = """
         if [ "$LEASE_TOKEN" ]; then echo held; else echo unprotected; fi >> "$EVENTS"
         read ending
+        if [ "$ending" = describe ]; then
+            echo "$LEASE_ATTEMPT $(date -d "$LEASE_PERIOD_START" +%s)" >> "$EVENTS"
+            read ending
+        fi
         [ "$ending" = await_loss ] && read never
         [ "$ending" = succeed ]
     """
@@ -166,6 +198,13 @@ class CliCall:
     def end(self, ending: Ending = "succeed") -> str:
         self._program.send(ending)
         return self.outcome()
+
+    def attempt(self) -> Attempt:
+        self._program.send("describe")
+        return Attempt(*map(int, self._program.receive().split()))
+
+    def crash(self) -> None:
+        self._program.crash()
 
     def messages(self) -> str:
         return self._program.stderr()
@@ -209,11 +248,18 @@ class HttpCall:
             response = api.release(self._server, self._grant, result if is_job else None)
         return "released" if response.status == 204 else self._problem(response.json)
 
+    def attempt(self) -> Attempt:
+        start = datetime.fromisoformat(self._grant["period_start"].replace("Z", "+00:00"))
+        return Attempt(self._grant["attempt"], int(start.timestamp()))
+
+    def crash(self) -> None:
+        """The client neither renews nor releases."""
+
     def messages(self) -> str:
         return str(self._server.stderr())
 
     def _problem(self, problem: dict[str, Any]) -> str:
-        if problem["reason"] in ("done", "paused"):
+        if problem["reason"] in ("done", "paused", "gave_up"):
             return str(problem["reason"])
         if problem["reason"] and self._request.kind in ("job", "once", "only_one"):
             return "skipped"

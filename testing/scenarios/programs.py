@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -32,6 +33,16 @@ def library_drivers(directory: Path, *, with_java: bool) -> dict[str, list[str]]
     if with_java:
         drivers["java"] = compile_java(DRIVERS / "Driver.java", directory)
     return drivers
+
+
+def _family(pid: int) -> list[int]:
+    """Returns a process and its descendants."""
+    family = [pid]
+    for children in Path(f"/proc/{pid}/task").glob("*/children"):
+        # A thread may have ended.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            family += [each for child in children.read_text().split() for each in _family(int(child))]
+    return family
 
 
 class Program(contextlib.AbstractContextManager["Program"]):
@@ -70,6 +81,14 @@ class Program(contextlib.AbstractContextManager["Program"]):
 
     def stderr(self) -> str:
         return self._errors.read_text(errors="replace")
+
+    def crash(self) -> None:
+        """Kills the process and its descendants, so that none of them can react to the death of another."""
+        family = _family(self.process.pid)
+        for number in (signal.SIGSTOP, signal.SIGKILL):
+            for pid in family:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, number)
 
     def __exit__(self, *_: object) -> None:
         with self.process:

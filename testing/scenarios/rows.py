@@ -22,6 +22,10 @@ class Differs:
     reason: str
 
 
+ALWAYS_TRIES = "A direct call that finds the lock free always tries, because it may be the retry of a task queue."
+REPEATS_ITS_ACQUIRE = "A server cannot call the work again, so a client retries by repeating its acquire."
+
+
 @dataclass(frozen=True)
 class Row:
     scenario: Scenario

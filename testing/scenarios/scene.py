@@ -9,6 +9,7 @@ import sys
 import time
 import uuid
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,22 @@ file.execute("BEGIN IMMEDIATE")
 print("locked")
 input()
 """
+
+
+def finish(call: Call, ending: Ending) -> tuple[list[int], str]:
+    """Ends each attempt of a job that has started. Returns their numbers, and the outcome of the call."""
+    attempts: list[int] = []
+    outcome = call.outcome()
+    while outcome == "held":
+        attempts.append(call.attempt().number)
+        outcome = call.end(ending)
+    return attempts, outcome
+
+
+def finish_together(calls: Sequence[Call], ending: Ending) -> list[tuple[list[int], str]]:
+    """Like `finish`, for calls that run in an unknown order."""
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return list(pool.map(lambda call: finish(call, ending), calls))
 
 
 class Scene:
@@ -93,9 +110,22 @@ class Scene:
         return LibraryCall(request, self._launch_front_end, self._drivers[self._front_end])
 
     def start(self, kind: Kind, **options: Unpack[Options]) -> Call:
-        call = self.prepare(kind, **options)
+        return self.begin(self.prepare(kind, **options))
+
+    def begin(self, call: Call) -> Call:
+        """Starts a call that was prepared."""
         call.start()
         self._started.append(call)
+        return call
+
+    def stand_by(self, **options: Unpack[Options]) -> Call:
+        """Returns a job that has found the lock busy. A standby is in no queue, so only its requests show that."""
+        relay = self._cleanup.enter_context(Relay(self._store.url))
+        call = self.prepare("job", **options | {"url": relay.url, "timeout": TIMEOUT // 2 * 1000, "connected": True})
+        times: list[float] = []
+        relay.before_request = lambda: times.append(time.monotonic())
+        self.begin(call)
+        until(lambda: len(times) > 3 and times[-1] - times[0] > 0.5)
         return call
 
     def enqueue(self, **options: Unpack[Options]) -> Call:
@@ -152,9 +182,7 @@ class Scene:
         until(lambda: waiter.stderr().count(f"request to acquire {self.name}: ok") >= 2)
         self._stop(waiter, death)
         lease.release()
-        call.start()
-        self._started.append(call)
-        return call.outcome()
+        return self.begin(call).outcome()
 
     def _stop(self, program: Program, death: signal.Signals) -> None:
         with contextlib.ExitStack() as meanwhile:

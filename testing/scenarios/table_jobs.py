@@ -1,10 +1,11 @@
-"""The scenarios of jobs: skips, periods, pauses, history, the list of jobs and nesting. They run on every store."""
+"""The scenarios of jobs: takeovers, skips, periods, pauses, history, the list and nesting. They run on every store."""
 
 import signal
+import time
 
 from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Kind
-from rows import MINUTE, PERIOD, SECOND, Differs, row
-from scene import Scene
+from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, Differs, row
+from scene import Scene, finish, finish_together
 from support import until
 
 PLAIN = ("rust", *HTTP)
@@ -19,6 +20,32 @@ SHORT_TTL = 12 * SECOND
 def without_reason(outcome: str) -> str:
     """A holder that notices a break before its record can be read reports that the store forgot the lease."""
     return "lost" if outcome in ("lost broken", "lost store_forgot") else outcome
+
+
+# Takeovers and retries. `table_standby.py` has more.
+
+
+@row(([([], "done"), ([2], "released")], ["vanished", "ok"]))
+def a_standby_completes_a_killed_job_once(scene: Scene) -> object:
+    standbys = [scene.prepare("job", period=PERIOD, standby=10 * MINUTE, ttl=SHORT_TTL) for _ in range(2)]
+    runner = scene.enter("job", period=PERIOD, standby=10 * MINUTE, ttl=4 * SECOND)
+    for standby in standbys:
+        scene.begin(standby)
+    runner.crash()
+    return sorted(finish_together(standbys, "succeed")), until(lambda: "ok" in (runs := scene.history()) and runs)
+
+
+@row(
+    [([1, 2], "released"), ([], "gave_up"), ([], "gave_up")],
+    Differs(LIBRARIES, [([1, 2], "released"), ([3], "released"), ([4], "released")], ALWAYS_TRIES),
+    Differs(HTTP, [([1], "released"), ([2], "released"), ([], "gave_up")], REPEATS_ITS_ACQUIRE),
+)
+def a_late_host_does_not_repeat_a_failed_job(scene: Scene) -> object:
+    """Each host fires after the one before it has ended."""
+    return [
+        finish(scene.start("job", period=PERIOD, standby=10 * MINUTE, retries=1, retry_delay=100), "fail")
+        for _ in range(3)
+    ]
 
 
 # Skips and periods.
@@ -80,6 +107,15 @@ def once_per_runs_until_it_succeeds(scene: Scene) -> object:
 def a_marker_counts_in_every_front_end(scene: Scene) -> object:
     scene.other.once_per(PERIOD, scene.name).run(int)
     return scene.run("job", period=PERIOD), scene.run("once", period=PERIOD)
+
+
+@row(["held", "held", "done"])
+def two_periods_with_one_start_both_run(scene: Scene) -> object:
+    scene.configure('tz = "UTC"')
+    start = time.gmtime(time.time() - 7200)
+    daily = f"{start.tm_min} {start.tm_hour} * * *"
+    weekly = f"{start.tm_min} {start.tm_hour} * * {(start.tm_wday + 1) % 7}"
+    return [scene.run("job", period=period) for period in (daily, weekly, daily)]
 
 
 @row(("invalid", "invalid"))

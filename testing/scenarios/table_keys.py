@@ -3,8 +3,8 @@
 import time
 
 from front_ends import HTTP, LIBRARIES, Ending, Kind
-from rows import MINUTE, PERIOD, Differs, row
-from scene import Scene
+from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, Differs, row
+from scene import Scene, finish
 
 import leasehold
 
@@ -145,6 +145,31 @@ def key_wait(scene: Scene) -> object:
     scene.await_waiter()
     lease.release()
     return call.outcome()
+
+
+@row("held")
+def key_standby(scene: Scene) -> object:
+    scene.configure('standby = "10m"')
+    call = scene.prepare("job", period=PERIOD)
+    scene.hold().release(cooldown="2s")
+    return scene.begin(call).outcome()
+
+
+@row(
+    [[1, 2], []],
+    Differs(LIBRARIES, [[1, 2], [3]], ALWAYS_TRIES),
+    Differs(HTTP, [[1], [2]], REPEATS_ITS_ACQUIRE),
+)
+def key_retries(scene: Scene) -> object:
+    scene.configure("retries = 1")
+    return [finish(scene.start("job", period=PERIOD, standby=MINUTE, retry_delay=100), "fail")[0] for _ in range(2)]
+
+
+@row([[1], []], Differs(LIBRARIES, [[1], [2]], ALWAYS_TRIES))
+def key_retry_delay(scene: Scene) -> object:
+    """The retry is not due before the standby ends, so nobody waits for it."""
+    scene.configure('retry_delay = "1h"')
+    return [finish(scene.start("job", period=PERIOD, standby=10 * MINUTE, retries=1), "fail")[0] for _ in range(2)]
 
 
 @row("busy", only_for_run("skipped"))

@@ -16,7 +16,7 @@ from programs import library_drivers
 from rows import TABLE
 from scene import Scene
 
-for module in ("table", "table_jobs", "table_keys"):
+for module in ("table", "table_jobs", "table_standby", "table_keys"):
     importlib.import_module(module)
 
 THREADS = 16

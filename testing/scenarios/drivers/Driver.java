@@ -1,6 +1,7 @@
 import io.leasehold.BusyException;
 import io.leasehold.Job;
 import io.leasehold.JobResult;
+import io.leasehold.JobRun;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
@@ -12,6 +13,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
@@ -99,8 +101,13 @@ final class Driver {
         return "released";
     }
 
-    private static String jobCode() throws IOException, InterruptedException {
+    private static String jobCode(JobRun run) throws IOException, InterruptedException {
+        run.setFailureReason("no rows");
         String ending = userCode();
+        if (ending.equals("describe")) {
+            System.out.println(run.attempt() + " " + run.periodStart().orElse(Instant.EPOCH).getEpochSecond());
+            ending = INPUT.readLine();
+        }
         if (ending.equals("fail")) {
             throw new CancellationException();
         }
@@ -116,12 +123,16 @@ final class Driver {
         job = duration("ttl").map(job::ttl).orElse(job);
         job = duration("at_least").map(job::atLeast).orElse(job);
         job = duration("overdue").map(job::overdue).orElse(job);
-        JobResult<String> result = job.run(run -> {
-            run.setFailureReason("no rows");
-            return jobCode();
-        });
+        job = option("key").map(job::key).orElse(job);
+        job = duration("standby").map(job::standby).orElse(job);
+        job = option("retries").map(Integer::parseInt).map(job::retries).orElse(job);
+        job = duration("retry_delay").map(job::retryDelay).orElse(job);
+        JobResult<String> result = job.run(Driver::jobCode);
         if (!(result instanceof JobResult.Skipped<String> skip)) {
             return "released";
+        }
+        if (skip.hasGivenUp()) {
+            return "gave_up";
         }
         return switch (skip.reason()) {
             case HELD, COOLDOWN -> "skipped";

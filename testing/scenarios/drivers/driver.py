@@ -25,14 +25,26 @@ def user_code(state: str = "held") -> str:
 
 def job_code(run: leasehold.JobRun) -> None:
     run.set_failure_reason("no rows")
-    if user_code() == "await_loss":
+    ending = user_code()
+    if ending == "describe":
+        ending = user_code(f"{run.attempt} {int(run.period_start.timestamp()) if run.period_start else 0}")
+    if ending == "await_loss":
         run.lost.wait()
 
 
 def call(client: leasehold.Client) -> str:
     if KIND == "job":
-        times = leasehold.JobOptions(ttl=duration("ttl"), at_least=duration("at_least"), overdue=duration("overdue"))
-        result = client.job(NAME, **times | {"period": OPTIONS.get("period")}).run_with_lease(job_code)
+        result = client.job(
+            NAME,
+            period=OPTIONS.get("period"),
+            key=OPTIONS.get("key"),
+            ttl=duration("ttl"),
+            at_least=duration("at_least"),
+            overdue=duration("overdue"),
+            standby=duration("standby"),
+            retries=int(OPTIONS["retries"]) if "retries" in OPTIONS else None,
+            retry_delay=duration("retry_delay"),
+        ).run_with_lease(job_code)
         if isinstance(result, leasehold.Ran):
             return "released"
         return "skipped" if result.reason in ("held", "cooldown") else result.reason
@@ -74,7 +86,7 @@ def main() -> None:
     except leasehold.LeaseLost as error:
         print(error.code, error.reason)
     except leasehold.LeaseholdError as error:
-        print(error, file=sys.stderr)
+        print(error, error.hint or "", sep="\n", file=sys.stderr)
         print(error.code)
 
 

@@ -1,6 +1,6 @@
 //! The Rust driver of the scenario table. `testing/scenarios/front_ends.py` has the protocol.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::bindings::leases::reason_name;
 use leasehold::bindings::log;
@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         Err(error @ Error::Busy(busy)) if busy.closed.is_some() => println!("{} cooldown", error.code()),
         Err(error @ Error::Lost(lost)) => println!("{} {}", error.code(), reason_name(lost.reason)),
         Err(error) => {
-            eprintln!("{error}");
+            eprintln!("{error}\n{}", error.help().unwrap_or_default());
             println!("{}", error.code());
         }
     }
@@ -127,17 +127,28 @@ async fn job(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> 
     let job = arguments.duration("ttl").into_iter().fold(job, Job::ttl);
     let job = arguments.duration("at_least").into_iter().fold(job, Job::at_least);
     let job = arguments.duration("overdue").into_iter().fold(job, Job::overdue);
+    let job = arguments.option("key").into_iter().fold(job, Job::key);
+    let job = arguments.duration("standby").into_iter().fold(job, Job::standby);
+    let job =
+        arguments.option("retries").and_then(|count| count.parse().ok()).into_iter().fold(job, Job::retries);
+    let job = arguments.duration("retry_delay").into_iter().fold(job, Job::retry_delay);
     let work = async |run: &JobRun| {
         run.set_failure_reason("no rows");
-        match prompt("held").as_str() {
+        let mut ending = prompt("held");
+        if ending == "describe" {
+            let start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+            ending = prompt(&format!("{} {}", run.attempt(), start.unwrap_or_default().as_secs()));
+        }
+        match ending.as_str() {
             "await_loss" => std::future::pending().await,
             "fail" => Err(()),
             _ => Ok(()),
         }
     };
-    Ok(match job.run(work).await? {
+    Ok(match job.run_retrying(work).await? {
         JobOutcome::Skipped(Skip::Paused { .. }) => "paused",
         JobOutcome::Skipped(Skip::Done { .. }) => "done",
+        JobOutcome::Skipped(Skip::GaveUp { .. }) => "gave_up",
         JobOutcome::Skipped(_) => "skipped",
         _ => "released",
     })
