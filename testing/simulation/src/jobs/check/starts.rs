@@ -21,11 +21,15 @@ pub(super) fn check(work: &Work<'_>, verdict: &mut Verdict) {
     }
 }
 
+fn is_success((_, run): &Start<'_>) -> bool {
+    run.ending == Ending::Succeeded
+}
+
 fn check_repeat(work: &Work<'_>, earlier: &[Start<'_>], start: Start<'_>) -> Result<(), &'static str> {
     if work.line.is_marked_at_start && !earlier.is_empty() {
         return Err("a period that is marked at its start has started twice");
     }
-    let mut successes = earlier.iter().filter(|(_, run)| run.ending == Ending::Succeeded);
+    let mut successes = earlier.iter().filter(|start| is_success(start));
     if successes.all(|success| may_repeat(work, *success, start)) {
         Ok(())
     } else {
@@ -46,9 +50,13 @@ fn may_repeat(work: &Work<'_>, (call, success): Start<'_>, (next_call, _): Start
     let was_down = up_at > success.to;
     let written_at = up_at + if was_down { MARKER_MARGIN } else { PROMPT };
     let has_died = call.process.time_of(Fault::Kill).is_some_and(|time| time <= written_at);
-    let has_stopped = call.process.time_of(Fault::Stop).is_some_and(|time| was_down && time <= written_at);
+    // A cancellation lets the first request finish. A marker needs more in an outage, or if another period has its key.
+    let may_need_more = was_down || work.plan.lines.len() > 1;
+    let has_stopped =
+        call.process.time_of(Fault::Stop).is_some_and(|time| may_need_more && time <= written_at);
     // A standby that has seen the outage leaves time for a late marker, which is retried for one TTL.
-    let is_awaited = work.line.standby > 0 && is_for_all && next_call.process.called_at < success.to;
+    let has_seen_outage = is_for_all && next_call.process.called_at + work.plan.ttl / 2 < up_at;
+    let is_awaited = work.line.standby > 0 && has_seen_outage;
     let deadline = if is_awaited { success.to + work.plan.ttl } else { success.lease_end };
     has_died || has_stopped || (was_down && written_at > deadline)
 }
@@ -58,8 +66,8 @@ fn check_number(work: &Work<'_>, earlier: &[Start<'_>], run: &Run) -> Result<(),
     let is_counted = work.line.standby > 0 || work.line.retries > 0;
     let least = if is_counted { earlier.last().map_or(1, |(_, last)| last.attempt + 1) } else { 1 };
     let may_skip = is_counted && work.calls.iter().any(|call| work.was_ever_disturbed(*call));
-    // A later period removes the attempts of this one.
-    let is_forgotten = run.from >= work.maybe_superseded_at;
+    // A later period removes the attempts of this one, and a repeat may count afresh.
+    let is_forgotten = run.from >= work.maybe_superseded_at || earlier.last().is_some_and(is_success);
     if run.attempt == least || (may_skip && run.attempt > least) || is_forgotten {
         Ok(())
     } else {
@@ -83,7 +91,8 @@ fn check_limits(
     (call, run): Start<'_>,
     verdict: &mut Verdict,
 ) -> Result<(), &'static str> {
-    let judged = judge_limits(work, earlier, run);
+    let since_success = earlier.rsplit(is_success).next().unwrap_or_default();
+    let judged = judge_limits(work, since_success, run);
     if is_bound(work, earlier, call) {
         return judged;
     }
