@@ -13,7 +13,7 @@ pub(crate) mod shared_read;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -89,6 +89,8 @@ pub(crate) struct Client {
     pub(crate) runs: Arc<()>,
     /// The renewal ids of the leases that cancelled runs keep until their ending is stored.
     pub(crate) ending_runs: Mutex<BTreeSet<u64>>,
+    /// Whether it has left a lease of its own in the store on purpose, without renewing it.
+    pub(crate) has_kept_lease: AtomicBool,
     process: Process,
 }
 
@@ -112,6 +114,7 @@ impl Client {
             seq: AtomicU64::new(1),
             runs: Arc::default(),
             ending_runs: Mutex::default(),
+            has_kept_lease: AtomicBool::new(false),
             process: Process::this(),
         })
     }

@@ -10,6 +10,7 @@
 
 mod attempt;
 mod begin;
+mod forget;
 pub(crate) mod job;
 pub mod list;
 pub mod nested;
@@ -25,8 +26,9 @@ pub use self::attempt::record::Overdue;
 pub use self::attempt::saved::SavedAttempt;
 pub use self::attempt::{Attempt, Refusal, Remedy, Runner, Warning};
 pub use self::begin::bound_by_attempts;
+pub use self::forget::{Forgotten, forget};
 pub use self::run::Ending;
-pub use self::series::{End, Forgotten, GiveUp, forget};
+pub use self::series::{End, GiveUp};
 pub use self::settings::{
     DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery, Rules,
     lock_mode,

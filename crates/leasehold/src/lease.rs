@@ -16,6 +16,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -404,6 +405,9 @@ impl Lease {
     }
 
     fn stop_renewing(&self) {
+        if self.owner_id() == self.client.shared.owner.id() {
+            self.client.has_kept_lease.store(true, Ordering::Relaxed);
+        }
         // A closed client has already stopped renewing.
         drop(self.client.send(Command::Keep { lease: self.shared.clone() }));
     }

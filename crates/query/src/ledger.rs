@@ -41,17 +41,23 @@ pub struct ReadState {
     pub short_name: String,
     pub pauses: LockName,
     pub markers: bool,
+    /// Limits the markers to those with this key.
+    pub key: Option<String>,
     pub history: bool,
 }
 
 impl AsyncLedger<LedgerState> for ReadState {
     fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, LedgerState> {
         Box::pin(async move {
-            let Self { name, short_name, pauses, markers, history } = self;
+            let Self { name, short_name, pauses, markers, key, history } = self;
             let paused =
                 pauses::longest(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
             let deadlines = read_deadlines(ledger, &name, markers && history).await;
-            let markers = if markers { once_markers(ledger, &name).await? } else { Vec::new() };
+            let markers = match key {
+                _ if !markers => Vec::new(),
+                Some(key) => ledger.marks_with_key(MarkerKind::Once, &name, &key).await?,
+                None => once_markers(ledger, &name).await?,
+            };
             let history = if history { read_history(ledger, &name).await? } else { History::default() };
             Ok(LedgerState { paused, done: None, markers, history, deadlines })
         })
@@ -109,6 +115,7 @@ pub async fn read_state(
         short_name: name.to_string(),
         pauses: pauses::name(client)?,
         markers: with_history || slot.is_some(),
+        key: slot.and_then(PeriodSlot::constant_key).filter(|_| !with_history).map(str::to_owned),
         history: with_history,
     };
     let mut state = match client.read_ledger(query).await {

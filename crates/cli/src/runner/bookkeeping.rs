@@ -7,7 +7,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused};
-use leasehold::history::{History, Leftovers, RecordText, SeenRun};
+use leasehold::history::{History, Leftovers, RecordText, SeenRun, WINDOW};
 use leasehold::jobs::{Attempt, Refusal, Runner};
 use leasehold::markers::{PeriodSlot, eviction_warning};
 use leasehold::{
@@ -290,10 +290,7 @@ impl<'a> Bookkeeper<'a> {
 
     /// Returns the lock's history for use in a message, or an empty one if it is unreadable.
     pub(crate) async fn history(&self, client: &Leasehold) -> History {
-        ledger::read_state(client, &self.plan.name, None, true)
-            .await
-            .map(|state| state.history)
-            .unwrap_or_default()
+        History::of(&ledger::records(client, &self.plan.name, WINDOW).await.unwrap_or_default())
     }
 
     /// Writes the `--report` output.

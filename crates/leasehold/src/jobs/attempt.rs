@@ -333,7 +333,7 @@ impl Attempt {
         let (refusal, has_later_marker) = checked?;
         let mut seen = seen?;
         if let Some(seen) = &mut seen {
-            seen.has_later_marker = has_later_marker;
+            seen.is_superseded |= has_later_marker;
         }
         Ok((refusal, seen))
     }

@@ -1,6 +1,7 @@
 //! Begins a run of a [`Job`]: takes its locks, or finds why it must be skipped.
 
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -279,6 +280,10 @@ impl Job {
         });
         let live = live.await?;
         let ending = client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
+        if live.is_empty() {
+            // A lease that was kept looks the same, and may be in use elsewhere.
+            return Ok(!client.has_kept_lease.load(Ordering::Relaxed));
+        }
         Ok(live.iter().all(|lease| ending.contains(&lease.renewal_id)))
     }
 

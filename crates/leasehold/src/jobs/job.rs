@@ -294,6 +294,8 @@ impl Job {
     /// Like [`run`](Self::run), for work that can be called again. After a failure or a lost lease, the call stands by for
     /// the next attempt, as far as [`retries`](Self::retries) and [`standby`](Self::standby) allow.
     ///
+    /// Each attempt calls a clone of `work`, so it may capture shared references and `Arc`s, but no `&mut`.
+    ///
     /// It returns the outcome of its last attempt, or [`Skip::Done`] if another host has then succeeded.
     ///
     /// ```
@@ -318,7 +320,7 @@ impl Job {
     /// Same as [`run`](Self::run).
     pub async fn run_retrying<T, E>(
         &self,
-        mut work: impl AsyncFnMut(&JobRun) -> Result<T, E>,
+        work: impl AsyncFnOnce(&JobRun) -> Result<T, E> + Clone,
     ) -> Result<JobOutcome<T, E>> {
         let mut begun = Box::pin(self.begin()).await?;
         loop {
@@ -327,7 +329,7 @@ impl Job {
                 ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
             };
             let steps = run.steps();
-            let outcome = Self::perform(run, &mut work).await;
+            let outcome = Self::perform(run, work.clone()).await;
             match Box::pin(self.begin_after(&steps)).await {
                 Some(next) => begun = next,
                 None => return outcome,

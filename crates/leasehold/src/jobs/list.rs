@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, join_all, try_join, try_join_all, try_join3};
+use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
 use leasehold_core::{
     Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl,
     Token,
@@ -327,12 +326,17 @@ impl AsyncLedger<Vec<Found>> for ReadAll {
 }
 
 async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
-    let (entry, records) = (
-        entry::Read(name.clone()).run(ledger).map(unless_refused),
-        ledger.records(Some(name), RecordId(0), WINDOW),
-    );
-    let (entry, records, mut markers) =
-        try_join3(entry, records, ledger.marks(MarkerKind::Once, name)).await?;
+    let entry_and_markers = async {
+        let entry = unless_refused(entry::Read(name.clone()).run(ledger).await)?;
+        // A job with keys may have many thousands of markers, and its runs keep its entry up to date.
+        let has_no_period = |job: &Definition| job.period.is_none() && !job.is_inferred;
+        if entry.definition.as_ref().is_some_and(has_no_period) {
+            return Ok((entry, Vec::new()));
+        }
+        Ok((entry, ledger.marks(MarkerKind::Once, name).await?))
+    };
+    let ((entry, mut markers), records) =
+        try_join(entry_and_markers, ledger.records(Some(name), RecordId(0), WINDOW)).await?;
     markers.retain(|marker| !markers::is_alias(marker));
     Ok(Found {
         entry,

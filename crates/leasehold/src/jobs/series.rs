@@ -7,14 +7,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use leasehold_core::{Error, LockName, Marker, MarkerKind, Result, StoreErrorKind};
+use leasehold_core::{LockName, Marker, MarkerKind, Result};
 use serde::{Deserialize, Serialize};
 
 use super::Recovery;
 use crate::client::Leasehold;
 use crate::history::digest;
-use crate::markers::{self, PeriodSlot, Relation, Remove, Work};
+use crate::markers::{self, PeriodSlot, Relation, Work};
 
 /// How often a slot is taken over from a run that died, so that a job that kills its host cannot kill the fleet.
 const MAX_TAKEOVERS: u32 = 2;
@@ -166,31 +165,4 @@ pub(super) async fn read(client: &Leasehold, name: &LockName, slot: &PeriodSlot)
         Some(Found { relation: slot.relation_to(&stored.work), stored, marker })
     };
     Ok(markers::list(client, MarkerKind::Once, name).await?.into_iter().filter_map(found).collect())
-}
-
-/// What [`forget`] has removed.
-#[derive(Debug, Clone, Copy)]
-pub struct Forgotten {
-    /// Whether the slot was done.
-    pub was_done: bool,
-    /// Whether it had attempts.
-    pub had_attempts: bool,
-}
-
-/// Removes the attempts at a slot and its markers, so that the job can run again. `job` has no namespace.
-pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<Forgotten> {
-    let was_done = markers::forget(client, &job.within(client.namespace())?, slot).await?;
-    let mut attempts = Vec::new();
-    // A key may spell out the slot of a period.
-    for key in std::iter::once(None).chain(slot.constant_key().map(Some)) {
-        match read(client, &name(client, job, key)?, slot).await {
-            // A user who may not read attempts has stored none.
-            Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => {}
-            found => attempts.extend(found?.into_iter().filter(|found| found.relation == Relation::Same)),
-        }
-    }
-    let had_attempts = !attempts.is_empty();
-    let remove = |Found { marker, .. }| client.with_ledger(Remove(marker.name, marker.key));
-    try_join_all(attempts.into_iter().map(remove)).await?;
-    Ok(Forgotten { was_done, had_attempts })
 }

@@ -237,11 +237,12 @@ impl PeriodSlot {
         let is_current = |marker: &&Marker| fields(marker)["kind"] == "slot" && !is_alias(marker);
         let slots =
             markers.iter().filter(is_current).filter_map(|marker| Self::of_marker(marker, now_micros));
-        slots.into_iter().any(|theirs| self.is_followed_by(&theirs))
+        slots.into_iter().any(|theirs| self.is_superseded_by(&theirs.work(), now_micros))
     }
 
     /// Returns the key of its only possible marker, if it is a constant key.
-    pub(crate) fn constant_key(&self) -> Option<&str> {
+    #[must_use]
+    pub fn constant_key(&self) -> Option<&str> {
         self.spec.is_constant().then_some(&self.key)
     }
 

@@ -254,6 +254,8 @@ fn election_and_once_futures_are_send() {
 
     let job = client.job("j");
     drop(send(job.run(async |run| run.check())));
+    let borrowed = String::new();
+    drop(send(job.run_retrying(async |run| run.check().map(|_| borrowed.len()))));
     drop(send(job.forget()));
     let once = client.once("y");
     drop(send(once.run(async |run| run.check())));

@@ -59,7 +59,8 @@ pub(super) struct Seen {
     /// The markers of broken leases.
     breaks: Vec<Marker>,
     statements: Vec<Statement>,
-    pub(super) has_later_marker: bool,
+    /// Whether a later period has begun to run.
+    pub(super) is_superseded: bool,
 }
 
 /// What a run may do if no other run is doing its work.
@@ -224,7 +225,11 @@ impl Attempt {
             self.read_statements(client),
         )
         .await?;
-        Ok(Some(Seen { attempts, breaks, statements, has_later_marker: false }))
+        let now = client.clock().wall_micros();
+        let mut others =
+            attempts.iter().map(|it| &it.stored.work).chain(statements.iter().map(|it| &it.work));
+        let is_superseded = others.any(|work| slot.is_superseded_by(work, now));
+        Ok(Some(Seen { attempts, breaks, statements, is_superseded }))
     }
 
     /// Returns the newest attempt at this run's slot. The caller's own counts even if the store has missed it.
@@ -242,7 +247,6 @@ impl Attempt {
     pub(super) fn next_step(&self, seen: &Seen, now: BootTime) -> Next {
         let latest = self.latest(seen, now);
         let newest_token = latest.as_ref().map_or(0, |found| found.stored.token);
-        let is_superseded = self.is_superseded(seen);
         let mut state = self.state();
         let has_gap = state.reads.has_gap;
         let watch = &mut state.watch;
@@ -263,12 +267,10 @@ impl Attempt {
         });
         let count = last.map_or(Count::FIRST, |(count, end, _)| count.after(end));
         let is_unchanged = *watch.newest_at_first.get_or_insert(newest_token) == newest_token;
-        let is_exempt = watch.always_tries && is_unchanged && watch.watched.is_none();
-        if is_superseded && !(is_exempt && watch.looks <= 1) {
+        let has_seen_a_run = watch.began.is_some() && (!is_unchanged || watch.watched.is_some());
+        let is_exempt = watch.always_tries && !has_seen_a_run;
+        if seen.is_superseded && !(is_exempt && watch.looks <= 1) {
             return Next::Refuse(Refusal::GaveUp(GiveUp::Superseded));
-        }
-        if is_exempt {
-            return Next::Start(count);
         }
         // A holder that has stored no attempt, such as an older version.
         let uncounted = watch.watched.filter(|token| *token > newest_token);
@@ -283,7 +285,8 @@ impl Attempt {
         if let Some(until) = watch.late_marker_until.filter(|until| marker_may_come && now < *until) {
             return Next::NotBefore(until);
         }
-        let Some(((last_count, end, age), recovery)) = last.zip(self.settings.recovery) else {
+        let limits = self.settings.recovery.filter(|_| !is_exempt);
+        let Some(((last_count, end, age), recovery)) = last.zip(limits) else {
             return Next::Start(count);
         };
         match last_count.next_delay(end, &recovery) {
@@ -292,13 +295,6 @@ impl Attempt {
             Err(why) if is_unended && end == End::Vanished => Next::GiveUpOnVanished(why),
             Err(why) => Next::Refuse(Refusal::GaveUp(why)),
         }
-    }
-
-    fn is_superseded(&self, seen: &Seen) -> bool {
-        let Some(slot) = &self.slot else { return false };
-        seen.has_later_marker
-            || seen.attempts.iter().any(|found| found.relation == Relation::Later)
-            || seen.statements.iter().any(|statement| slot.relation_to(&statement.work) == Relation::Later)
     }
 }
 

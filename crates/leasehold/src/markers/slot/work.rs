@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{PeriodSlot, shifted};
+use super::{PeriodSlot, millis, shifted};
+use crate::config::period::timestamp;
 use crate::markers::OnceSpec;
 
 const SECOND: i64 = 1000;
@@ -78,6 +79,13 @@ impl PeriodSlot {
         }
     }
 
+    /// Returns whether `work` is a later slot of this period. One that is more than two periods ahead of `now_micros` comes
+    /// from a host with a wrong clock, and must not stop the job until then.
+    pub(crate) fn is_superseded_by(&self, work: &Work, now_micros: u64) -> bool {
+        let horizon = shifted(timestamp(now_micros), millis(self.keep()));
+        work.at_ms <= horizon.as_millisecond() && self.relation_to(work) == Relation::Later
+    }
+
     /// Returns this period's slot at the time of `outer`, if an enclosing run with that work has the same period, in
     /// whatever zone, or the same key.
     pub(crate) fn within(&self, outer: &Work) -> Option<Self> {
@@ -103,7 +111,7 @@ impl PeriodSlot {
     }
 
     /// Returns whether `other` is a later slot of the same period.
-    pub(super) fn is_followed_by(&self, other: &Self) -> bool {
+    fn is_followed_by(&self, other: &Self) -> bool {
         if self.spec.is_constant() || other.spec.is_constant() {
             return false;
         }
@@ -118,6 +126,10 @@ impl PeriodSlot {
     /// Returns whether both periods begin their slots at the same times, as `15m` and `0,15,30,45 * * * *` do.
     fn fires_with(&self, other: &Self) -> bool {
         let Some(start) = self.start() else { return false };
+        // The probes are slow, and `15m` agrees with `0 * * * *` in hundreds of them.
+        if self.period().next_start(start, &self.zone) != other.period().next_start(start, &other.zone) {
+            return false;
+        }
         let offsets = PROBES.into_iter().flat_map(|(step, range)| range.map(move |count| count * step));
         let mut times = offsets.map(|offset| shifted(start, offset));
         times.all(|time| self.period().start(time, &self.zone) == other.period().start(time, &other.zone))

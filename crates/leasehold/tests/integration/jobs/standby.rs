@@ -179,6 +179,31 @@ async fn a_standby_waits_out_a_cooldown_and_an_outage() {
 }
 
 #[tokio::test]
+async fn a_call_that_begins_in_an_outage_waits_for_a_late_marker() {
+    let sim = Sim::new();
+    let job = |host| report(&sim, host).ttl(30 * SECOND);
+    let first = job("a");
+    let ends_in_outage = first.run(async |_| {
+        sim.cut_off(&sim.host("a"));
+        sim.cut_off(&sim.host("b"));
+        sim.sleep(20 * SECOND).await;
+        Ok::<(), ()>(())
+    });
+    let second = async {
+        sim.sleep(SECOND).await;
+        succeed(&job("b")).await
+    };
+    let heals = async {
+        for (host, delay) in [("b", 35 * SECOND), ("a", 5 * SECOND)] {
+            sim.sleep(delay).await;
+            sim.faults(&sim.host(host)).heal();
+        }
+    };
+    let ((_, second), ()) = sim.until(join(join(ends_in_outage, second), heals)).await;
+    assert_eq!(second, "done");
+}
+
+#[tokio::test]
 async fn a_waiter_does_not_start_a_period_whose_marker_has_expired() {
     let sim = Sim::new();
     // The waiter makes its first check before the holder writes the marker.
@@ -256,4 +281,24 @@ async fn invalid_combinations_are_refused_before_any_request() {
         let error = job.run(async |_| Ok::<(), ()>(())).await.unwrap_err();
         assert!(matches!(error, leasehold::Error::Config(_)), "{error:?}");
     }
+}
+
+#[tokio::test]
+async fn a_run_from_a_clock_far_ahead_does_not_stop_the_job() {
+    let sim = Sim::new();
+    sim.host("ahead").clock().step_wall(365 * 86_400_000_000);
+    assert_eq!(sim.until(succeed(&report(&sim, "ahead"))).await, "ran");
+    let blocker = sim.until(sim.host("c").lock("report").acquire()).await.unwrap();
+    let release = async {
+        sim.sleep(MINUTE).await;
+        blocker.release().await.unwrap();
+    };
+    assert_eq!(sim.until(join(succeed(&report(&sim, "a")), release)).await.0, "ran");
+}
+
+#[tokio::test]
+async fn a_lease_that_the_same_client_has_kept_skips_a_job() {
+    let world = World::new();
+    world.client.lock("report").acquire().await.unwrap().keep();
+    assert_eq!(succeed(&world.client.job("report")).await, "held");
 }

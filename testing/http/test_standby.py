@@ -1,0 +1,58 @@
+"""Standby and retries in an acquire."""
+
+from api import acquire, expect, history, path, post, problem, refused, release, start_waiting
+
+DAILY = {"once": "0 0 29 2 *", "standby": "10m"}
+
+
+def job(server, name):
+    [found] = [job for job in expect(server.request("GET", "/v1/jobs"), 200)["jobs"] if job["name"] == name]
+    return found
+
+
+def test_a_standby_takes_over_an_expired_lease_through_another_server(serve):
+    server, other = serve(), serve()
+    first = acquire(server, "a", ttl="2s", **DAILY)
+    second = acquire(other, "a", ttl="2s", **DAILY)
+    assert (first["attempt"], second["attempt"]) == (1, 2)
+    assert second["period_start"] == first["period_start"] == first["slot"]
+    expect(release(server, second, {"succeeded": True}), 204)
+    runs = [(run["outcome"], run["attempt"], run["takeover"]) for run in history(server, "a")]
+    assert runs == [("ok", 2, True), ("vanished", 1, False)]
+    refused(server, "a", "done", **DAILY)
+
+
+def test_a_standby_takes_no_place_in_the_queue_and_ends_as_done(serve):
+    server = serve()
+    lease = acquire(server, "a", **DAILY)
+    standby = start_waiting(server, "a", **DAILY)
+    assert expect(server.request("GET", path("a")), 200)["waiters"] == []
+    expect(release(server, lease, {"succeeded": True}), 204)
+    assert problem(standby.response(), 409)["reason"] == "done"
+
+
+def test_a_client_retries_by_repeating_its_acquire(serve):
+    server = serve()
+    fields = {**DAILY, "retries": 1, "retry_delay": "100ms"}
+    for attempt in (1, 2):
+        lease = acquire(server, "a", **fields)
+        assert lease["attempt"] == attempt
+        expect(release(server, lease, {"succeeded": False}), 204)
+    assert not refused(server, "a", "gave_up", **fields)["retryable"]
+    found = job(server, "a")
+    assert (found["failed"], found["retrying"], found["last_start"]["attempt"]) == (True, False, 2)
+    # A request without a standby always tries.
+    acquire(server, "a", once=DAILY["once"])
+
+
+def test_a_refusal_says_if_the_holder_does_other_work(serve):
+    server = serve()
+    acquire(server, "a", once_key="1")
+    assert refused(server, "a", "held", once_key="1")["hint"] is None
+    assert "wait" in refused(server, "a", "held", once_key="2")["hint"]
+
+
+def test_invalid_combinations_are_refused(serve):
+    server = serve()
+    for fields in [{"standby": "1m"}, {"retries": 1}, {**DAILY, "standby": "25h"}, {**DAILY, "retries": -1}]:
+        problem(post(server, "a", **fields), 400)
