@@ -1,8 +1,8 @@
 //! Simulation of jobs: five hosts fire the same schedules through the real jobs layer, on the in-memory store.
 //!
-//! A seed gives a [plan](plan::Plan). The [fleet](fleet) starts a process for each firing, as cron does, and its
-//! [link](link) to the store injects the faults. The [checker](check) then reads only the plan and the [log](log), and
-//! takes its periods from a [calendar](calendar) that shares no code with the library.
+//! A seed gives a [plan](plan::Plan). The [`fleet`] starts a process for each firing, as cron does, and its
+//! link to the store injects the faults. The [checker](check) then reads only the plan and the [`log`], and
+//! takes its periods from a calendar that shares no code with the library.
 
 mod calendar;
 pub mod check;

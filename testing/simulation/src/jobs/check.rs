@@ -6,6 +6,8 @@ mod calls;
 mod progress;
 mod starts;
 mod tally;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,73 @@
+//! Shows the checker written logs that break the rules which no mutant breaks.
+
+use super::verify;
+use crate::jobs::calendar::{HOUR, MINUTE};
+use crate::jobs::log::Ending::{self, Failed, Killed, Stopped, Succeeded};
+use crate::jobs::log::{Log, Outcome, Process, Run};
+use crate::jobs::plan::{Caller, Fault, Firing, Plan, Trigger};
+
+const SECOND: i64 = 1000;
+
+/// Returns the violations in a period with a TTL of 30 s, and one retry after 10 s. Each process has one run of a second,
+/// which starts this many seconds after all were called.
+fn violations(runs: &[(i64, Ending)]) -> String {
+    let mut plan = Plan::of(7, Some(3)).unwrap();
+    plan.ttl = 30 * SECOND;
+    plan.lines[0].standby = HOUR;
+    plan.lines[0].retries = 1;
+    plan.lines[0].retry_delay = 10 * SECOND;
+    let firing = Firing { caller: Caller::Command, ..plan.firings[0] };
+    let called_at = firing.at + MINUTE;
+    let process = |(attempt, &(start, ending)): (u32, &(i64, Ending))| {
+        let from = called_at + start * SECOND;
+        let to = from + SECOND;
+        let period_start = Some(plan.period_at(&firing, called_at).start);
+        let fault = match ending {
+            Killed => Some(Fault::Kill),
+            Stopped => Some(Fault::Stop),
+            Succeeded | Failed | Ending::Lost => None,
+        };
+        Process {
+            firing: Firing { fault: fault.map(|fault| (Trigger::Work(50), fault)), ..firing },
+            called_at,
+            wall: called_at,
+            claimed_at: Some(from),
+            struck_at: fault.map(|_| to),
+            runs: vec![Run {
+                from,
+                to,
+                ending,
+                lease_end: to + plan.ttl,
+                attempt,
+                period_start,
+                inner: Vec::new(),
+            }],
+            ended_at: to,
+            outcome: Outcome::None,
+        }
+    };
+    let log = Log { processes: (1..).zip(runs).map(process).collect(), outages: Vec::new() };
+    verify(&plan, &log).violations.join("\n")
+}
+
+#[test]
+fn all_the_attempts_that_the_options_allow_pass() {
+    let runs = [(0, Killed), (50, Stopped), (52, Failed), (70, Killed), (110, Succeeded)];
+    assert_eq!(violations(&runs), "");
+}
+
+#[test]
+fn each_broken_rule_is_reported() {
+    let cases: [(&[_], _); 6] = [
+        (&[(0, Killed), (62, Succeeded)], "no standby started it"),
+        (&[(0, Failed)], "no standby started it"),
+        (&[(0, Failed), (5, Succeeded)], "before its delay"),
+        (&[(0, Failed), (20, Failed), (60, Succeeded)], "no retry left"),
+        (&[(0, Killed), (40, Killed), (80, Killed), (120, Succeeded)], "a third death"),
+        (&[(0, Succeeded), (40, Succeeded)], "again after its success"),
+    ];
+    for (runs, rule) in cases {
+        let found = violations(runs);
+        assert!(found.contains(rule), "{runs:?}: {found}");
+    }
+}
