@@ -91,7 +91,23 @@ def after_interrupt() -> NoReturn:
         raise OSError("the cleanup has failed")
 
 
-@pytest.mark.parametrize("stop", [lambda: signal.raise_signal(signal.SIGINT), lambda: sys.exit(1), after_interrupt])
+def exit_on_signal() -> None:
+    previous = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(1))
+    try:
+        signal.raise_signal(signal.SIGUSR1)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+
+def test_a_plain_exit_is_raised_at_once_and_uses_a_retry(client: Client) -> None:
+    job = client.job("x", **RETRIES)
+    with pytest.raises(SystemExit):
+        job.run(sys.exit, 1)
+    with pytest.raises(OSError, match="3"):
+        job.run_with_lease(fail)
+
+
+@pytest.mark.parametrize("stop", [lambda: signal.raise_signal(signal.SIGINT), exit_on_signal, after_interrupt])
 def test_a_stop_is_not_retried_and_uses_no_retry(client: Client, stop: Callable[[], None]) -> None:
     job = client.job("x", **RETRIES)
     with pytest.raises((KeyboardInterrupt, SystemExit, OSError)):

@@ -12,6 +12,7 @@ mod attempt;
 mod begin;
 mod forget;
 pub(crate) mod job;
+mod leases;
 pub mod list;
 pub mod nested;
 pub(crate) mod once;

@@ -132,7 +132,12 @@ def _failure(method: str, error: BaseException | None) -> str | None:
 
 def _is_stop(error: BaseException | None) -> bool:
     """Returns whether an exception tells the program or task to stop, or has replaced a `KeyboardInterrupt`."""
-    return error is not None and (not isinstance(error, Exception) or isinstance(error.__context__, KeyboardInterrupt))
+    if error is None:
+        return False
+    if isinstance(error.__context__, KeyboardInterrupt):
+        return True
+    # Scripts fail by calling `sys.exit(1)`.
+    return _is_from_signal_handler(error) if isinstance(error, SystemExit) else not isinstance(error, Exception)
 
 
 @contextlib.contextmanager

@@ -134,6 +134,7 @@ impl<'a> Finished<'a> {
         if let Err(failure) = &result {
             printer.error(failure);
         }
+        run.bookkeeper.warn_if_final();
         Self { run, result, is_recorded: false }
     }
 
@@ -150,7 +151,12 @@ impl<'a> Finished<'a> {
             && let Some(run) = self.run.next()
         {
             self.record(client).await;
-            let result = run.execute(client, signals).await;
+            let result = run.execute(client, signals).await.map_err(|mut failure| {
+                for (_, text) in failure.rows.iter_mut().filter(|(_, text)| text == NOT_RUN) {
+                    text.push_str(" again");
+                }
+                failure
+            });
             let mut next = Self::new(run, result, printer);
             let is_decisive = {
                 let info = next.run.bookkeeper.info();

@@ -223,7 +223,7 @@ impl Run<'_> {
             wait::WaitResult::Signalled(signal) => Ok(exit::signalled(signal)),
             wait::WaitResult::Held(lease, seen) => {
                 self.bookkeeper.set_seen_holder(seen);
-                self.start_with_lease(client, lease, signals).await?
+                Box::pin(self.start_with_lease(client, lease, signals)).await?
             }
             wait::WaitResult::Refused(error) if self.bookkeeper.stays_after(client, &error) => return None,
             wait::WaitResult::Refused(Error::Busy(busy)) => self.on_busy(client, &busy).await,

@@ -435,11 +435,11 @@ impl Attempt {
         client.with_ledger(entry::Read(name)).await.ok()
     }
 
-    /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing. A job in the
-    /// list alerts by itself when its last attempt fails, and an operator who breaks a lease knows of it.
+    /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing. The list of
+    /// jobs shows a failure until other work runs under the same name, and an operator who breaks a lease knows of it.
     pub fn warns_of(&self, why: GiveUp) -> bool {
         match why {
-            GiveUp::NoRetryLeft { .. } => self.settings.recording != Recording::List,
+            GiveUp::NoRetryLeft { .. } => self.settings.recording != Recording::List || self.has_newer_run(),
             GiveUp::Broken => false,
             GiveUp::NoTakeoverLeft { .. } | GiveUp::Superseded | GiveUp::OutOfTime | GiveUp::Unverified => {
                 true

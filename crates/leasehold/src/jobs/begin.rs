@@ -1,15 +1,12 @@
 //! Begins a run of a [`Job`]: takes its locks, or finds why it must be skipped.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
-use std::time::Duration;
-
-use futures_util::FutureExt as _;
+use std::sync::Arc;
 
 use leasehold_core::{BootTime, Busy, Code, ConfigError, Error, LockMode, LockName, RecordKind, Result};
 
 use super::job::{Job, Skip};
+use super::leases::Unused;
 use super::once::Remembered;
 use super::run::{JobRun, Recorder, warn};
 use super::{Attempt, GiveUp, JobSettings, Recording, Refusal, Rules, Runner, lock_mode, pauses};
@@ -21,9 +18,6 @@ use crate::lease::acquire::revalidate;
 use crate::lease::outer::{self, OuterLease};
 use crate::markers;
 use crate::primitives::mutex::Lock;
-
-/// How long a run waits at a time for the release of an ended run of its own client.
-const RELEASE_WAIT: Duration = Duration::from_millis(100);
 
 /// Why a run did not start.
 enum Stop {
@@ -127,8 +121,8 @@ impl Job {
     ) -> Result<ControlFlow<Skip, JobRun>> {
         let client = &self.client;
         let requested = client.clock().now();
-        let begun = Box::pin(self.outlast_others(&attempt, lock, borrowed.as_ref(), requested)).await?;
         let attempt = Arc::new(attempt);
+        let begun = Box::pin(self.outlast_others(&attempt, lock, borrowed.as_ref(), requested)).await?;
         let waited = client.clock().now().since(requested);
         let _run = client.client.runs.clone();
         let recorder = Recorder { client: client.clone(), attempt, rules: self.rules, waited, _run };
@@ -171,7 +165,7 @@ impl Job {
     /// Starts the run. A job with a standby tries for as long as that lasts.
     async fn outlast_others(
         &self,
-        attempt: &Attempt,
+        attempt: &Arc<Attempt>,
         lock: &Lock,
         borrowed: Option<&Lease>,
         requested: BootTime,
@@ -207,7 +201,7 @@ impl Job {
 
     async fn start(
         &self,
-        attempt: &Attempt,
+        attempt: &Arc<Attempt>,
         lock: &Lock,
         borrowed: Option<&Lease>,
     ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
@@ -218,13 +212,14 @@ impl Job {
                 Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
                 Wait::Forever => wait,
             });
-            let mut unused = Unused(attempt.while_waiting(client, self.acquire(attempt, lock, left)).await?);
-            let all: Vec<_> = borrowed.into_iter().chain(&unused.0).collect();
+            let leases = attempt.while_waiting(client, self.acquire(attempt, lock, left)).await?;
+            let mut unused = Unused { leases, attempt, client };
+            let all: Vec<_> = borrowed.into_iter().chain(&unused.leases).collect();
             let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
             let is_held = || all.iter().all(|lease| lease.check().is_ok());
             let result = match attempt.start(client, runner, is_held).await {
                 Ok(None) => match revalidate(&all).await {
-                    Ok(()) => return Ok(ControlFlow::Continue(std::mem::take(&mut unused.0))),
+                    Ok(()) => return Ok(ControlFlow::Continue(std::mem::take(&mut unused.leases))),
                     // A second loss is no accident: `max_hold` may be too short, or renewals fail.
                     Err(lost) => std::mem::replace(&mut was_lost, true).then(|| Err(lost.into())),
                 },
@@ -243,87 +238,6 @@ impl Job {
                 return result;
             }
         }
-    }
-
-    /// Returns the leases, with that of `lock` first. A run of this client that has ended does not make the lock busy: its
-    /// release is awaited, and if that never arrives the job fails.
-    async fn acquire(&self, attempt: &Attempt, lock: &Lock, wait: Option<Wait>) -> Result<Vec<Lease>> {
-        let clock = self.client.clock();
-        let mut result = self.acquire_within(attempt, lock, wait).await;
-        // A holder that was gone before it could be looked up may have been such a run.
-        if matches!(&result, Err(Error::Busy(busy)) if busy.holder.is_none() && busy.closed.is_none()) {
-            result = self.acquire_within(attempt, lock, wait).await;
-        }
-        let gives_up_at = clock.now().after(lock.options(true)?.ttl.saturating_mul(2));
-        while let Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) = &result
-            && self.is_held_by_ended_run(busy).await?
-        {
-            if clock.now() >= gives_up_at {
-                return Err(super::run::unreleased_error(&self.client, &busy.name));
-            }
-            result = match self.acquire_within(attempt, lock, Some(Wait::For(RELEASE_WAIT))).await {
-                Err(Error::TimedOut { busy, .. }) if wait.is_none() => Err(Error::Busy(busy)),
-                result => result,
-            };
-        }
-        result
-    }
-
-    async fn is_held_by_ended_run(&self, busy: &Busy) -> Result<bool> {
-        if busy.holder.as_ref().is_none_or(|holder| holder.id != self.client.owner().id()) {
-            return Ok(false);
-        }
-        let client = &self.client.client;
-        let name = busy.name.clone();
-        let live = client.on_engine(move |engine| {
-            async move { engine.watchdog.leases(|lease| lease.name == name).await }.boxed_local()
-        });
-        let live = live.await?;
-        let ending = client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
-        if live.is_empty() {
-            // A lease that was kept looks the same, and may be in use elsewhere.
-            return Ok(!client.has_kept_lease.load(Ordering::Relaxed));
-        }
-        Ok(live.iter().all(|lease| ending.contains(&lease.renewal_id)))
-    }
-
-    async fn acquire_within(&self, attempt: &Attempt, lock: &Lock, wait: Option<Wait>) -> Result<Vec<Lease>> {
-        macro_rules! acquire {
-            ($lock:expr) => {
-                match wait {
-                    None => $lock.attempt().await,
-                    Some(Wait::For(wait)) => $lock.acquire_within(wait).await,
-                    Some(Wait::Forever) => $lock.acquire().await,
-                }
-            };
-        }
-        if attempt.names().count() == 1 {
-            return Ok(vec![acquire!(lock)?]);
-        }
-        let all = self.client.lock_all(attempt.names()).each(|other| lock.clone().in_place_of(&other));
-        let mut leases = Box::pin(async { acquire!(all) }).await?.into_leases();
-        leases.sort_by_key(|lease| lock.full_name().is_ok_and(|name| name != lease.name()));
-        Ok(leases)
-    }
-}
-
-/// Leases under which no work has run. They are released without a cooldown.
-struct Unused(Vec<Lease>);
-
-impl Unused {
-    async fn release(mut self) {
-        while let Some(lease) = self.0.pop() {
-            let (name, token) = (lease.name().clone(), lease.token());
-            if let Err(error @ Error::Store(_)) = lease.unused().release().await {
-                tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
-            }
-        }
-    }
-}
-
-impl Drop for Unused {
-    fn drop(&mut self) {
-        self.0.drain(..).for_each(|lease| drop(lease.unused()));
     }
 }
 
@@ -376,7 +290,7 @@ async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
 fn gave_up(attempt: &Attempt, why: GiveUp) -> Skip {
     if attempt.warns_of(why) {
         let slot = attempt.slot().map_or("", |slot| slot.key());
-        tracing::warn!(target: "leasehold::job", "skipped, {} is not started for {slot}: {why}", attempt.name());
+        tracing::warn!(target: "leasehold::job", "skipped, {} is not done for {slot}: {why}", attempt.name());
     }
     Skip::GaveUp { why: why.to_string() }
 }

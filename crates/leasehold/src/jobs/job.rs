@@ -129,9 +129,12 @@ pub(crate) fn parse_period(text: &str, example: &str) -> Result<OnceSpec, Config
     if !spec.is_constant() {
         return Ok(spec);
     }
-    let general = || format!("write {example}, or hourly, weekly, monthly, a duration or a cron expression");
-    let help = cron::weekday_advice(text).map_or_else(general, str::to_owned);
-    Err(ConfigError::new(format!("{text:?} is not a period")).code(Code::VALUE).help(help))
+    // A traceback shows only the message, so that names the fix too.
+    let (problem, help) = match cron::weekday_advice(text) {
+        Some(advice) => (": its weekday must be a name such as MON", advice.to_owned()),
+        None => ("", format!("write {example}, or hourly, weekly, monthly, a duration or a cron expression")),
+    };
+    Err(ConfigError::new(format!("{text:?} is not a period{problem}")).code(Code::VALUE).help(help))
 }
 
 impl Job {

@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::{OptionFuture, join, join_all};
 use leasehold_core::{
-    BootTime, Code, ConfigError, Error, LockMode, LockName, Lost, LostReason, Op, RecordKind, Result,
-    StoreError, StoreErrorKind, Token,
+    BootTime, Code, ConfigError, Error, LockMode, Lost, LostReason, Op, RecordKind, Result, StoreError,
+    StoreErrorKind, Token,
 };
 use serde::Serialize;
 
+use super::leases::EndingLeases;
 use super::nested::Enclosing;
 use super::{Attempt, End, Rules, Runner, Warning, replace};
 use crate::client::Leasehold;
@@ -117,42 +118,23 @@ impl Running {
         }
     }
 
-    /// Keeps the leases until the ending of the attempt is stored.
+    /// Keeps the leases until the marker, or the ending of the attempt, is stored.
     fn record_in_background(self, text: RecordText, leases: Vec<Lease>) {
         let client = self.recorder.client.clone();
         let leases = EndingLeases::new(&client, leases);
         let record = async move {
             let Recorder { client, attempt, .. } = &self.recorder;
-            if !text.is_success() {
-                warn(attempt, attempt.mark_failed(client, client.client.shared.timeout).await);
+            let timeout = client.client.shared.timeout;
+            if text.is_success() {
+                attempt.complete_marker(client, timeout).await;
+            } else {
+                warn(attempt, attempt.mark_failed(client, timeout).await);
             }
             drop(leases);
             self.recorder.record(RecordKind::Run, text).await;
         };
         // A closed client records nothing.
         drop(client.client.call(move |engine| engine.spawn_until_exit(record)));
-    }
-}
-
-/// The leases of a run that has ended. The next run of the same client waits for them, instead of being skipped.
-struct EndingLeases(Vec<Lease>);
-
-impl EndingLeases {
-    fn new(client: &Leasehold, leases: Vec<Lease>) -> Self {
-        let mut ending = client.client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
-        ending.extend(leases.iter().map(|lease| lease.shared().renewal_id));
-        Self(leases)
-    }
-}
-
-impl Drop for EndingLeases {
-    fn drop(&mut self) {
-        for lease in self.0.drain(..) {
-            let client = lease.client().clone();
-            let id = lease.shared().renewal_id;
-            drop(lease);
-            client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-        }
     }
 }
 
@@ -171,7 +153,7 @@ impl Drop for Unfinished {
         let text = ended.unwrap_or_else(|| running.text(None, Some("cancelled".to_owned()), running.took()));
         let Recorder { client, attempt, .. } = &running.recorder;
         attempt.note_end(client, End::Stopped);
-        if attempt.settings().recovery.is_none() {
+        if !attempt.has_open_start() && !attempt.is_marking() {
             self.leases.clear();
         }
         running.record_in_background(text, std::mem::take(&mut self.leases));
@@ -365,6 +347,9 @@ impl JobRun {
         } else {
             running.record_in_background(text, Vec::new());
         }
+        if let Some(why) = self.attempt.why_it_is_final() {
+            tracing::warn!(target: "leasehold::job", "{name} is not done: {why}");
+        }
         held?;
         marked?;
         match (released, lost) {
@@ -397,14 +382,6 @@ fn ran_twice_error(client: &Leasehold, lease: &Lease, by: &str) -> Error {
         .with_message(format!("the work is done, but {by} had already marked it as done, so it ran twice"))
         .code(Code::LOST)
         .help("check for duplicate effects; a resource that checks fencing tokens would have rejected one of the runs")
-        .into()
-}
-
-/// Builds the error for a lock that an ended run of this client still holds.
-pub(super) fn unreleased_error(client: &Leasehold, name: &LockName) -> Error {
-    StoreError::new(StoreErrorKind::Unavailable, Op::Claim, client.store())
-        .about(name)
-        .with_message("an earlier run of this client has ended, but the store has not released its lease")
         .into()
 }
 

@@ -113,9 +113,9 @@ impl fmt::Display for GiveUp {
             Self::Broken => f.write_str("the lease of its last run was broken"),
             Self::Superseded => f.write_str("a later period has begun to run"),
             Self::OutOfTime => f.write_str("its next attempt is not due before the standby ends"),
-            Self::Unverified => {
-                f.write_str("its period is over, and another run's marker may have expired during the wait")
-            }
+            Self::Unverified => f.write_str(
+                "its period is over, and the marker of a run during the wait may have expired unseen",
+            ),
         }
     }
 }

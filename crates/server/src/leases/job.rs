@@ -30,7 +30,7 @@ impl Leases {
             Some(JobRefusal::GaveUp(why)) => {
                 let job = request.job.as_deref();
                 let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
-                let detail = format!("{} is not started for {slot}: {why}", request.name);
+                let detail = format!("{} is not done for {slot}: {why}", request.name);
                 if job.is_some_and(|job| job.warns_of(why)) {
                     self.log.warn(&detail);
                 }

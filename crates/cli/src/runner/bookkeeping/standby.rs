@@ -55,12 +55,26 @@ impl Bookkeeper<'_> {
 
     pub(super) fn report_gave_up(&self, why: GiveUp) {
         self.skip(Skipped::GaveUp);
-        let slot = sanitize(self.slot().unwrap_or_default());
-        let mut text = format!("skipped, {} is not started for {slot}: {why}", self.plan.name);
-        if matches!(why, GiveUp::NoRetryLeft { .. } | GiveUp::NoTakeoverLeft { .. } | GiveUp::Broken) {
-            text.push_str(&format!("\n  reset    {}", self.forget_command()));
-        }
+        let text = format!("skipped, {}", self.describe_undone(why));
         if self.attempt.warns_of(why) { self.printer.warn(text) } else { self.printer.info(text) }
+    }
+
+    /// Warns if this run was the last attempt, and did not succeed. Cron mails output, but not exit codes.
+    pub(crate) fn warn_if_final(&self) {
+        if let Some(why) = self.attempt.why_it_is_final() {
+            self.printer.warn(self.describe_undone(why));
+        }
+    }
+
+    fn describe_undone(&self, why: GiveUp) -> String {
+        let slot = sanitize(self.slot().unwrap_or_default());
+        let text = format!("{} is not done for {slot}: {why}", self.plan.name);
+        match why {
+            GiveUp::NoRetryLeft { .. } | GiveUp::NoTakeoverLeft { .. } | GiveUp::Broken => {
+                format!("{text}\n  reset    {}", self.forget_command())
+            }
+            GiveUp::Superseded | GiveUp::OutOfTime | GiveUp::Unverified => text,
+        }
     }
 
     /// Returns a warning if a skip for this busy lock leaves the work undone, unless `--busy` was chosen.

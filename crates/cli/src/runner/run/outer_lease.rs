@@ -26,7 +26,7 @@ pub(crate) async fn under_outer_lease(
     printer: Printer,
 ) -> Option<Result<u8, Failure>> {
     let Some(outer) = nested::find_outer_run(plan, config).await else {
-        return from_script::run(plan, config, argv, global, signals, printer).await;
+        return Box::pin(from_script::run(plan, config, argv, global, signals, printer)).await;
     };
     if plan.options.dry_run {
         let (name, holder) = (plan.title(), outer.holder());

@@ -41,7 +41,7 @@ impl Run<'_> {
         };
         let result = match checked {
             Err(signal) => {
-                self.cleanup(self.bookkeeper.withdraw_start_marker(client)).await;
+                self.cleanup(Box::pin(self.bookkeeper.withdraw_start_marker(client))).await;
                 drop(lease.unused());
                 return Some(Ok(exit::signalled(signal)));
             }
@@ -161,7 +161,8 @@ impl Run<'_> {
         self.report_stopped(client).await;
         let reason = self.broken_by(client, &tokens).await.unwrap_or_else(|| reason.to_string());
         if code == exit::OK {
-            return Err(lost_failure(&plan.name, Some(token), ran, &reason)
+            return Err(self
+                .lost_failure(token, ran, &reason)
                 .row("command", "exited with 0, but the lease was lost before it finished"));
         }
         // The command's own failure code takes precedence.
@@ -185,6 +186,16 @@ impl Run<'_> {
         if !left.is_zero() {
             text.push_str(&format!(", {} before the lease would have expired", humanize(left)));
         }
-        lost_failure(&self.plan.name, Some(token), ran, reason).row("command", text)
+        self.lost_failure(token, ran, reason).row("command", text)
+    }
+
+    fn lost_failure(&self, token: Token, ran: Duration, reason: &str) -> Failure {
+        let failure = lost_failure(&self.plan.name, Some(token), ran, reason);
+        // The stored attempts decide whether another run follows.
+        if self.plan.options.job.recovery.is_some() {
+            failure.hint("the work may be incomplete")
+        } else {
+            failure
+        }
     }
 }

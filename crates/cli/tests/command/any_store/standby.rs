@@ -39,7 +39,7 @@ fn take_runner(env: &TestEnv, fleet: &mut Vec<Running>, number: usize) -> Runnin
 
 /// Kills a run as the death of its host does.
 fn kill_with_guard(running: Running) {
-    let guard = guard_of(&running).expect("run has a guard");
+    let guard = guard_of(&running).unwrap();
     // Stop `run` first, so that neither process can react to the other's death.
     signal(running.pid(), "STOP");
     signal(guard, "KILL");
@@ -87,7 +87,10 @@ fn fleet_starts_a_failing_job_once_and_then_for_each_retry() {
     let env = TestEnv::new();
     let line = format!("{LINE} --retry-delay 200ms");
     let fleet: Vec<_> = (0..3).map(|_| spawn(&env, &line, "exit 3")).collect();
-    let codes: Vec<_> = fleet.into_iter().map(|host| code(host.output().status)).collect();
+    let outputs: Vec<_> = fleet.into_iter().map(Running::output).collect();
+    let warnings: Vec<_> = outputs.iter().map(stderr).filter(|text| !text.is_empty()).collect();
+    assert!(matches!(&warnings[..], [last] if last.contains("no retry is left")), "{warnings:?}");
+    let codes: Vec<_> = outputs.iter().map(|output| code(output.status)).collect();
     assert!(codes.contains(&3) && codes.iter().all(|code| [0, 3].contains(code)), "{codes:?}");
     // This host fires late.
     let late = spawn(&env, &format!("{line} --report report.json"), "exit 3").output();
@@ -148,6 +151,20 @@ fn a_standby_does_not_start_a_job_that_is_broken_or_paused() {
         assert_eq!(code(fleet.remove(0).output().status), 0);
         assert_eq!(attempts(&env), [1], "{command}");
     }
+}
+
+#[test]
+fn a_standby_warns_if_nothing_else_shows_that_its_work_is_missing() {
+    let env = TestEnv::new();
+    let daily = "run report --once daily --standby 300ms";
+    assert_eq!(code(spawn(&env, daily, "exit 3").output().status), 3);
+    // This success hides the failure in the list of jobs.
+    assert_eq!(code(spawn(&env, "run report --once monthly --at-least 1h", "true").output().status), 0);
+    let hidden = spawn(&env, daily, "true").output();
+    assert!(stderr(&hidden).contains("no retry is left"), "{hidden:?}");
+    let cooling = spawn(&env, "run report --once weekly --standby 300ms", "true").output();
+    assert!(stderr(&cooling).contains("outlasts the standby"), "{cooling:?}");
+    assert_eq!(attempts(&env), [1, 1]);
 }
 
 #[test]

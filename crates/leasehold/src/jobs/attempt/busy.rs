@@ -39,13 +39,18 @@ enum Finding {
 }
 
 impl Attempt {
-    /// Returns a warning unless another run is doing the same work, or has done it, or has left a cooldown.
+    /// Returns a warning unless another run is doing the same work, or has done it. A cooldown is no cause for one,
+    /// unless a standby has failed to outlast it.
     pub async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
         if let Some(holder) = busy.holder.as_ref().filter(|holder| is_dead(holder, client)) {
             let cause = format!("its process {} is gone, so nobody is doing the work", holder.pid);
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
         let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
+        if is_cooldown && self.settings.standby().is_some() {
+            let cause = "that outlasts the standby, so nobody is doing the work".to_owned();
+            return Some(BusyWarning { cause, remedy: Remedy::Standby });
+        }
         let finding = if self.states_work && !is_cooldown {
             // The run is skipped anyway.
             Box::pin(self.find_work(client, busy)).await.unwrap_or(Finding::Unknown)

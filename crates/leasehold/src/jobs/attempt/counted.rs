@@ -12,7 +12,7 @@ use super::standby::{Next, Seen};
 use super::{Attempt, Refusal, Runner, Warning};
 use crate::client::Leasehold;
 use crate::history::{RecordText, host_of, micros, millis, utc};
-use crate::jobs::series::{self, Count, End, Found, Stored};
+use crate::jobs::series::{self, Count, End, Found, GiveUp, Stored};
 use crate::markers::{Relation, Remove};
 
 /// How long after its due time an attempt may take to start, before the failure that it follows raises an alert.
@@ -31,6 +31,11 @@ impl Attempt {
     /// Returns the number of this run among the attempts at its slot. It is 1 for a job that stores none.
     pub fn number(&self) -> u32 {
         self.count().map_or(1, |count| count.number)
+    }
+
+    /// Returns whether the store may have the start of this attempt, and no ending has been sent.
+    pub(in crate::jobs) fn has_open_start(&self) -> bool {
+        self.state().own.as_ref().is_some_and(|own| !own.is_end_sent)
     }
 
     pub(super) fn count(&self) -> Option<Count> {
@@ -155,6 +160,13 @@ impl Attempt {
     pub fn retry_delay(&self) -> Option<Duration> {
         let stored = self.state().own.as_ref()?.stored.clone();
         self.delay_after(stored.count, stored.end)
+    }
+
+    /// Returns why no attempt follows this run, if it has ended without success and was the last. The run reports that,
+    /// because standbys end in silence.
+    pub fn why_it_is_final(&self) -> Option<GiveUp> {
+        let stored = self.state().own.as_ref()?.stored.clone();
+        stored.count.next_delay(stored.end?, self.settings.recovery.as_ref()?).err()
     }
 
     fn delay_after(&self, count: Count, end: Option<End>) -> Option<Duration> {

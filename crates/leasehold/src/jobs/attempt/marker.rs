@@ -30,6 +30,22 @@ impl Attempt {
         self.with_end(client, End::Succeeded, runner.retry_for, marked).await.0
     }
 
+    /// Returns whether a write of the marker has begun and not returned.
+    pub(in crate::jobs) fn is_marking(&self) -> bool {
+        self.state().is_writing
+    }
+
+    /// Repeats a write of the marker that was cancelled. That takes several requests if another period has its key.
+    pub(in crate::jobs) async fn complete_marker(&self, client: &Leasehold, retry_for: Duration) {
+        let marker = self.state().marker.clone();
+        let Some(marker) = marker.filter(|_| self.is_marking()) else { return };
+        let mut retries = Retries::new(self, client, retry_for);
+        let write = Box::pin(markers::write(client, &marker, |error| retries.allow(error)));
+        if !matches!(within(client, retry_for, write).await, Ok(Ok(_))) {
+            tracing::warn!(target: "leasehold::job", "{} is done, but could not be marked as done", self.name);
+        }
+    }
+
     /// Returns whether a failure withdraws a marker.
     pub fn withdraws_after_failure(&self) -> bool {
         self.settings.on_fail == OnFail::Release && self.has_marker()

@@ -36,6 +36,8 @@ pub(super) struct Watch {
     watched: Option<u64>,
     /// The token of the last holder whose work is settled. While it holds the lock, nothing else needs to be read.
     known_holder: Option<u64>,
+    /// Whether another run, as of another period or key, has started under the job's name since the newest attempt.
+    has_newer_run: bool,
     is_in_outage: bool,
     /// Until when the marker of a run that ended in an outage may still arrive.
     late_marker_until: Option<BootTime>,
@@ -136,6 +138,10 @@ impl Attempt {
         };
         watch.is_in_outage |= matches!(error, Error::Store(_));
         may_pass && client.clock().now() < since.after(standby)
+    }
+
+    pub(super) fn has_newer_run(&self) -> bool {
+        self.state().watch.has_newer_run
     }
 
     fn awaits_marker_until(&self, time: BootTime) -> bool {
@@ -250,6 +256,7 @@ impl Attempt {
         let mut state = self.state();
         let has_gap = state.reads.has_gap;
         let watch = &mut state.watch;
+        watch.has_newer_run = seen.statements.iter().any(|statement| statement.token > newest_token);
         let latest = match latest {
             Some(Found { stored, marker, .. }) if stored.end == Some(End::Succeeded) => {
                 if watch.began.is_some_and(|(since, _)| marker.age <= now.since(since)) {

@@ -150,7 +150,7 @@ async fn a_standby_runs_after_an_earlier_period_and_ends_for_a_later_one() {
     let first = run("a", Duration::ZERO, 130 * SECOND, HOUR);
     let second = run("b", MINUTE, SECOND, HOUR);
     let impatient = run("c", MINUTE, SECOND, 10 * SECOND);
-    assert_eq!(sim.until(join(join(first, second), impatient)).await, (("ran", "ran"), "held"));
+    assert_eq!(sim.until(Box::pin(join(join(first, second), impatient))).await, (("ran", "ran"), "held"));
     assert_eq!(starts.borrow()[1].duration_since(starts.borrow()[0]).unwrap(), MINUTE);
 
     // This retry is due after the next period has run.
@@ -301,4 +301,26 @@ async fn a_lease_that_the_same_client_has_kept_skips_a_job() {
     let world = World::new();
     world.client.lock("report").acquire().await.unwrap().keep();
     assert_eq!(succeed(&world.client.job("report")).await, "held");
+}
+
+#[tokio::test]
+async fn a_call_that_is_cancelled_at_any_step_does_not_count_as_a_death() {
+    let step = Duration::from_millis(10);
+    for steps in 0..12 {
+        let sim = Sim::new();
+        sim.delay(step);
+        let job = report(&sim, "a");
+        let cancelled = async {
+            tokio::select! {
+                _ = job.run(async |_| pending::<Result<(), ()>>().await) => unreachable!(),
+                () = sim.sleep(steps * step + step / 2) => {}
+            }
+        };
+        sim.until(cancelled).await;
+        assert_eq!(sim.until(succeed(&report(&sim, "b"))).await, "ran");
+        let client = sim.host("b");
+        let job = sim.until(list::read_one(&client, &World::new().config, &name("report"))).await.unwrap();
+        let reason = job.unwrap().last_failure.and_then(|run| run.reason);
+        assert_ne!(reason.as_deref(), Some("vanished"), "after {steps} steps");
+    }
 }

@@ -50,10 +50,8 @@ fn may_repeat(work: &Work<'_>, (call, success): Start<'_>, (next_call, _): Start
     let was_down = up_at > success.to;
     let written_at = up_at + if was_down { MARKER_MARGIN } else { PROMPT };
     let has_died = call.process.time_of(Fault::Kill).is_some_and(|time| time <= written_at);
-    // A cancellation lets the first request finish. A marker needs more in an outage, or if another period has its key.
-    let may_need_more = was_down || work.plan.lines.len() > 1;
-    let has_stopped =
-        call.process.time_of(Fault::Stop).is_some_and(|time| may_need_more && time <= written_at);
+    // After a cancellation, the marker is retried only for the client's timeout.
+    let has_stopped = call.process.time_of(Fault::Stop).is_some_and(|time| was_down && time <= written_at);
     // A standby that has seen the outage leaves time for a late marker, which is retried for one TTL.
     let has_seen_outage = is_for_all && next_call.process.called_at + work.plan.ttl / 2 < up_at;
     let is_awaited = work.line.standby > 0 && has_seen_outage;
