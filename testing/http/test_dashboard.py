@@ -169,6 +169,18 @@ def test_the_jobs_page_shows_the_list_of_jobs(page, serve, cli, tmp_path):
     expect(findings.locator(".name")).to_have_text(["never-ran", "failing", "late"])
 
 
+def test_attempts_and_takeovers_are_shown(page, serve):
+    server = serve()
+    job = {"once": "0 0 29 2 *", "standby": "10m", "retries": 1, "retry_delay": "5m"}
+    acquire(server, "report", ttl="1s", **job)
+    lease = server.request("POST", path_of("report"), {"ttl": LONG, **job}).json["lease"]
+    assert server.request("DELETE", f"{path_of('report')}/lease", {"succeeded": False}, {"Lease": lease}).status == 204
+    page.goto(f"{server.url}/#/jobs")
+    expect(row(page, "report", "Jobs")).to_contain_text(re.compile("attempt 2, takeover.*retrying"))
+    page.get_by_role("link", name="report").click()
+    expect(rows(page, "Runs")).to_contain_text([re.compile("failed.*attempt 2, takeover"), "vanished"])
+
+
 def test_hosts_events_and_doctor(page, serve):
     server = serve()
     page.goto(f"{server.url}/#/hosts")

@@ -5,6 +5,7 @@
 
 mod claims;
 mod default_file;
+mod dial;
 pub mod durations;
 mod failure;
 mod foreign;
@@ -26,6 +27,7 @@ pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
 pub use default_file::{Lookup, absolute_variable, default_database};
+pub use dial::connect_promptly;
 pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;

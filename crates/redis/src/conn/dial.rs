@@ -2,15 +2,14 @@
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::connect_promptly;
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{sleep, timeout};
 
 /// The byte stream of one connection.
 pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -52,29 +51,10 @@ impl fmt::Debug for Dialer {
 
 pub(crate) async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let addresses: Vec<_> = lookup_host((host, port)).await?.collect();
-    let stream = connect_promptly(&addresses).await?;
+    let stream = connect_promptly(|| TcpStream::connect(&addresses[..])).await?;
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_keepalive(&keepalive())?;
     Ok(stream)
-}
-
-/// Connects to the first address that accepts. The kernel repeats a lost SYN only after a second or more, which may be
-/// the rest of a lease, so short attempts run beside the first. On a slow link they never complete.
-async fn connect_promptly(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    const INTERVAL: Duration = Duration::from_millis(300);
-    let repeats = async {
-        sleep(INTERVAL).await;
-        loop {
-            if let Ok(result) = timeout(INTERVAL, TcpStream::connect(addresses)).await {
-                return result;
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        result = TcpStream::connect(addresses) => result,
-        result = repeats => result,
-    }
 }
 
 /// TCP keepalive for every connection. NAT gateways and load balancers may drop one after as little as 60 s of silence.

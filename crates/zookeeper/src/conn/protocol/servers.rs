@@ -1,13 +1,11 @@
 //! The servers in the URL, and the order in which a store's sessions try them.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use leasehold_core::Endpoint;
+use leasehold_core::store_support::connect_promptly;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{sleep, timeout};
 
 /// A server, or a name for several.
 #[derive(Debug)]
@@ -31,32 +29,13 @@ impl Server {
         let mut addresses: Vec<_> = lookup_host(self.endpoint.to_string()).await?.collect();
         let first = turn % addresses.len().max(1);
         addresses.rotate_left(first);
-        let stream = connect_promptly(&addresses).await?;
+        let stream = connect_promptly(|| TcpStream::connect(&addresses[..])).await?;
         stream.set_nodelay(true)?;
         Ok(stream)
     }
 
     pub(super) fn set_doubted(&self, is_doubted: bool) {
         self.is_doubted.store(is_doubted, Ordering::Relaxed);
-    }
-}
-
-/// Connects to the first address that accepts. The kernel repeats a lost SYN only after a second or more, which may be
-/// the rest of a lease, so short attempts run beside the first. On a slow link they never complete.
-async fn connect_promptly(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    const INTERVAL: Duration = Duration::from_millis(300);
-    let repeats = async {
-        sleep(INTERVAL).await;
-        loop {
-            if let Ok(result) = timeout(INTERVAL, TcpStream::connect(addresses)).await {
-                return result;
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        result = TcpStream::connect(addresses) => result,
-        result = repeats => result,
     }
 }
 
