@@ -291,10 +291,6 @@ impl Run<'_> {
         if self.cleanup(self.bookkeeper.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
-        if let Some(holder) = busy.holder.as_ref().filter(|holder| jobs::has_started_this(holder, client)) {
-            let error = jobs::unreachable_run_error(&busy.name, holder);
-            return Err(Failure { exit: exit::TEMPFAIL, ..Failure::from(&error) }.row("effect", NOT_RUN));
-        }
         let lookups = Box::pin(join(reservation::explain(client, busy), leftovers::explain(client, busy)));
         let (reservation, ended) = self.cleanup(lookups).await.unwrap_or_default();
         if reservation.is_some() {
@@ -306,6 +302,10 @@ impl Run<'_> {
                 self.plan.busy_failure(busy).also(&format!("{}   waits", self.command_with_wait()));
             failure.rows.extend(reservation.or(ended).map(|text| ("note", text)));
             return Err(self.timeout_note().into_iter().fold(failure, Failure::also));
+        }
+        if let Some(holder) = busy.holder.as_ref().filter(|holder| jobs::has_started_this(holder, client)) {
+            let error = jobs::unreachable_run_error(&busy.name, holder);
+            return Err(Failure { exit: exit::TEMPFAIL, ..Failure::from(&error) }.row("effect", NOT_RUN));
         }
         self.bookkeeper.skip(Skipped::Busy);
         if let Some(text) = reservation {

@@ -18,7 +18,6 @@ pub struct Forgotten {
 
 /// Removes the attempts at a slot and its markers, so that the job can run again. `job` has no namespace.
 pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<Forgotten> {
-    let was_done = markers::forget(client, &job.within(client.namespace())?, slot).await?;
     let mut attempts = Vec::new();
     // A key may spell out the slot of a period.
     for key in std::iter::once(None).chain(slot.constant_key().map(Some)) {
@@ -28,8 +27,13 @@ pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Re
             found => attempts.extend(found?.into_iter().filter(|found| found.relation == Relation::Same)),
         }
     }
+    let was_done = markers::forget(client, &job.within(client.namespace())?, slot).await?;
     let had_attempts = !attempts.is_empty();
     let remove = |Found { marker, .. }| client.with_ledger(Remove(marker.name, marker.key));
-    try_join_all(attempts.into_iter().map(remove)).await?;
+    try_join_all(attempts.into_iter().map(remove)).await.map_err(|error| match error {
+        // Other markers may have been removed.
+        Error::Store(error) => Error::from((*error).unknown()),
+        error => error,
+    })?;
     Ok(Forgotten { was_done, had_attempts })
 }
