@@ -449,8 +449,9 @@ mod tests {
             record(1, RecordKind::Run, &run("vanished", 7), 90),
             record(2, RecordKind::Run, &run("ok", 8), 80),
         ];
-        let shown =
-            |all: &[_]| Vec::from_iter(runs(all, &[], 0).iter().map(|run| (run.outcome_text(), run.attempt)));
+        let shown = |all: &[_]| {
+            Vec::from_iter(runs(all, &[], 100_000_000).iter().map(|run| (run.outcome_text(), run.attempt)))
+        };
         assert_eq!(shown(&all), [("vanished".to_owned(), Some(1)), ("ok".to_owned(), Some(2))]);
         all.push(record(3, RecordKind::Run, &run("lost", 7), 70));
         assert_eq!(shown(&all), [("ok".to_owned(), Some(2)), ("lost".to_owned(), Some(1))]);

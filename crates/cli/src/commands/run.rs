@@ -32,7 +32,6 @@ Examples:
   leasehold run deploy:prod --wait 5m -- ./deploy.sh  wait up to 5 minutes for the lock
   leasehold run stock --busy fail -- ./stock.sh       exit 75 if another server holds the lock
   leasehold run report --once daily -- ./report.sh    once a day, on the first server to try
-  leasehold run report --once daily --standby 2h -- ./report.sh   and take over if that one dies
   leasehold run smtp --slots 5 -w 10m -- ./send.sh    five at once, the others wait
 
 If the lease cannot be renewed, the command gets TERM, then KILL, before it expires (exit 79).

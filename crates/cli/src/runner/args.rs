@@ -43,7 +43,7 @@ pub(crate) struct RunArgs {
     #[arg(long, help_heading = "Failure handling", value_name = "stop|kill|ignore", hide_short_help = true, value_parser = OnLost::from_str)]
     pub(crate) on_lost: Option<OnLost>,
     /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
-    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", hide_short_help = true, value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
     /// Time between TERM and KILL when leasehold itself gets TERM; the lease is renewed meanwhile [default: --grace]
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", hide_short_help = true, value_parser = parse_duration)]

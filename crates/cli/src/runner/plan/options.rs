@@ -41,10 +41,10 @@ pub(crate) struct OptionArgs {
     /// Warn, even on skips, if no run has succeeded for this long
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_limit)]
     pub(crate) overdue: Option<Duration>,
-    /// Stay up to this long, and take over if the run in progress dies; needs --once
+    /// With --once: stay this long, and take over if the holder dies
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) standby: Option<Duration>,
-    /// Start a failed job again up to N times, on all hosts together; needs --once
+    /// With --once: retry a failure N times, on all hosts together
     #[arg(long, help_heading = "Failure handling", value_name = "N", value_parser = parse_retries)]
     pub(crate) retries: Option<u32>,
     /// The delay before the first retry, which then doubles [default: 1m]

@@ -17,8 +17,10 @@ fn run_samples(page: &str) {
     assert!(!samples.is_empty(), "{page} has no sample");
     for sample in samples {
         let fixture = Fixture::sqlite();
-        symlink(binary(), fixture.path("leasehold")).unwrap();
-        let script = format!("PATH=$HOME:$PATH\n{sample}");
+        // `run` keeps its sockets in the directory `leasehold`.
+        std::fs::create_dir(fixture.path("bin")).unwrap();
+        symlink(binary(), fixture.path("bin/leasehold")).unwrap();
+        let script = format!("PATH=$HOME/bin:$PATH\n{sample}");
         let finished = Process::spawn(fixture.command("bash").args(["-ec", &script])).wait();
         assert_eq!(finished.code, Some(0), "{page}:\n{sample}{finished:?}");
     }
