@@ -134,10 +134,15 @@ class Scene:
         if not self._store.has("queue"):
             self.await_waiter()
             return call
-        [first] = until(lambda: self.state().waiters)
-        # Only a renewal of its entry shows that the caller has received the store's response.
-        until(lambda: any(now.age + now.left > first.age + first.left + 0.1 for now in self.state().waiters))
+        # Only a renewal of its entry shows that the caller has received a response. The first change may be a repeat of
+        # a request that got none in time.
+        self._await_renewed_waiter()
+        self._await_renewed_waiter()
         return call
+
+    def _await_renewed_waiter(self) -> None:
+        [first] = until(lambda: self.state().waiters)
+        until(lambda: any(now.age + now.left > first.age + first.left + 0.1 for now in self.state().waiters))
 
     def await_waiter(self) -> None:
         """Waits until the front end is in the queue. Without one, until it has kept sending requests for a while."""

@@ -5,6 +5,7 @@ import time
 from front_ends import HTTP, LIBRARIES, Ending, Kind
 from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, Differs, row
 from scene import Scene, finish
+from support import until
 
 import leasehold
 
@@ -217,7 +218,8 @@ def key_overdue(scene: Scene) -> object:
     scene.hold()
     time.sleep(1.1)
     run_with(scene, 'overdue = "1s"')
-    return "LH0051" in scene.messages()
+    # Python logs on a thread of its own, which may be behind the call.
+    return until(lambda: "LH0051" in scene.messages())
 
 
 @row(([], "ok"))
