@@ -80,14 +80,19 @@ macro_rules! define_failure {
                     None => None,
                 };
                 let result = attempt(login.as_ref().map(|(login, _)| login.password.clone())).await;
-                result.map_err(|failure| {
-                    let refused = login.filter(|_| failure.kind == Denied);
-                    let Some(reason) = refused.and_then(|(login, secret)| login.refused(secret)) else {
-                        return failure;
-                    };
-                    let message = format!("{reason}; with the previous password: {}", failure.message);
-                    Self::new(Unavailable, message).help(reason.help())
-                })
+                let Some((login, secret)) = login else { return result };
+                match result {
+                    Ok(opened) => {
+                        login.accepted(secret);
+                        Ok(opened)
+                    }
+                    Err(failure) if failure.kind == Denied => {
+                        let Some(reason) = login.refused(secret) else { return Err(failure) };
+                        let message = format!("{reason}; with the previous password: {}", failure.message);
+                        Err(Self::new(Unavailable, message).help(reason.help()))
+                    }
+                    Err(failure) => Err(failure),
+                }
             }
 
             /// Sets the error code.

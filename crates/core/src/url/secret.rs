@@ -149,22 +149,36 @@ impl Login {
                 } else {
                     fetcher.refresh().await;
                 }
-                let Self { password, stale } = fetcher.login()?;
-                Ok(Self { password, stale: stale.or(fetcher.record_use()) })
+                fetcher.login()
             }
         }
+    }
+
+    /// Records that a server accepted this login to `secret`.
+    pub fn accepted(self, secret: &Secret) {
+        self.update(secret, |state| state.standing = Standing::Accepted);
     }
 
     /// Records that the server refused this login to `secret`. Returns the reason if the password may have
     /// been out of date, in which case a later attempt may succeed.
     #[must_use]
     pub fn refused(self, secret: &Secret) -> Option<UrlError> {
-        if let Some(Source::Fetched(fetcher)) = &secret.source {
-            fetcher
-                .state
-                .send_modify(|state| (state.fetched_at, state.refused) = (None, Some(self.password)));
-        }
+        self.update(secret, |state| {
+            let is_final = self.stale.is_none() || state.standing == Standing::Refused;
+            state.standing = if is_final { Standing::Refused } else { Standing::Outdated };
+            state.fetched_at = None;
+        });
         self.stale
+    }
+
+    /// Changes the state of a fetched secret, unless it has another value by now.
+    fn update(&self, secret: &Secret, change: impl FnOnce(&mut State)) {
+        let Some(Source::Fetched(fetcher)) = &secret.source else { return };
+        fetcher.state.send_modify(|state| {
+            if state.value.as_ref() == Some(&self.password) {
+                change(state);
+            }
+        });
     }
 }
 
@@ -185,10 +199,22 @@ struct State {
     fetched_at: Option<BootTime>,
     /// The error of the latest fetch.
     error: Option<UrlError>,
-    /// Whether a login has used the result of that fetch.
-    is_used: bool,
-    /// The value that a server refused last.
-    refused: Option<Secret>,
+    standing: Standing,
+    /// Whether `value` replaced one that a server had refused.
+    follows_refusal: bool,
+}
+
+/// What servers have made of a fetched value. An attempt that reaches no server changes nothing.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Standing {
+    #[default]
+    Untried,
+    Accepted,
+    /// It was refused when the source may have had a newer one.
+    Outdated,
+    /// It was refused although it was current, or it replaced a refused value and has yet to be accepted. Another fetch
+    /// is then no reason to hope, so a refusal is final.
+    Refused,
 }
 
 impl Fetcher {
@@ -199,20 +225,17 @@ impl Fetcher {
     fn login(&self) -> Result<Login, UrlError> {
         let state = self.state.borrow();
         let running = || UrlError::new(format!("{} is still running", self.name), "try again");
-        let stale = state.error.clone().or_else(|| state.is_running.then(running));
-        match state.value.clone() {
-            Some(password) => Ok(Login { password, stale }),
-            None => Err(stale.unwrap_or_else(running)),
-        }
-    }
-
-    /// Returns a reason for doubt if the value is being reused, because it may have been rotated since its fetch.
-    fn record_use(&self) -> Option<UrlError> {
-        let mut is_reused = false;
-        self.state.send_modify(|state| {
-            is_reused = std::mem::replace(&mut state.is_used, true) && state.value != state.refused;
-        });
-        is_reused.then(|| UrlError::new(format!("{} may have a newer password", self.name), "try again"))
+        let unfinished = state.error.clone().or_else(|| state.is_running.then(running));
+        let Some(password) = state.value.clone() else { return Err(unfinished.unwrap_or_else(running)) };
+        let stale = match state.standing {
+            Standing::Refused => None,
+            // The value is being reused, and may have been rotated since it worked.
+            Standing::Accepted if !state.follows_refusal => unfinished.or_else(|| {
+                Some(UrlError::new(format!("{} may have a newer password", self.name), "try again"))
+            }),
+            Standing::Untried | Standing::Accepted | Standing::Outdated => unfinished,
+        };
+        Ok(Login { password, stale })
     }
 
     /// Starts a fetch unless one is running or has just succeeded, and waits for it.
@@ -260,11 +283,19 @@ fn fetch_within(name: &str, limit: Duration, fetch: Arc<Fetch>) -> Result<Secret
 fn finish(state: &watch::Sender<State>, result: Result<Secret, UrlError>) {
     state.send_modify(|state| match result {
         Ok(value) => {
-            let fetched_at = Some(Clock::system().now());
-            *state =
-                State { value: Some(value), fetched_at, refused: state.refused.take(), ..State::default() };
+            let follows_refusal = matches!(state.standing, Standing::Outdated | Standing::Refused);
+            *state = State {
+                value: Some(value),
+                fetched_at: Some(Clock::system().now()),
+                standing: if follows_refusal { Standing::Refused } else { Standing::Untried },
+                follows_refusal,
+                ..State::default()
+            };
         }
-        Err(error) => (state.is_running, state.error) = (false, Some(error)),
+        Err(error) => {
+            state.is_running = false;
+            state.error = Some(error);
+        }
     });
 }
 
@@ -309,13 +340,28 @@ mod tests {
         assert_eq!(refused(&secret, LONG).await, ("piped".to_owned(), None));
     }
 
-    #[tokio::test]
-    async fn slow_fetch_serves_a_later_login() {
+    /// Returns a secret with the value "first", and a sender of the values that its later fetches wait for.
+    async fn fed_secret() -> (Secret, mpsc::Sender<&'static str>) {
         let (values, source) = mpsc::channel::<&str>();
         let source = Mutex::new(source);
-        let secret = fetched_secret("it", LONG, move || Ok(source.lock().unwrap().recv().unwrap().into()));
+        let fetch = move || Ok(source.lock().unwrap().recv().unwrap_or_default().into());
+        let secret = fetched_secret("it", LONG, fetch);
         values.send("first").unwrap();
         load_secret(&secret).await.unwrap();
+        keep_recent(&secret);
+        (secret, values)
+    }
+
+    /// Keeps the value from being fetched again, however slowly the test runs.
+    fn keep_recent(secret: &Secret) {
+        let Some(Source::Fetched(fetcher)) = &secret.source else { panic!("it is fetched") };
+        fetcher.state.send_modify(|state| state.fetched_at = Some(Clock::system().now().after(LONG)));
+    }
+
+    #[tokio::test]
+    async fn slow_fetch_serves_a_later_login() {
+        let (secret, values) = fed_secret().await;
+        Login::current(&secret, LONG).await.unwrap().accepted(&secret);
         assert_eq!(refused(&secret, Duration::ZERO).await.0, "first");
         let stale = Some("it is still running".to_owned());
         assert_eq!(refused(&secret, Duration::ZERO).await, ("first".to_owned(), stale));
@@ -324,14 +370,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusal_of_a_reused_value_is_final_only_the_second_time() {
-        let secret = fetched_secret("it", LONG, || Ok(b"old".to_vec()));
-        let Some(Source::Fetched(fetcher)) = &secret.source else { panic!("it is fetched") };
+    async fn attempt_at_a_dead_address_leaves_a_refusal_final() {
+        let (secret, _values) = fed_secret().await;
+        drop(Login::current(&secret, LONG).await.unwrap());
+        assert_eq!(refused(&secret, LONG).await, ("first".to_owned(), None));
+    }
+
+    #[tokio::test]
+    async fn slow_fetch_does_not_excuse_a_refused_value() {
+        let (secret, _values) = fed_secret().await;
+        for _ in 0..2 {
+            assert_eq!(refused(&secret, Duration::ZERO).await, ("first".to_owned(), None));
+        }
+    }
+
+    #[tokio::test]
+    async fn refusal_of_an_accepted_value_is_final_only_the_second_time() {
+        let (secret, values) = fed_secret().await;
         for expected in [Some("it may have a newer password".to_owned()), None] {
-            Login::current(&secret, LONG).await.unwrap();
-            // The value stays recent, however slowly this runs.
-            fetcher.state.send_modify(|state| state.fetched_at = Some(Clock::system().now().after(LONG)));
+            Login::current(&secret, LONG).await.unwrap().accepted(&secret);
+            keep_recent(&secret);
             assert_eq!(refused(&secret, LONG).await.1, expected);
+            values.send("second").unwrap();
         }
     }
 
