@@ -1,11 +1,16 @@
 //! The record adapter: clients that change one document by conditional writes.
 //!
 //! A client may decide on an outdated copy, any write may arrive late or lose its reply, and an idle document may be
-//! deleted. Without a store clock, a client ends a lease only after watching it for a whole TTL.
+//! deleted. Without a store clock, a client ends a lease after watching it for a whole TTL, or if the [coarse
+//! clocks](clocks) agree that it is long over.
+
+mod clocks;
 
 use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
+
+use self::clocks::Clocks;
 
 const CLIENTS: usize = 2;
 const TTL: u8 = 2;
@@ -21,6 +26,37 @@ pub const TAKEN_OVER: &str = "an expired lease is taken over";
 pub const FOUND_BY_REPEAT: &str = "a repeat finds a grant whose reply was lost";
 /// A lock is granted after its document was deleted.
 pub const GRANTED_AFTER_DELETION: &str = "a lock is granted after a deletion";
+
+/// A client takes over a lease that it has not watched.
+pub const TAKEN_BY_CLOCKS: &str = "a lease is taken over by the clocks alone";
+/// A client gets a lock that was deleted under its holder.
+pub const TAKEN_AFTER_REMOVAL: &str = "a lock is taken after its removal under a holder";
+
+/// What ends a lease. Without the store's clock, tokens are its revisions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Timing {
+    /// The store's clock.
+    StoreClock,
+    /// A client's watch. An administrator may also remove a held lock, once both clients have seen its holder.
+    Observed,
+    /// A client's watch, or wall clocks with a margin.
+    CoarseClock,
+}
+
+impl Timing {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::StoreClock, Self::Observed, Self::CoarseClock];
+
+    /// Returns what a random walk must reach, besides what it reaches with any timing.
+    #[must_use]
+    pub fn situations(self) -> &'static [&'static str] {
+        match self {
+            Self::StoreClock => &[],
+            Self::Observed => &[TAKEN_AFTER_REMOVAL],
+            Self::CoarseClock => &[TAKEN_BY_CLOCKS],
+        }
+    }
+}
 
 /// A broken variant of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,11 +75,23 @@ pub enum Mutant {
     RepeatWithoutRenewal,
     /// With a store clock, a document is deleted as soon as it is free.
     EarlyDeletion,
+    /// A lock that was removed under its holder is free at once.
+    RemovalIgnored,
+    /// Coarse clocks end a lease without a margin.
+    NoMargin,
+    /// They count only from the holder's time of renewal.
+    StampIgnored,
+    /// They count only from the store's stamp.
+    RenewTimeIgnored,
+    /// Only the client's clock tells the present time.
+    DateIgnored,
+    /// Only the store's does.
+    OwnClockIgnored,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 13] = [
         Self::VersionRepeats,
         Self::GrantByCreate,
         Self::ReleaseWithoutWrite,
@@ -51,14 +99,20 @@ impl Mutant {
         Self::RenewalUnnoticed,
         Self::RepeatWithoutRenewal,
         Self::EarlyDeletion,
+        Self::RemovalIgnored,
+        Self::NoMargin,
+        Self::StampIgnored,
+        Self::RenewTimeIgnored,
+        Self::DateIgnored,
+        Self::OwnClockIgnored,
     ];
 }
 
 /// The model.
 #[derive(Debug, Clone, Copy)]
 pub struct Adapter {
-    /// Whether the store has a clock. Without one, tokens are its revisions.
-    pub has_clock: bool,
+    /// What ends a lease.
+    pub timing: Timing,
     /// The injected bug.
     pub mutant: Option<Mutant>,
 }
@@ -77,6 +131,8 @@ struct Document {
     holder: Option<Holder>,
     last_token: u8,
     written: u8,
+    /// When the store executed the write. Only coarse clocks use it.
+    stamp: u8,
     is_spent: [bool; CLIENTS],
 }
 
@@ -108,6 +164,8 @@ struct Client {
     copy: Option<Document>,
     /// The holder and its renewals, and when this client first saw them.
     watch: Option<((usize, u8), u8)>,
+    /// When this client found that the lock was removed under its holder.
+    missed: Option<u8>,
     writes: u8,
     is_awaiting_reply: bool,
 }
@@ -116,6 +174,7 @@ struct Client {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct World {
     now: u8,
+    clocks: Clocks,
     revision: u8,
     document: Option<Document>,
     clients: [Client; CLIENTS],
@@ -123,6 +182,7 @@ pub struct World {
     highest_token: u8,
     has_token_fallen: bool,
     was_deleted: bool,
+    was_removed: bool,
     reached: BTreeSet<&'static str>,
 }
 
@@ -143,13 +203,28 @@ pub enum Event {
     Abandon(usize),
     /// A sweep deletes the document.
     Delete,
+    /// An administrator deletes it under its holder.
+    Remove,
 }
 
 impl Adapter {
     /// Returns the configuration in which a mutant shows.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        Self { has_clock: mutant == Mutant::EarlyDeletion, mutant: Some(mutant) }
+        let timing = match mutant {
+            Mutant::EarlyDeletion => Timing::StoreClock,
+            Mutant::NoMargin
+            | Mutant::StampIgnored
+            | Mutant::RenewTimeIgnored
+            | Mutant::DateIgnored
+            | Mutant::OwnClockIgnored => Timing::CoarseClock,
+            _ => Timing::Observed,
+        };
+        Self { timing, mutant: Some(mutant) }
+    }
+
+    fn has_clock(self) -> bool {
+        self.timing == Timing::StoreClock
     }
 
     fn is(self, mutant: Mutant) -> bool {
@@ -157,20 +232,26 @@ impl Adapter {
     }
 
     fn has_expired(self, world: &World, client: usize, holder: Holder) -> bool {
-        if self.has_clock {
+        if self.has_clock() {
             return world.now >= holder.until;
         }
         if self.is(Mutant::TrustsWallClock) {
             // The second client's wall clock is ahead.
             return world.now + u8::from(client == 1) >= holder.until;
         }
-        world.clients[client].watch.is_some_and(|(_, since)| world.now >= since + TTL)
+        let stamp = world.clients[client].copy.map_or(0, |copy| copy.stamp);
+        let is_long_over = self.timing == Timing::CoarseClock
+            && world.clocks.is_long_over(world.now, stamp, holder.until - TTL, self.mutant);
+        is_long_over || world.has_watched(client)
     }
 
     fn see(self, world: &mut World, client: usize) {
         let renewals = |holder: Holder| if self.is(Mutant::RenewalUnnoticed) { 0 } else { holder.renewals };
         let seen = world.document.and_then(|it| it.holder).map(|holder| (holder.client, renewals(holder)));
         let me = &mut world.clients[client];
+        if world.was_removed && world.document.is_none() && me.watch.is_some() {
+            me.missed = Some(world.now);
+        }
         me.copy = world.document;
         me.watch =
             seen.map(|seen| me.watch.filter(|(earlier, _)| *earlier == seen).unwrap_or((seen, world.now)));
@@ -184,13 +265,14 @@ impl Adapter {
         expired.into_iter().for_each(|holder| next.is_spent[holder.client] = true);
         let is_mine = next.holder.is_some_and(|holder| holder.client == client);
         let holding = Phase::Holding { until: now + TTL };
+        let awaits_orphan = me.missed.is_some_and(|at| now < at + TTL) && !self.is(Mutant::RemovalIgnored);
         let then = match (me.phase, &mut next.holder) {
             (Phase::Releasing, _) => {
                 next.holder.take_if(|_| is_mine);
                 next.is_spent[client] = true;
                 Phase::Ended
             }
-            (Phase::Claiming, Some(holder)) if is_mine && self.has_clock => {
+            (Phase::Claiming, Some(holder)) if is_mine && self.has_clock() => {
                 world.reached.insert(FOUND_BY_REPEAT);
                 Phase::Holding { until: holder.until }
             }
@@ -200,17 +282,20 @@ impl Adapter {
                 (holder.renewals, holder.until) = (holder.renewals + 1, now + TTL);
                 holding
             }
-            (Phase::Claiming, None) if next.is_spent[client] => return None,
+            (Phase::Claiming, None) if next.is_spent[client] || awaits_orphan => return None,
             (Phase::Claiming, None)
-                if me.copy.is_none() && !self.has_clock && !self.is(Mutant::GrantByCreate) =>
+                if me.copy.is_none() && !self.has_clock() && !self.is(Mutant::GrantByCreate) =>
             {
                 Phase::Claiming
             }
             (Phase::Claiming, None) => {
-                let floor = if self.has_clock { now * TOKENS_PER_TICK + 1 } else { next.version };
+                let floor = if self.has_clock() { now * TOKENS_PER_TICK + 1 } else { next.version };
                 next.last_token = floor.max(next.last_token + 1);
                 next.holder = Some(Holder { client, token: next.last_token, renewals: 0, until: now + TTL });
                 world.reached.extend(expired.map(|_| TAKEN_OVER));
+                let is_unwatched = self.timing == Timing::CoarseClock && !world.has_watched(client);
+                world.reached.extend((expired.is_some() && is_unwatched).then_some(TAKEN_BY_CLOCKS));
+                world.reached.extend(me.missed.map(|_| TAKEN_AFTER_REMOVAL));
                 holding
             }
             _ => return None,
@@ -229,11 +314,12 @@ impl Adapter {
         world.revision += 1;
         let own_count = write.previous.unwrap_or(0) + 1;
         let version = if self.is(Mutant::VersionRepeats) { own_count } else { world.revision };
-        world.document = Some(Document { version, ..write.document });
+        let stamp = if self.timing == Timing::CoarseClock { world.now } else { 0 };
+        world.document = Some(Document { version, stamp, ..write.document });
         let holder_of = |document: Document| document.holder.map(|holder| (holder.client, holder.token));
         if let Some(holder) = write.document.holder
             && holder_of(write.document) != before.and_then(holder_of)
-            && (!self.has_clock || holder.until > world.now)
+            && (!self.has_clock() || holder.until > world.now)
         {
             world.has_token_fallen |= holder.token <= world.highest_token;
             world.highest_token = holder.token;
@@ -250,7 +336,20 @@ impl Adapter {
             |document: Document| world.now >= document.written + TTL || self.is(Mutant::EarlyDeletion);
         world
             .document
-            .is_some_and(|document| document.holder.is_none() && (!self.has_clock || is_old(document)))
+            .is_some_and(|document| document.holder.is_none() && (!self.has_clock() || is_old(document)))
+    }
+}
+
+impl World {
+    fn has_watched(&self, client: usize) -> bool {
+        self.clients[client].watch.is_some_and(|(_, since)| self.now >= since + TTL)
+    }
+
+    /// A client that has never seen the holder cannot know of it, and neither can one that a late write has misled.
+    fn may_remove(&self) -> bool {
+        let is_held = self.document.is_some_and(|document| document.holder.is_some());
+        let is_seen = self.clients.iter().all(|client| client.watch.is_some());
+        is_held && is_seen && self.in_flight.is_empty() && !self.was_removed
     }
 }
 
@@ -259,7 +358,10 @@ impl Model for Adapter {
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
-        vec![World::default()]
+        match self.timing {
+            Timing::CoarseClock => Clocks::all().map(|clocks| World { clocks, ..World::default() }).collect(),
+            Timing::StoreClock | Timing::Observed => vec![World::default()],
+        }
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
@@ -268,6 +370,9 @@ impl Model for Adapter {
         let is_watched = world.clients.iter().any(|client| client.watch.is_some());
         events.extend((world.now < LAST_TICK && (is_watched || !is_calm)).then_some(Event::Tick));
         events.extend((self.may_delete(world) && !is_calm).then_some(Event::Delete));
+        let has_removals =
+            self.timing == Timing::Observed && self.mutant.is_none_or(|it| it == Mutant::RemovalIgnored);
+        events.extend((has_removals && world.may_remove()).then_some(Event::Remove));
         events.extend(world.in_flight.iter().copied().map(Event::Apply));
         for (index, client) in world.clients.iter().enumerate().filter(|(_, it)| it.phase != Phase::Ended) {
             if client.is_awaiting_reply {
@@ -309,6 +414,10 @@ impl Model for Adapter {
             Event::GiveUp(client) => world.clients[client].is_awaiting_reply = false,
             Event::Abandon(client) => world.clients[client].phase = Phase::Releasing,
             Event::Delete => (world.document, world.was_deleted) = (None, true),
+            Event::Remove => {
+                world.document = None;
+                world.was_removed = true;
+            }
         }
         Some(world)
     }
@@ -323,11 +432,15 @@ impl Model for Adapter {
             Property::always("tokens rise", |_, world: &World| !world.has_token_fallen),
             Property::always("a released claim holds nothing", |model: &Self, world: &World| {
                 let holder = world.document.and_then(|document| document.holder);
-                let holder = holder.filter(|holder| !model.has_clock || holder.until > world.now);
+                let holder = holder.filter(|holder| !model.has_clock() || holder.until > world.now);
                 holder.is_none_or(|holder| world.clients[holder.client].phase != Phase::Ended)
             }),
             Property::sometimes(TAKEN_OVER, |_, world: &World| world.reached.contains(TAKEN_OVER)),
             Property::sometimes(FOUND_BY_REPEAT, |_, world: &World| world.reached.contains(FOUND_BY_REPEAT)),
+            Property::sometimes(TAKEN_BY_CLOCKS, |_, world: &World| world.reached.contains(TAKEN_BY_CLOCKS)),
+            Property::sometimes(TAKEN_AFTER_REMOVAL, |_, world: &World| {
+                world.reached.contains(TAKEN_AFTER_REMOVAL)
+            }),
             Property::sometimes(GRANTED_AFTER_DELETION, |_, world: &World| {
                 world.reached.contains(GRANTED_AFTER_DELETION)
             }),

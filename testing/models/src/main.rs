@@ -142,13 +142,18 @@ fn check_table(budget: &Budget) -> bool {
 }
 
 fn check_adapter(budget: &Budget) -> bool {
-    let required = [adapter::TAKEN_OVER, adapter::FOUND_BY_REPEAT, adapter::GRANTED_AFTER_DELETION];
+    let common = [adapter::TAKEN_OVER, adapter::FOUND_BY_REPEAT, adapter::GRANTED_AFTER_DELETION];
     let mut passed = true;
-    for (has_clock, about) in [(true, "two clients and the store's clock"), (false, "two clients that watch")]
-    {
-        passed &= budget.search("adapter", about, Adapter { has_clock, mutant: None });
+    for timing in adapter::Timing::ALL {
+        let about = match timing {
+            adapter::Timing::StoreClock => "two clients and the store's clock",
+            adapter::Timing::Observed => "two clients that watch",
+            adapter::Timing::CoarseClock => "two clients and coarse clocks",
+        };
+        let model = Adapter { timing, mutant: None };
+        passed &= budget.search("adapter", about, model);
         passed &=
-            budget.walk("adapter", "the same, at random", Adapter { has_clock, mutant: None }, &required);
+            budget.walk("adapter", "the same, at random", model, &[&common, timing.situations()].concat());
     }
     for mutant in adapter::Mutant::ALL {
         passed &= budget.detects(mutant, Adapter::for_mutant(mutant));
