@@ -1,12 +1,13 @@
 //! Each server store as it is run in production, and the ways in which it makes life hard for a client.
 //!
-//! To add a store, implement [`Deployment`], and [`Redundant`] and [`Limited`] if they apply. Then list it in
+//! To add a store, implement [`Deployment`], and the other traits that apply. Then list it in
 //! `tests/integration/hard_conditions.rs`.
 
-mod adapters;
-mod consensus;
-mod redis;
-mod sql;
+pub mod consensus;
+pub mod kubernetes;
+pub mod mongodb;
+pub mod redis;
+pub mod sql;
 
 use std::any::Any;
 use std::io;
@@ -15,8 +16,9 @@ use std::path::Path;
 
 use async_trait::async_trait;
 
-pub use self::adapters::{Kubernetes, MongoDb};
 pub use self::consensus::{Etcd, ZooKeeper};
+pub use self::kubernetes::Kubernetes;
+pub use self::mongodb::MongoDb;
 pub use self::redis::{Cluster, Redis, Redlock, Sentinel};
 pub use self::sql::{Sql, TwoRoutes};
 use crate::BoxError;
@@ -38,6 +40,27 @@ pub trait Deployment {
     fn url_with_login(&self, addresses: &[SocketAddr], password_file: &Path) -> String {
         let url = self.url(&addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(","));
         format!("{url}{}password_file={}", if url.contains('?') { '&' } else { '?' }, password_file.display())
+    }
+
+    /// Returns the URL for a client that runs a program, which prints the password. Only a Kubernetes URL can name the
+    /// program, so the suite gives it to other clients as their `password_command` or password callback.
+    fn url_with_login_program(&self, addresses: &[SocketAddr], _program: &Path) -> String {
+        self.url(&addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(","))
+    }
+
+    /// Returns the addresses for a client whose first one is `dead`. A store that takes one address returns its own.
+    fn behind_dead_address(&self, dead: SocketAddr) -> Vec<SocketAddr> {
+        let mut addresses = self.addresses();
+        if addresses.len() > 1 {
+            addresses.remove(0);
+        }
+        addresses.insert(0, dead);
+        addresses
+    }
+
+    /// Returns the URL option that the store's page prescribes for requests of 2 s, if it needs one.
+    fn option_for_slow_server(&self) -> Option<&'static str> {
+        None
     }
 
     /// Sets the user's password and ends its logins, even if the password is the same.
@@ -103,6 +126,33 @@ pub trait Limited: Deployment {
     ///
     /// Fails if they still accept one.
     async fn fill(&self) -> Result<Box<dyn Any>, BoxError>;
+}
+
+/// A store whose primary or leader an operator can move.
+pub trait Switchable: Deployment {
+    /// Makes a planned switchover by the vendor's procedure, and waits until the new primary serves. The old one stays up.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a server does not respond, or if the old primary does not follow the new one.
+    fn switch_over(&mut self) -> io::Result<()>;
+}
+
+/// A store that can run out of memory, disk space or quota.
+pub trait Exhaustible: Deployment {
+    /// Makes the store refuse new data.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it still accepts some.
+    fn exhaust(&mut self) -> io::Result<()>;
+
+    /// Gives it room again.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a server does not respond.
+    fn make_room(&mut self) -> io::Result<()>;
 }
 
 fn proxies_for(targets: Vec<SocketAddr>) -> io::Result<Vec<Proxy>> {

@@ -1,37 +1,18 @@
-//! Kubernetes and MongoDB in production.
+//! MongoDB in production.
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use leasehold::config::DEFAULT_TTL;
-use serde_json::json;
 
 use super::{Deployment, Failure, PASSWORD, Redundant, Role, addresses_of, fail_process};
+use crate::servers::StartError;
 use crate::servers::mongodb::{self, DATABASE, doc};
-use crate::servers::{StartError, kubernetes};
-
-/// An API server. The password is a token, which the clients' kubeconfig names the file of.
-#[derive(Debug)]
-pub struct Kubernetes(kubernetes::Kubernetes);
 
 /// A replica set with the default timeouts.
 #[derive(Debug)]
 pub struct MongoDb(mongodb::MongoDb);
-
-impl Kubernetes {
-    /// Starts the servers.
-    ///
-    /// # Errors
-    ///
-    /// Fails if they are not installed or do not start.
-    pub fn start() -> Result<Self, StartError> {
-        let mut cluster = kubernetes::Kubernetes::start()?;
-        cluster.set_static_token(PASSWORD)?;
-        Ok(Self(cluster))
-    }
-}
 
 impl MongoDb {
     /// Starts the members.
@@ -44,25 +25,6 @@ impl MongoDb {
             Self(mongodb::MongoDb::start(mongodb::Config { members, ..mongodb::Config::default() })?);
         this.set_password(PASSWORD)?;
         Ok(this)
-    }
-}
-
-impl Deployment for Kubernetes {
-    fn addresses(&self) -> Vec<SocketAddr> {
-        vec![self.0.api.address()]
-    }
-
-    fn url(&self, _addresses: &str) -> String {
-        format!("kubernetes://{}", kubernetes::NAMESPACE)
-    }
-
-    fn url_with_login(&self, addresses: &[SocketAddr], password_file: &Path) -> String {
-        self.0.url_as(kubernetes::NAMESPACE, addresses[0], &json!({"tokenFile": password_file}))
-    }
-
-    /// Restarts the server.
-    fn set_password(&mut self, password: &str) -> io::Result<()> {
-        self.0.set_static_token(password).map_err(io::Error::other)
     }
 }
 

@@ -1,0 +1,7 @@
+//! The cases of Kubernetes. It does not limit its connections, and a client knows one address of the API servers.
+
+use leasehold_harness::servers::production::kubernetes::Kubernetes;
+
+use super::{cases, or_skip};
+
+store!(api_server: Kubernetes::start());
