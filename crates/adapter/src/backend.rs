@@ -1,5 +1,7 @@
 //! What a database must provide.
 
+mod query;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use leasehold_core::{Check, LockName, ServerTime, StoreErrorKind, Wake};
 
+pub use self::query::{Page, Query};
 use crate::error::{Failure, Result};
 
 /// A database and the settings for reaching it. It is displayed as the store's name, which must have no secret.
@@ -68,8 +71,14 @@ pub trait Connection: Send + Sync + 'static {
     }
 
     /// Returns a version's number, which is positive and rises with each write, also across a deletion. With
-    /// [`Timing::Observed`] it is the source of tokens, and so is required.
+    /// [`Timing::Observed`] and [`Timing::CoarseClock`] it is the source of tokens, and so is required.
     fn revision(_version: &Self::Version) -> Option<u64> {
+        None
+    }
+
+    /// Returns when the database wrote a version, by the clock of [`Read::now`]. With [`Timing::CoarseClock`], a lease
+    /// that is long past this time has ended. The default is `None`, and such a lease has to be watched.
+    fn stamp(_version: &Self::Version) -> Option<ServerTime> {
         None
     }
 
@@ -99,6 +108,20 @@ pub enum Timing {
     /// A client's own watch: it ends a lease after seeing it unrenewed for a whole TTL. Locks are exclusive, and there is
     /// no queue. The reported time may be off by a second or two. It dates cooldowns, markers and history.
     Observed,
+    /// Like `Observed`, but a new client need not watch a lease that is long over. It has ended once its TTL and
+    /// [`Profile::margin`] have passed since both its [stamp](Connection::stamp) and its holder's time of renewal, by both the
+    /// database's clock and the client's.
+    CoarseClock,
+}
+
+impl Timing {
+    /// Returns whether clients end leases, because the database cannot.
+    pub(crate) const fn is_observed(self) -> bool {
+        match self {
+            Self::StoreClock => false,
+            Self::Observed | Self::CoarseClock => true,
+        }
+    }
 }
 
 /// The properties of a database.
@@ -114,8 +137,13 @@ pub struct Profile {
     pub has_refresh: bool,
     /// The longest text of a document, less a few kilobytes for releases. The default is 1 MiB.
     pub max_bytes: usize,
-    /// The timeout of one request. The default is 1.5 s. It grows on a slow link.
+    /// How long a request may take before its connection is suspected. The default is 1.5 s. It grows on a slow link.
     pub timeout: Duration,
+    /// How long a request may take if the database is slow for a new connection too. The default is 20 s. With zero, a
+    /// request fails at its `timeout`.
+    pub patience: Duration,
+    /// With [`Timing::CoarseClock`], how far the clocks may be wrong together. The default is 30 s.
+    pub margin: Duration,
 }
 
 impl Profile {
@@ -128,6 +156,8 @@ impl Profile {
             has_refresh: false,
             max_bytes: 1 << 20,
             timeout: Duration::from_millis(1500),
+            patience: Duration::from_secs(20),
+            margin: Duration::from_secs(30),
         }
     }
 }
@@ -172,6 +202,11 @@ impl Key {
     pub(crate) fn of(kind: Kind, name: &LockName) -> Self {
         Self { kind, name: name.to_string() }
     }
+
+    /// Returns a key for a read that only has to get a response.
+    pub(crate) fn probe() -> Self {
+        Self { kind: Kind::Lock, name: "leasehold-doctor".to_owned() }
+    }
 }
 
 /// A stored document.
@@ -181,7 +216,7 @@ pub struct Document<V> {
     pub text: String,
     /// Its version.
     pub version: V,
-    /// Set if another program has replaced the [`Holder`] that was written. Only [`Timing::Observed`] supports this.
+    /// Set if another program has replaced the [`Holder`] that was written. [`Timing::StoreClock`] does not support this.
     pub foreign: Option<Foreign>,
     /// When each waiter was last [refreshed](Connection::refresh). A write keeps all but the [departed](Write::departed).
     pub refreshed: Vec<(String, ServerTime)>,
@@ -263,36 +298,4 @@ pub struct Written<V> {
     pub version: V,
     /// The database's time at some point during the request.
     pub now: ServerTime,
-}
-
-/// Selects documents. A backend needs only the kind and the position; the rest saves work.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Query {
-    /// Their kind.
-    pub kind: Kind,
-    /// The [`next`](Page::next) of the previous page, possibly from another client and days old. One that is no longer
-    /// valid selects the first page.
-    pub from: Option<String>,
-    /// The start of their names.
-    pub prefix: String,
-    /// Whether only [active](Write::is_active) documents are wanted.
-    pub only_active: bool,
-    /// If set, documents that were last written before this time are not wanted.
-    pub written_since: Option<ServerTime>,
-}
-
-impl Query {
-    pub(crate) fn of(kind: Kind, from: Option<String>) -> Self {
-        Self { kind, from, prefix: String::new(), only_active: false, written_since: None }
-    }
-}
-
-/// At most a few hundred documents.
-#[derive(Debug, Clone)]
-pub struct Page<V> {
-    /// The name of each, and its contents.
-    pub documents: Vec<(String, Read<V>)>,
-    /// The position of the next page, or `None` after the last.
-    pub next: Option<String>,
 }

@@ -1,5 +1,7 @@
 //! The shared connection: connecting on demand, limits on concurrent requests, timeouts and replacement.
 
+mod overdue;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,6 +11,7 @@ use futures_util::future::{BoxFuture, Shared};
 use leasehold_core::{BootTime, Clock, StoreErrorKind};
 use tokio::sync::Semaphore;
 
+use self::overdue::Probe;
 use crate::backend::{Backend, Profile};
 use crate::error::{Failure, Result};
 
@@ -16,8 +19,6 @@ use crate::error::{Failure, Result};
 pub(crate) const MAX_REQUESTS: usize = 12;
 /// The least time for connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A request may have to open a further connection, which takes this many round trips.
-const ROUND_TRIPS: u32 = 6;
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Connecting<C> = Shared<BoxFuture<'static, Result<Arc<C>>>>;
@@ -48,16 +49,20 @@ pub(crate) struct Link<B: Backend> {
 
 struct State<C> {
     connection: Option<Connecting<C>>,
-    responses: u64,
+    /// The newest request that has had a response.
+    answered: Option<Timed<()>>,
     round_trip: Duration,
     /// The connections that have timed out since the last response.
     timeouts: u32,
+    probe: Option<Probe<C>>,
 }
 
 impl<B: Backend> Link<B> {
     pub(crate) fn new(backend: B, clock: Clock) -> Arc<Self> {
-        let state = State { connection: None, responses: 0, round_trip: Duration::ZERO, timeouts: 0 };
-        let (profile, lanes) = (backend.profile(), [(); 2].map(|()| Arc::new(Semaphore::new(MAX_REQUESTS))));
+        let state =
+            State { connection: None, answered: None, round_trip: Duration::ZERO, timeouts: 0, probe: None };
+        let profile = backend.profile();
+        let lanes = [(); 2].map(|()| Arc::new(Semaphore::new(MAX_REQUESTS)));
         Arc::new(Self { backend, profile, clock, lanes, state: Mutex::new(state), is_used: false.into() })
     }
 
@@ -128,44 +133,36 @@ impl<B: Backend> Link<B> {
     }
 
     async fn timed<T>(
-        &self,
+        self: &Arc<Self>,
         connecting: &Connecting<B::Connection>,
         response: impl Future<Output = Result<T>>,
     ) -> Result<Timed<T>> {
-        let (responses, limit) = {
-            let state = self.state();
-            let limit =
-                self.profile.timeout.max(state.round_trip * ROUND_TRIPS) * (1 << state.timeouts.min(2));
-            (state.responses, limit.min(self.profile.timeout * 4))
-        };
         let sent = self.clock.now();
-        match tokio::time::timeout(limit, response).await {
-            Ok(Ok(value)) => {
-                let (received, mut state) = (self.clock.now(), self.state());
-                (state.responses, state.timeouts) = (state.responses + 1, 0);
-                state.round_trip = (state.round_trip * 7 + received.since(sent)) / 8;
-                self.is_used.store(true, Ordering::Relaxed);
-                Ok(Timed { value, sent, received })
+        let result = tokio::select! {
+            biased;
+            result = response => result,
+            waited = self.give_up(connecting, sent) => Err(silent(waited).unknown()),
+        };
+        let value = result.inspect_err(|failure| {
+            if is_denied(failure) {
+                self.discard(connecting);
             }
-            Ok(Err(failure)) => {
-                if is_denied(&failure) {
-                    self.discard(connecting);
-                }
-                Err(failure)
-            }
-            Err(_) => {
-                let is_silent = self.state().responses == responses;
-                if is_silent && self.discard(connecting) {
-                    self.state().timeouts += 1;
-                }
-                Err(silent(limit).unknown())
-            }
+        })?;
+        let received = self.clock.now();
+        let mut state = self.state();
+        if state.answered.as_ref().is_none_or(|newest| newest.sent <= sent) {
+            state.answered = Some(Timed { value: (), sent, received });
         }
+        state.timeouts = 0;
+        state.round_trip = (state.round_trip * 7 + received.since(sent)) / 8;
+        self.is_used.store(true, Ordering::Relaxed);
+        Ok(Timed { value, sent, received })
     }
 
     fn connect(self: &Arc<Self>) -> Connecting<B::Connection> {
         let start = || {
-            let (link, limit) = (self.clone(), CONNECT_TIMEOUT.max(self.profile.timeout * 4));
+            let link = self.clone();
+            let limit = CONNECT_TIMEOUT.max(self.profile.timeout * 4).max(self.profile.patience);
             let task = tokio::spawn(async move { tokio::time::timeout(limit, link.backend.connect()).await });
             let connected = async move {
                 let connection = task.await.map_err(aborted)?.unwrap_or_else(|_| Err(silent(limit)));

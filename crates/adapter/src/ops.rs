@@ -50,7 +50,7 @@ async fn change<B: Backend, T>(
     op: Op,
     mut apply: impl FnMut(&mut View) -> (T, Effect),
 ) -> Result<(T, Receipt)> {
-    let (key, is_observed) = (Key::of(Kind::Lock, name), client.link.profile.timing == Timing::Observed);
+    let (key, is_observed) = (Key::of(Kind::Lock, name), client.link.profile.timing.is_observed());
     let lane = if op == Op::Claim { Lane::Ordinary } else { Lane::Urgent };
     let updated = client.update(&key, lane, |loaded| {
         let mut view = View::load(client, &key.name, loaded)?;
@@ -175,7 +175,7 @@ fn apply_claim<B: Backend>(
         Timing::StoreClock => {
             view.queue.claim_with_allowance(view.at, claim, allowance, &mut view.counter, None)
         }
-        Timing::Observed => {
+        Timing::Observed | Timing::CoarseClock => {
             let attempt =
                 Claim { turn: QueuePolicy::Now, tokens: 1, seen: None, not_after: None, ..claim.clone() };
             view.queue.claim(view.at, &attempt, &mut view.counter, None)

@@ -292,7 +292,8 @@ impl<B: Backend> Client<B> {
             (*locked(&self.sample)).filter(|(_, sent)| local.since(*sent) <= MAX_SAMPLE_AGE)?;
         let is_new = key.kind == Kind::Lock
             && lane == Lane::Ordinary
-            && self.expects_new_names.load(Ordering::Relaxed);
+            && self.expects_new_names.load(Ordering::Relaxed)
+            && !self.observations.has(&key.name);
         let now = schema::time(schema::micros(time.after(local.since(sent))));
         (document.is_some() || is_new).then_some(Loaded {
             document,

@@ -52,7 +52,7 @@ impl<B: Backend> Store for Adapter<B> {
             Timing::StoreClock => {
                 (Fencing::BestEffort, TokenSource::Counter, LockModeSupport::Any, Queueing::OnRequest)
             }
-            Timing::Observed => {
+            Timing::Observed | Timing::CoarseClock => {
                 (Fencing::Strong, TokenSource::Revision, LockModeSupport::Exclusive, Queueing::Never)
             }
         };

@@ -5,6 +5,7 @@ mod data_loss;
 mod direct;
 mod doctor;
 mod ledger;
+mod record_scan;
 mod sweeper;
 
 use std::fmt;
@@ -23,6 +24,7 @@ pub use data_loss::SuspectedLoss;
 pub use direct::{Direct, DirectReply};
 pub use doctor::{Check, Doctor, Health};
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
+pub use record_scan::{RecordPage, RecordScan};
 pub use sweeper::{Sweeper, Swept};
 
 /// Receives one result of a batch, with the index of its request.
@@ -69,7 +71,10 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///     In a store without a clock, a lease instead ends for each client once that client has seen it unrenewed for its
 ///     whole TTL, on its boot clock. A client that has not watched a seemingly dead holder for that long gets
 ///     [`State::Stale`](crate::State::Stale). A repeated claim renews the lease if its client cannot tell how much of it
-///     is left. Wall clocks may date cooldowns and markers, but never end a lease.
+///     is left. Wall clocks may date cooldowns and markers, but no single one ends a lease. A store that stamps its
+///     writes with a coarse time may also end a lease once the TTL and a margin have passed since both that stamp and
+///     the holder's own time of renewal, by both its clock and the client's. Two holders are then possible if both
+///     times, or both clocks, are wrong by more than the margin.
 /// 11. **Every future may be dropped at any await.** What it left in the store can be found and released by
 ///     id. Releasing an unknown id leaves a tombstone, so a claim that arrives after its own release is never
 ///     granted. A claim is not executed after its [`not_after`](Claim::not_after).

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use leasehold_adapter::{Failure, Result};
+use leasehold_adapter::{Failure, Result, Timing};
 use leasehold_core::{Code, Endpoint, Scheme, StoreErrorKind, StoreUrl, UrlError};
 
 const EXAMPLE: &str =
@@ -19,6 +19,8 @@ pub(crate) struct Settings {
     kubeconfig: Option<PathBuf>,
     pub(crate) context: Option<String>,
     pub(crate) timeout: Duration,
+    pub(crate) is_timeout_explicit: bool,
+    pub(crate) timing: Timing,
 }
 
 impl Settings {
@@ -39,7 +41,22 @@ impl Settings {
         // Resolve the path now, because the working directory may change before a reconnect.
         let kubeconfig =
             option("kubeconfig").map(|path| std::path::absolute(&path).unwrap_or_else(|_| path.into()));
-        Ok(Self { namespace, kubeconfig, context: option("context"), timeout: url.timeout()? })
+        let timing = match option("expiry").map(|value| value.to_ascii_lowercase()).as_deref() {
+            None | Some("clocks") => Timing::CoarseClock,
+            Some("observed") => Timing::Observed,
+            Some(_) => {
+                let help = "write expiry=clocks, the default, or expiry=observed";
+                return Err(UrlError::new("invalid value for the option expiry", help));
+            }
+        };
+        Ok(Self {
+            namespace,
+            kubeconfig,
+            context: option("context"),
+            timeout: url.timeout()?,
+            is_timeout_explicit: option("timeout").is_some(),
+            timing,
+        })
     }
 
     /// Reads the URL's kubeconfig file, or else those that kubectl would, or else the pod's service account.

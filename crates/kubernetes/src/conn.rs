@@ -36,6 +36,8 @@ pub(crate) struct Reply {
     pub(crate) code: StatusCode,
     pub(crate) body: Value,
     pub(crate) now: ServerTime,
+    /// Whether the reply has a `Date`. Without one, `now` is only this host's time.
+    pub(crate) is_dated: bool,
 }
 
 impl Api {
@@ -148,21 +150,21 @@ impl Api {
 
     async fn receive(&self, sent: BootTime, response: Response<Body>) -> Result<Reply> {
         let (head, body) = response.into_parts();
-        let now = estimate(
-            head.headers.get(DATE).and_then(|date| date.to_str().ok()),
-            self.clock.wall_micros(),
-            self.clock.now().since(sent),
-        );
+        let date = head.headers.get(DATE).and_then(|date| parse_date(date.to_str().ok()?));
+        let now = estimate(date, self.clock.wall_micros(), self.clock.now().since(sent));
         let body = body.collect_bytes().await.map_err(error::transport)?;
-        Ok(Reply { code: head.status, body: serde_json::from_slice(&body).unwrap_or_default(), now })
+        let body = serde_json::from_slice(&body).unwrap_or_default();
+        Ok(Reply { code: head.status, body, now, is_dated: date.is_some() })
     }
 }
 
+fn parse_date(date: &str) -> Option<ServerTime> {
+    let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok()?;
+    u64::try_from(date.as_microsecond()).ok().map(ServerTime::from_micros)
+}
+
 /// Returns this host's time, corrected as far as the server's `Date` proves it wrong. That header has whole seconds.
-fn estimate(date: Option<&str>, own: u64, round_trip: Duration) -> ServerTime {
-    let date = date.and_then(|date| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok());
-    let earliest =
-        date.and_then(|date| u64::try_from(date.as_microsecond()).ok()).map(ServerTime::from_micros);
+fn estimate(earliest: Option<ServerTime>, own: u64, round_trip: Duration) -> ServerTime {
     let own = ServerTime::from_micros(own);
     earliest.map_or(own, |earliest| own.clamp(earliest, earliest.after(round_trip + Duration::from_secs(1))))
 }
@@ -173,8 +175,8 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_is_corrected_by_the_date() {
-        let at =
-            |own| estimate(Some("Thu, 01 Jan 1970 00:01:40 GMT"), own, Duration::from_millis(5)).as_micros();
+        let date = parse_date("Thu, 01 Jan 1970 00:01:40 GMT");
+        let at = |own| estimate(date, own, Duration::from_millis(5)).as_micros();
         assert_eq!([at(100_400_000), at(0), at(u64::MAX)], [100_400_000, 100_000_000, 101_005_000]);
     }
 }

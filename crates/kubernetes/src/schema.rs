@@ -13,8 +13,14 @@ use serde_json::{Value, json};
 
 use crate::config::is_label;
 
-/// The whole Lease, with its `uid` and `resourceVersion`. Without the `uid`, an update would recreate a deleted Lease.
-pub(crate) type Lease = Arc<Value>;
+/// One version of a Lease.
+#[derive(Debug, Clone)]
+pub(crate) struct Lease {
+    /// The whole object, with its `uid` and `resourceVersion`. Without the `uid`, an update would recreate a deleted Lease.
+    pub(crate) object: Arc<Value>,
+    /// When the API server says that it was last changed. It is `None` if the server has not also told the present time.
+    pub(crate) stamp: Option<ServerTime>,
+}
 
 const TEXT: &str = "leasehold.io/state";
 /// The document's name, if that is not the Lease's.
@@ -59,15 +65,15 @@ pub(crate) fn document_name(lease: &Value) -> &str {
 }
 
 /// Reads a Lease that must belong to `key`.
-pub(crate) fn read(key: &Key, lease: Value) -> Result<Document<Lease>> {
+pub(crate) fn read(key: &Key, lease: Value, is_dated: bool) -> Result<Document<Lease>> {
     let kind = lease["metadata"]["labels"][KIND].as_str().unwrap_or(Kind::Lock.as_str());
     if kind != key.kind.as_str() || document_name(&lease) != key.name {
         return Err(Failure::foreign(format!("the Lease {} is used for something else", object_name(key))));
     }
-    Ok(document(lease))
+    Ok(document(lease, is_dated))
 }
 
-pub(crate) fn document(lease: Value) -> Document<Lease> {
+pub(crate) fn document(lease: Value, is_dated: bool) -> Document<Lease> {
     let (annotations, spec) = (&lease["metadata"]["annotations"], &lease["spec"]);
     let identity = spec["holderIdentity"].as_str().unwrap_or_default();
     let foreign = (identity != annotations[HOLDER].as_str().unwrap_or_default()).then(|| Foreign {
@@ -76,18 +82,21 @@ pub(crate) fn document(lease: Value) -> Document<Lease> {
         renewed: time(&spec["renewTime"]).map(ServerTime::from_micros),
     });
     let text = annotations[TEXT].as_str().unwrap_or_default().to_owned();
-    Document { foreign, ..Document::new(text, version(lease)) }
+    Document { foreign, ..Document::new(text, version(lease, is_dated)) }
 }
 
-pub(crate) fn version(mut lease: Value) -> Lease {
+pub(crate) fn version(mut lease: Value, is_dated: bool) -> Lease {
     // The server keeps them if an update has none.
-    lease["metadata"].as_object_mut().map(|metadata| metadata.remove("managedFields"));
-    Arc::new(lease)
+    let managers = lease["metadata"].as_object_mut().and_then(|metadata| metadata.remove("managedFields"));
+    let managers = managers.iter().filter_map(Value::as_array).flatten();
+    let newest = managers.filter_map(|manager| time(&manager["time"])).max();
+    let stamp = newest.filter(|_| is_dated).map(ServerTime::from_micros);
+    Lease { object: Arc::new(lease), stamp }
 }
 
 /// Returns the Lease to create, or to replace `previous` with.
 pub(crate) fn write(key: &Key, previous: Option<&Lease>, write: &Write) -> Value {
-    let mut lease = previous.map_or_else(|| new(key), |previous| Value::clone(previous));
+    let mut lease = previous.map_or_else(|| new(key), |previous| Value::clone(&previous.object));
     lease["metadata"]["annotations"][TEXT] = write.text.as_str().into();
     let own = if let Holder::Own { identity, .. } = &write.holder { identity.as_str() } else { "" };
     if key.kind == Kind::Lock {

@@ -2,6 +2,8 @@
 //!
 //! A document is `{_id: "KIND:NAME", version, text, written, active, wakes, refreshed}`. The version is random.
 
+mod list;
+
 use std::fmt;
 
 use async_trait::async_trait;
@@ -11,9 +13,8 @@ use leasehold_adapter::{
     Timing, Write, Written,
 };
 use leasehold_core::{Check, ServerTime, StoreErrorKind, Wake};
-use mongodb::IndexModel;
-use mongodb::bson::{Bson, DateTime, Document, doc};
-use mongodb::options::{IndexOptions, ReadConcern, ReturnDocument};
+use mongodb::bson::{Bson, Document, doc};
+use mongodb::options::{ReadConcern, ReturnDocument};
 
 use crate::config::Settings;
 use crate::conn::Server;
@@ -76,13 +77,6 @@ impl Server {
         let request = self.collection.aggregate(pipeline).read_concern(concern).max_time(self.time_limit);
         let found = async { request.batch_size(PAGE_SIZE as u32 + 1).await?.try_collect().await };
         found.await.map_err(|error| self.failure(&error))
-    }
-
-    /// Lets a listing skip the idle locks. It works without the index too, so a refusal is ignored.
-    async fn create_index(&self) {
-        let options = IndexOptions::builder().partial_filter_expression(doc! {"active": true}).build();
-        let index = IndexModel::builder().keys(doc! {"active": 1, "_id": 1}).options(options).build();
-        drop(self.collection.create_index(index).await);
     }
 }
 
@@ -157,42 +151,7 @@ impl Connection for Server {
     }
 
     async fn list(&self, query: &Query) -> Result<Page<i64>> {
-        let first = id(query.kind, &query.prefix);
-        let mut range = doc! {"$gte": first.as_str(), "$lt": format!("{first}{0}{0}", char::MAX)};
-        if let Some(from) = query.from.as_deref().filter(|from| from.starts_with(&first)) {
-            range.insert("$gt", from);
-        }
-        let mut filter = doc! {"_id": range};
-        if query.only_active {
-            self.index.get_or_init(|| self.create_index()).await;
-            filter.insert("active", true);
-        }
-        if let Some(since) = query.written_since {
-            filter.insert(
-                "written",
-                doc! {"$gte": DateTime::from_millis((since.as_micros() / 1000).cast_signed())},
-            );
-        }
-        let pipeline = vec![
-            doc! {"$match": filter},
-            doc! {"$sort": {"_id": 1}},
-            doc! {"$limit": PAGE_SIZE as i64},
-            doc! {"$addFields": {"now": "$$NOW"}},
-        ];
-        let found = self.aggregate(pipeline, ReadConcern::local()).await?;
-        let read = |stored: &Document| {
-            let name = stored.get_str("_id").ok()?.split_once(':')?.1.to_owned();
-            Some((
-                name,
-                Read {
-                    document: Some(parse(stored).ok()?),
-                    now: time(stored, "now").ok()?,
-                    may_be_stale: true,
-                },
-            ))
-        };
-        let last = found.get(PAGE_SIZE - 1).and_then(|last| last.get_str("_id").ok());
-        Ok(Page { documents: found.iter().filter_map(read).collect(), next: last.map(str::to_owned) })
+        self.page(query).await
     }
 
     async fn watch(&self, key: &Key) -> Result<Option<Changes>> {

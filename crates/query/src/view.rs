@@ -46,9 +46,9 @@ impl State {
         }
     }
 
-    /// Returns whether no lease, cooldown or pause keeps a new holder out.
+    /// Returns whether no lease, cooldown or pause keeps a new holder out. An expired lease does, until it is taken over.
     pub fn is_free(self) -> bool {
-        matches!(self, Self::Free | Self::Expired)
+        self == Self::Free
     }
 
     /// Returns the state including pauses. A paused lock that is still held shows as held.

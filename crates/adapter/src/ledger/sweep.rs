@@ -10,14 +10,13 @@ use crate::backend::{Backend, Key, Kind, Query, Timing};
 use crate::conn::Lane;
 use crate::error::Result;
 use crate::schema;
+use crate::state::observed::KEEP_IDLE;
 use crate::state::view::View;
 use crate::state::{Client, Loaded, Step, Version};
 
 /// How long an unused lock is kept if tokens come from the clock. It exceeds the longest TTL, so a lease that is created
 /// after the deletion, by a write from before, has expired.
 const KEEP_COUNTER: Duration = Duration::from_secs(25 * 3600);
-/// How long it is kept if tokens are revisions, which need no counter.
-const KEEP_IDLE: Duration = Duration::from_secs(600);
 
 /// A position is a kind, a colon and the backend's own position.
 fn parse(position: &str, kinds: &[Kind]) -> Query {
@@ -65,7 +64,7 @@ async fn sweep_lock<B: Backend>(
     view.queue.sweep(loaded.now, |_| false);
     let (used, keep) = match client.link.profile.timing {
         Timing::StoreClock => (view.written.max(schema::time(view.counter.last)), KEEP_COUNTER),
-        Timing::Observed => (view.written, KEEP_IDLE),
+        Timing::Observed | Timing::CoarseClock => (view.written, KEEP_IDLE),
     };
     let is_idle = view.queue.is_empty() && loaded.now.since(used) >= keep;
     Ok(u64::from(is_idle && (dry_run || client.delete(key, &document.version).await?)))

@@ -2,17 +2,27 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use leasehold_core::BootTime;
 
 /// Beyond this many held locks, the half that was looked at longest ago is forgotten. That only delays a takeover.
 const MAX_LOCKS: usize = 100_000;
+/// How long an unused lock is kept if tokens are revisions. One that is gone sooner was not removed by a sweep.
+pub(crate) const KEEP_IDLE: Duration = Duration::from_secs(600);
+
+/// The last grant or renewal of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Renewal {
+    /// Differs for each of them.
+    pub(crate) id: u64,
+    pub(crate) ttl: Duration,
+}
 
 /// When the last grant or renewal of a lease was written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Observation {
-    /// Identifies that grant or renewal.
-    renewal: u64,
+    renewal: Renewal,
     /// It was written no later than this, so the lease has ended one TTL later.
     pub(crate) latest: BootTime,
     /// It was written no earlier than this, so no client ends the lease until one TTL later.
@@ -21,6 +31,8 @@ pub(crate) struct Observation {
     looked: BootTime,
     /// When the last one was sent that cannot have been stale.
     confirmed: Option<BootTime>,
+    /// When the lock was first found to be deleted.
+    deleted: Option<BootTime>,
 }
 
 /// How a renewal was seen.
@@ -39,7 +51,7 @@ impl Observations {
     pub(crate) fn see(
         &self,
         name: &str,
-        renewal: u64,
+        renewal: Renewal,
         sent: BootTime,
         received: BootTime,
         evidence: Evidence,
@@ -53,12 +65,14 @@ impl Observations {
             earliest: is_own.then_some(sent),
             looked: sent,
             confirmed,
+            deleted: None,
         };
         let observation = match all.get(name).copied() {
             Some(known) if known.renewal == renewal => Observation {
                 looked: known.looked.max(sent),
                 earliest: known.earliest.max(first.earliest),
                 confirmed: known.confirmed.max(confirmed),
+                deleted: None,
                 ..known
             },
             // The response was overtaken by a newer one.
@@ -76,9 +90,31 @@ impl Observations {
     }
 
     /// Returns what is known of a renewal, without a new look.
-    pub(crate) fn of(&self, name: &str, renewal: u64) -> Option<Observation> {
+    pub(crate) fn of(&self, name: &str, renewal: Renewal) -> Option<Observation> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(name).copied().filter(|known| known.renewal == renewal)
+    }
+
+    /// Returns whether the lock had a holder when it was last looked at.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(name)
+    }
+
+    /// Records that a request has found no document. A holder may have renewed its lease until just before.
+    pub(crate) fn miss(&self, name: &str, sent: BootTime, received: BootTime) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(known) = all.get_mut(name) else { return };
+        let was_live = known.looked.since(known.latest) < known.renewal.ttl;
+        if was_live && sent.since(known.looked) < KEEP_IDLE {
+            known.deleted.get_or_insert(received);
+        }
+    }
+
+    /// Returns the TTL of the holder of a deleted lock, and how much longer it may believe that it holds the lock.
+    pub(crate) fn orphan(&self, name: &str, now: BootTime) -> Option<(Duration, Duration)> {
+        let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name)?;
+        let left = known.deleted?.after(known.renewal.ttl).since(now);
+        (!left.is_zero()).then_some((known.renewal.ttl, left))
     }
 
     /// Records that a request has found the lock free.

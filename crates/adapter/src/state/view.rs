@@ -1,18 +1,16 @@
-//! A loaded lock as a [`Queue`], and back. Without a store clock, this is where a client's watch ends a lease.
+//! A loaded lock as a [`Queue`], and back.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
+mod expiry;
+
 use std::time::Duration;
 
-use leasehold_core::store_support::{foreign_entry, foreign_owner};
-use leasehold_core::{
-    BootTime, ClaimId, Counter, Held, LockDelay, LockMode, LockName, Moment, Note, Queue, QueueEntry,
-    QueuePolicy, ServerTime, Snapshot, StoreErrorKind, Token,
-};
+use leasehold_core::store_support::foreign_entry;
+use leasehold_core::{BootTime, ClaimId, Counter, LockName, Moment, Queue, QueueEntry, ServerTime, Snapshot};
 
-use super::observed::{Evidence, Observation};
-use super::{Client, Loaded, Source, Version};
-use crate::backend::{Backend, Connection as _, Foreign, Holder, Timing, Write};
-use crate::error::{Failure, Result};
+use self::expiry::version_offset;
+use super::{Client, Loaded, Version};
+use crate::backend::{Backend, Holder, Timing, Write};
+use crate::error::Result;
 use crate::schema::lock::Lock;
 use crate::schema::{self, micros};
 
@@ -68,95 +66,10 @@ impl View {
             stored,
             foreign: None,
         };
-        if timing == Timing::Observed {
-            view.use_revisions::<B>(loaded)?;
-            if let Some(foreign) = loaded.document.as_ref().and_then(|document| document.foreign.as_ref()) {
-                view.replace_holder(foreign);
-            }
-            match (view.renewal(), loaded.source) {
-                (Some(renewal), Source::Guess) => {
-                    view.expire(client.observations.of(name, renewal), loaded.received)
-                }
-                (Some(renewal), source) => {
-                    let evidence =
-                        if source == Source::Current { Evidence::Read } else { Evidence::StaleRead };
-                    let seen = client.observations.see(name, renewal, loaded.sent, loaded.received, evidence);
-                    view.expire(Some(seen), loaded.received);
-                }
-                (None, Source::Guess) => {}
-                (None, _) => client.observations.forget(name, loaded.sent),
-            }
+        if timing.is_observed() {
+            view.observe(client, name, loaded)?;
         }
         Ok(view)
-    }
-
-    /// Makes the next token the revision that its grant replaces, which is known before the write.
-    fn use_revisions<B: Backend>(&mut self, loaded: &Loaded<Version<B>>) -> Result<()> {
-        self.at.wall = ServerTime::from_micros(0);
-        let Some(document) = &loaded.document else { return Ok(()) };
-        let revision = B::Connection::revision(&document.version).and_then(Token::new).ok_or_else(|| {
-            Failure::new(
-                StoreErrorKind::Protocol,
-                "the store's version is no number below 2^53, so it cannot be a token",
-            )
-        })?;
-        self.counter.last = self.counter.last.max(revision.get() - 1);
-        Ok(())
-    }
-
-    fn replace_holder(&mut self, foreign: &Foreign) {
-        let now = self.at.boot;
-        self.queue.members.iter_mut().for_each(|entry| entry.aftermath = LockDelay::NONE);
-        self.queue.sweep(now, |_| true);
-        let Some(token) = Token::new(1).filter(|_| !foreign.identity.is_empty()) else { return };
-        let id = ClaimId::from_bytes(u128::from(hash(&foreign.identity)).to_be_bytes());
-        let renewed = schema::time(foreign.renewed.map_or(0, ServerTime::as_micros));
-        self.queue.members.push(QueueEntry {
-            id,
-            owner: foreign_owner(foreign.identity.clone()),
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
-            turn: QueuePolicy::Now,
-            ttl: foreign.ttl,
-            aftermath: LockDelay::NONE,
-            note: Note::NONE,
-            place: 1,
-            since: renewed,
-            until: renewed.after(foreign.ttl),
-            renewed,
-            held: Some(Held { token, first: token, run: 1, since: renewed, renewals: 0, tenure: 0 }),
-            anchored: false,
-            life: None,
-        });
-        // The other program does not count its changes, but watchers must notice them.
-        self.queue.version = self.queue.version.wrapping_add(version_offset(id));
-        self.foreign = Some(id);
-    }
-
-    /// Identifies the holder's last grant or renewal.
-    pub(crate) fn renewal(&self) -> Option<u64> {
-        let holder = self.queue.members.first()?;
-        let foreign = (Some(holder.id) == self.foreign).then_some((holder.renewed, holder.ttl));
-        Some(hash(&(holder.id, holder.held.as_ref()?.renewals, foreign)))
-    }
-
-    /// Sets the end of the lease. It is in the past only if the client has watched it for a whole TTL.
-    fn expire(&mut self, seen: Option<Observation>, local: BootTime) {
-        let (now, Some(holder)) = (self.at.boot, self.queue.members.first_mut()) else { return };
-        let watched = seen.map_or(Duration::ZERO, |seen| local.since(seen.latest));
-        let Some(at_most) = holder.ttl.checked_sub(watched).filter(|left| !left.is_zero()) else {
-            // A lock delay counts from the earlier time, so that a short-lived client sees its end.
-            holder.until = holder.until.min(now.before(watched - holder.ttl));
-            return;
-        };
-        let certain =
-            seen.and_then(|seen| seen.earliest).map(|earliest| earliest.after(holder.ttl).since(local));
-        self.certain_for = certain.filter(|left| !left.is_zero());
-        let is_plausible = holder.renewed <= now.after(CLOCK_TOLERANCE * 2) && holder.until > now;
-        let probable = is_plausible.then(|| holder.until.since(now)).or(self.certain_for);
-        self.stale_for = probable.is_none().then_some(at_most);
-        holder.until = now.after(probable.map_or(at_most, |left| left.min(at_most)));
     }
 
     /// Returns the write that stores the queue, unless nothing has changed and `is_forced` is not set.
@@ -166,7 +79,7 @@ impl View {
         queue.version =
             queue.version.wrapping_sub(foreign.as_ref().map_or(0, |entry| version_offset(entry.id)));
         let mut counter = self.counter;
-        if self.timing == Timing::Observed {
+        if self.timing.is_observed() {
             queue.members.iter_mut().for_each(|entry| entry.until = entry.renewed.after(entry.ttl));
             counter.last = queue
                 .members
@@ -235,14 +148,4 @@ impl View {
         let entry = self.queue.members.iter().find(|entry| entry.id == id);
         entry.map_or(Duration::ZERO, |entry| entry.until.since(entry.renewed))
     }
-}
-
-fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
-}
-
-fn version_offset(id: ClaimId) -> u64 {
-    (hash(&id) >> 40) + 1
 }

@@ -1,8 +1,11 @@
 //! What the conformance suite does not cover: watched expiry, the cost of a lock, clock steps, sweeps and size limits.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod coarse_clock;
+mod flawed;
 #[path = "../example/map.rs"]
 mod map;
+mod slow;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,18 +53,18 @@ fn claim() -> Claim {
     }
 }
 
-async fn state(client: &Adapter<Map>) -> State {
+async fn state(client: &impl Store) -> State {
     client.claim(&claim()).await.unwrap().state
 }
 
-async fn granted(client: &Adapter<Map>, claim: &Claim) -> Grant {
+async fn granted(client: &impl Store, claim: &Claim) -> Grant {
     match client.claim(claim).await.unwrap().state {
         State::Granted(grant) => grant,
         other => panic!("not granted: {other:?}"),
     }
 }
 
-async fn sweep(client: &Adapter<Map>) -> u64 {
+async fn sweep(client: &impl Sweeper) -> u64 {
     client.sweep("", false).await.unwrap().removed
 }
 
@@ -129,6 +132,38 @@ async fn another_programs_holder_ends_ours_and_is_watched() {
     map.clock.advance(TTL / 2);
     assert!(granted(&other, &claim()).await.token > token);
     assert!(matches!(holder.renew(&[Renew::first(&held, token)]).await[..], [Ok(Renewal::Lost)]));
+}
+
+#[tokio::test]
+async fn a_client_that_has_seen_the_holder_of_a_deleted_lock_waits_for_a_ttl() {
+    let (map, held) = (database(Timing::Observed), claim());
+    let (holder, standby) = (client(&map), client(&map));
+    let token = granted(&holder, &held).await.token;
+    assert!(matches!(state(&standby).await, State::Waiting { .. }));
+    granted(&standby, &Claim { name: LockName::parse("new").unwrap(), ..claim() }).await;
+    map.clock.advance(SECOND);
+    map.data.lock().unwrap().documents.clear();
+    assert_eq!(state(&standby).await, State::Stale { left: TTL });
+
+    // The release creates the document again, while the holder's work may still be stopping.
+    assert!(matches!(holder.renew(&[Renew::first(&held, token)]).await[..], [Ok(Renewal::Lost)]));
+    holder.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
+    map.clock.advance(TTL - SECOND);
+    assert_eq!(state(&standby).await, State::Stale { left: SECOND });
+    map.clock.advance(SECOND);
+    assert!(granted(&standby, &claim()).await.token > token);
+}
+
+#[tokio::test]
+async fn a_lock_that_was_swept_since_a_client_saw_its_holder_is_free() {
+    let (map, held) = (database(Timing::Observed), claim());
+    let (holder, other) = (client(&map), client(&map));
+    granted(&holder, &held).await;
+    state(&other).await;
+    holder.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
+    map.clock.advance(600 * SECOND);
+    assert_eq!(sweep(&holder).await, 1);
+    granted(&other, &claim()).await;
 }
 
 #[tokio::test]

@@ -67,11 +67,11 @@ const ZOOKEEPER_OPTIONS: [&str; 12] = [
 ];
 
 #[rustfmt::skip]
-const MYSQL_OPTIONS: [&str; 37] = [
+const MYSQL_OPTIONS: [&str; 38] = [
     "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
     "server_name", "tls_verify", "enable_cleartext_plugin",
     // Other clients' spellings.
-    "allowCleartextPasswords",
+    "allowCleartextPasswords", "allowPublicKeyRetrieval",
     "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
     "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
     "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",
@@ -79,16 +79,14 @@ const MYSQL_OPTIONS: [&str; 37] = [
 ];
 
 #[rustfmt::skip]
-const MONGODB_OPTIONS: [&str; 34] = [
+const MONGODB_OPTIONS: [&str; 23] = [
     "collection", "timeout", "password_file", "replicaSet", "authSource", "authMechanism", "directConnection",
     "loadBalanced", "tls", "tlsCAFile", "tlsCertificateKeyFile", "tlsAllowInvalidCertificates", "appName",
-    "srvServiceName", "srvMaxHosts", "heartbeatFrequencyMS",
+    "srvServiceName", "srvMaxHosts", "heartbeatFrequencyMS", "tlsCertificateKeyFilePassword",
     // Other spellings.
     "ssl", "ca", "tlsInsecure",
-    // An application's own settings, which locks ignore.
-    "w", "journal", "wTimeoutMS", "readPreference", "readConcernLevel", "retryWrites", "retryReads", "maxPoolSize",
-    "minPoolSize", "maxIdleTimeMS", "connectTimeoutMS", "socketTimeoutMS", "serverSelectionTimeoutMS",
-    "compressors", "uuidRepresentation"
+    // The driver lacks these, but they ask for TLS.
+    "tlsAllowInvalidHostnames", "tlsDisableOCSPEndpointCheck", "tlsDisableCertificateRevocationCheck"
 ];
 
 schemes! {
@@ -137,14 +135,15 @@ schemes! {
         "tls_verify",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
-        "sslnegotiation", "ApplicationName", "currentSchema", "search_path", "schema_search_path"
+        "sslnegotiation", "ApplicationName", "currentSchema", "search_path", "schema_search_path",
+        "uselibpqcompat"
     ];
     /// MySQL.
     Mysql "mysql" Hosts MYSQL_OPTIONS;
     /// MariaDB.
     Mariadb "mariadb" Hosts MYSQL_OPTIONS;
     /// The Leases of a Kubernetes namespace.
-    Kubernetes "kubernetes" Hosts ["kubeconfig", "context", "timeout"];
+    Kubernetes "kubernetes" Hosts ["kubeconfig", "context", "timeout", "expiry"];
     /// MongoDB.
     Mongodb "mongodb" Hosts MONGODB_OPTIONS;
     /// MongoDB, with its servers listed in DNS.
@@ -162,9 +161,19 @@ impl Scheme {
         matches!(self, Self::Postgres | Self::Mysql | Self::Mariadb)
     }
 
+    /// Returns whether the store is MongoDB.
+    pub(super) const fn is_mongodb(self) -> bool {
+        matches!(self, Self::Mongodb | Self::MongodbSrv)
+    }
+
+    /// Returns whether the URL has servers, rather than a file's path.
+    pub(super) const fn has_hosts(self) -> bool {
+        matches!(self.syntax(), Syntax::Hosts)
+    }
+
     /// Returns the scheme's own spelling of an option. MongoDB ignores the case of its options.
     pub(super) fn option(self, name: &str) -> Option<&'static str> {
-        let ignores_case = matches!(self, Self::Mongodb | Self::MongodbSrv);
+        let ignores_case = self.is_mongodb();
         self.options()
             .iter()
             .copied()

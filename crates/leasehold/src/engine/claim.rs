@@ -332,9 +332,9 @@ impl Machine {
         match input {
             Input::Granted { .. } if id.record == Record::Fresh => id.is_listed = true,
             Input::Granted { .. } => (id.is_listed, id.record) = (true, Record::Kept),
-            Input::Busy | Input::Stale(_) => {
-                (id.is_listed, id.record) = (self.policy.on_busy == OnBusy::Wait, Record::Kept)
-            }
+            Input::Busy => (id.is_listed, id.record) = (self.policy.on_busy == OnBusy::Wait, Record::Kept),
+            // Such a store has no queue. A withdrawal would be a write, which makes the dead holder's lock look newer.
+            Input::Stale(_) => (id.is_listed, id.record) = (false, Record::Kept),
             // The other claims of a set may have been granted before.
             Input::Spent if self.policy.kind == Kind::Set => {}
             Input::Spent => *id = IdState::UNSENT,

@@ -1,0 +1,63 @@
+//! A slow database is waited for, and a dead connection is not. Time is simulated.
+#![expect(clippy::disallowed_methods, reason = "the runtime's paused clock is the simulated time")]
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leasehold_adapter::{Adapter, Timing};
+use leasehold_core::{Claim, Clock, LockName, Renew, Renewal, Store as _};
+use tokio::time::Instant;
+
+use super::flawed::Flawed;
+use super::{SECOND, claim, granted, name};
+
+fn client(database: &Flawed) -> Adapter<Flawed> {
+    let start = Instant::now();
+    Adapter::with_clock(database.clone(), Clock::kept(move || start.elapsed()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_exceed_the_timeout_succeed_on_one_connection() {
+    for seconds in [2, 8] {
+        let (database, held) = (Flawed::new(Timing::StoreClock), claim());
+        let client = client(&database);
+        let token = granted(&client, &held).await.token;
+        database.flaws.lock().unwrap().delay = seconds * SECOND;
+        assert!(matches!(client.renew(&[Renew::first(&held, token)]).await[..], [Ok(Renewal::Kept { .. })]));
+
+        // The first connection is still in use.
+        database.flaws.lock().unwrap().dead_connections = 1;
+        assert!(client.inspect(&name()).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_connection_is_replaced_at_the_timeout_by_one_new_one() {
+    let database = Flawed::new(Timing::StoreClock);
+    let client = client(&database);
+    client.inspect(&name()).await.unwrap();
+    database.flaws.lock().unwrap().dead_connections = 1;
+    database.flaws.lock().unwrap().delay = Duration::from_millis(10);
+    let claims: Vec<_> =
+        (0..10).map(|n| Claim { name: LockName::parse(&format!("n{n}")).unwrap(), ..claim() }).collect();
+    let start = Instant::now();
+    let results = join_all(claims.iter().map(|claim| client.claim(claim))).await;
+    assert!(results.iter().all(|result| result.as_ref().is_err_and(|error| error.outcome_unknown())));
+    assert!(start.elapsed() < 2 * SECOND, "{:?}", start.elapsed());
+    granted(&client, &claims[0]).await;
+    assert_eq!(database.connections.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_database_fails_a_request_when_its_patience_ends() {
+    for (patience, took) in [(20 * SECOND, 20), (Duration::ZERO, 1)] {
+        let mut database = Flawed::new(Timing::StoreClock);
+        database.profile.patience = patience;
+        database.flaws.lock().unwrap().dead_connections = u32::MAX;
+        let start = Instant::now();
+        let error = client(&database).inspect(&name()).await.unwrap_err();
+        assert!(error.to_string().contains("no response within"), "{error}");
+        assert_eq!(start.elapsed().as_secs(), took);
+    }
+}
