@@ -74,7 +74,7 @@ pub use status::{
 pub use store::{
     Capabilities, Check, Direct, DirectReply, Doctor, Expiry, Fencing, Health, Ledger, LockModeSupport,
     MAX_DURATION, Marker, MarkerKind, MarkerOutcome, OnResult, Queueing, Reach, Record, RecordId, RecordKind,
-    Store, SuspectedLoss, Sweeper, Swept, TokenSource, Wake,
+    RecordPage, RecordScan, Store, SuspectedLoss, Sweeper, Swept, TokenSource, Wake,
 };
 pub use sys::LivenessHandle;
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::{LockName, Result, Sweeper};
+use crate::{LockName, RecordPage, RecordScan, Result, Sweeper};
 
 /// The maximum lifetime of a marker or cooldown. "Forever" means fifty years, which keeps times in
 /// microseconds below 2^53.
@@ -152,6 +152,18 @@ pub trait Ledger: Send + Sync {
     /// Fails if the store cannot be queried. Retrying is safe.
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome>;
 
+    /// Makes sure that there is room for these markers, which have one kind and name. A job calls this under its lease,
+    /// so that it fails before work that it could not mark as done.
+    ///
+    /// The default does nothing, which suits a store that refuses locks whenever it refuses markers.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Full`](crate::StoreErrorKind::Full) if there is no room, or if the store cannot be queried.
+    async fn make_room_for(&self, _markers: &[Marker]) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns a lock's unexpired markers of one kind, newest first.
     ///
     /// # Errors
@@ -205,6 +217,24 @@ pub trait Ledger: Send + Sync {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>>;
+
+    /// Returns a page of the records of many locks. Each page is a request with its own timeout.
+    ///
+    /// The default has one page, with the newest [`records`](Ledger::records) of all locks, whatever the prefix.
+    /// A store that keeps each lock's records apart should read only the matching locks, a few hundred at a time.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be queried.
+    async fn scan_records(&self, scan: &RecordScan) -> Result<RecordPage> {
+        Ok(RecordPage { records: self.records(None, scan.after, scan.limit).await?, next: None })
+    }
+
+    /// Returns whether versions before 0.1.2 may have used this store. They kept no list of jobs, so their jobs have to be
+    /// searched for in the history. The default is `true`.
+    fn may_have_unlisted_jobs(&self) -> bool {
+        true
+    }
 
     /// Returns the server setting that may drop a marker before it expires, such as
     /// `maxmemory-policy volatile-lru`. Returns `None` if there is no such setting or the server does not
