@@ -6,12 +6,10 @@
 mod aged;
 mod cases;
 mod clients;
+mod commands;
 
-use leasehold_harness::servers::database::Database::{MariaDb, MySql, Postgres};
 use leasehold_harness::servers::or_skip;
-use leasehold_harness::servers::production::{
-    Cluster, Etcd, Kubernetes, MongoDb, Redis, Redlock, Sentinel, Sql, TwoRoutes, ZooKeeper,
-};
+use leasehold_harness::servers::production::{Cluster, Etcd, Redis, Redlock, Sentinel, ZooKeeper};
 
 /// Defines a module of tests for one store: the cases of all stores on the first deployment, and further cases on the
 /// deployment that precedes them.
@@ -33,42 +31,37 @@ macro_rules! store {
     };
 }
 
+mod kubernetes;
+mod mongodb;
+mod sql;
+
 store!(redis: Redis::start();
-    Redis::start() => connection_limit;
+    Redis::start() => connection_limit, full_store;
+    Redis::start() => slow_server, slow_reconnect, slow_login, refused_login_behind_dead_address;
 );
 store!(redis_sentinel: Sentinel::start();
-    Sentinel::start() => member_hung, member_refusing, leader_hung, leader_refusing;
+    Sentinel::start() => member_hung, member_refusing, leader_hung, leader_refusing, switchover, full_store;
+    Sentinel::start() => slow_server, slow_reconnect, slow_login, refused_login_behind_dead_address;
 );
 store!(redis_cluster: Cluster::start();
-    Cluster::start() => connection_limit, member_hung, member_refusing, leader_hung, leader_refusing;
+    Cluster::start() => member_hung, member_refusing, leader_hung, leader_refusing, switchover;
+    Cluster::start() => connection_limit, full_store;
+    Cluster::start() => slow_server, slow_reconnect, slow_login, refused_login_behind_dead_address;
 );
 store!(redlock: Redlock::start();
-    Redlock::start() => connection_limit, member_hung, member_refusing;
+    Redlock::start() => connection_limit, member_hung, member_refusing, full_store;
+    Redlock::start() => slow_server, slow_reconnect, slow_login, refused_login_behind_dead_address;
 );
 // etcd has no limit of connections.
 store!(etcd: Etcd::start(1, false);
-    Etcd::start(3, false) => member_hung, member_refusing, leader_hung, leader_refusing;
+    Etcd::start(1, false) => full_store, slow_login, refused_login_behind_dead_address;
+    Etcd::start(3, false) => member_hung, member_refusing, leader_hung, leader_refusing, switchover;
+    Etcd::start(3, false) => slow_server, slow_reconnect;
     Etcd::start(3, true) => member_without_quorum, leader_without_quorum;
 );
 store!(zookeeper: ZooKeeper::start(1, false);
-    ZooKeeper::start(1, false) => connection_limit;
-    ZooKeeper::start(3, false) => member_hung, member_refusing, leader_hung, leader_refusing;
+    ZooKeeper::start(1, false) => connection_limit, full_store, slow_login, refused_login_behind_dead_address;
+    ZooKeeper::start(3, false) => member_hung, member_refusing, leader_hung, leader_refusing, switchover;
+    ZooKeeper::start(3, false) => slow_server, slow_reconnect;
     ZooKeeper::start(3, true) => member_without_quorum, leader_without_quorum;
-);
-store!(postgres: Sql::start(Postgres);
-    Sql::start(Postgres) => connection_limit;
-    TwoRoutes::start(Postgres) => member_hung, member_refusing, member_without_quorum;
-);
-store!(mariadb: Sql::start(MariaDb);
-    Sql::start(MariaDb) => connection_limit;
-    TwoRoutes::start(MariaDb) => member_hung, member_refusing, member_without_quorum;
-);
-store!(mysql: Sql::start(MySql);
-    Sql::start(MySql) => connection_limit;
-    TwoRoutes::start(MySql) => member_hung, member_refusing, member_without_quorum;
-);
-// Neither limits its connections by default. A client knows one address of the API servers.
-store!(kubernetes: Kubernetes::start());
-store!(mongodb: MongoDb::start(1);
-    MongoDb::start(3) => member_hung, member_refusing, leader_hung, leader_refusing;
 );

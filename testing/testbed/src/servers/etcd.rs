@@ -352,6 +352,28 @@ impl Members {
         }
     }
 
+    /// Makes a follower the leader, as `etcdctl move-leader` does.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no leader, or it refuses.
+    pub fn move_leader(&self, to: usize) -> io::Result<()> {
+        let body = format!(r#"{{"targetID":"{}"}}"#, self.status(to)?.id);
+        self.query(self.leader()?, "/v3/maintenance/transfer-leadership", &body).map(drop)
+    }
+
+    /// Raises or clears the alarm of a member that has reached its quota.
+    ///
+    /// # Errors
+    ///
+    /// As [`query`](Self::query).
+    pub fn set_space_alarm(&self, is_raised: bool) -> io::Result<()> {
+        let action = if is_raised { "ACTIVATE" } else { "DEACTIVATE" };
+        let body =
+            format!(r#"{{"action":"{action}","memberID":"{}","alarm":"NOSPACE"}}"#, self.status(0)?.id);
+        self.query(0, "/v3/maintenance/alarm", &body).map(drop)
+    }
+
     /// Revokes all leases.
     ///
     /// # Errors

@@ -6,9 +6,14 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use async_trait::async_trait;
+use rustix::process::Signal;
 use tempfile::NamedTempFile;
+use zookeeper_client::{Acls, Client, CreateMode, Error, SaslOptions};
 
-use super::{Deployment, Failure, Limited, PASSWORD, Redundant, Role, addresses_of, fail_process};
+use super::{
+    Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Role, Switchable, addresses_of,
+    fail_process,
+};
 use crate::BoxError;
 use crate::servers::consensus::Consensus;
 use crate::servers::members::{Kind, Members};
@@ -17,6 +22,8 @@ use crate::servers::{StartError, etcd, require, stdout_of, until, zookeeper};
 
 /// ZooKeeper's default `maxClientCnxns`.
 const MAX_CONNECTIONS: usize = 60;
+/// The node that holds the quota of the default root.
+const QUOTA: &str = "/zookeeper/quota/leasehold";
 const AUTH: &str = "org.apache.zookeeper.server.auth";
 
 /// An etcd cluster.
@@ -48,7 +55,7 @@ impl Etcd {
         let config = etcd::Etcd::default().without_login().arg("--bcrypt-cost=10");
         let (members, net) = start(count, isolable, &config)?;
         for (path, body) in [
-            ("user/add", r#"{"name":"root","password":"admin"}"#),
+            ("user/add", r#"{"name":"root","password":"root-secret"}"#),
             ("user/add", &format!(r#"{{"name":"locks","password":"{PASSWORD}"}}"#)),
             ("role/add", r#"{"name":"root"}"#),
             ("role/add", r#"{"name":"locks"}"#),
@@ -64,6 +71,13 @@ impl Etcd {
             members.query(0, &format!("/v3/auth/{path}"), body)?;
         }
         Ok(Self { members: Consensus::Etcd(members), net })
+    }
+
+    fn cluster(&self) -> io::Result<&etcd::Members> {
+        match &self.members {
+            Consensus::Etcd(members) => Ok(members),
+            Consensus::ZooKeeper(_) => Err(io::Error::other("this is not etcd")),
+        }
     }
 }
 
@@ -85,10 +99,35 @@ impl ZooKeeper {
             .line(format!("authProvider.sasl={AUTH}.SASLAuthenticationProvider"))
             .property(format!("java.security.auth.login.config={}", users.path().display()))
             .property("zookeeper.sessionRequireClientSASLAuth=true")
+            .property("zookeeper.enforceQuota=true")
             // The connections that fill the server have no session.
             .property("zookeeper.nio.sessionlessCnxnTimeout=600000");
         let (members, net) = start(count, isolable, &config)?;
         Ok(Self { members: Consensus::ZooKeeper(members), net, users })
+    }
+
+    /// Sets the most nodes that the store may have, as `setquota -N` does. A negative number means no limit.
+    fn set_quota(&self, nodes: i32) -> io::Result<()> {
+        let limits = format!("count=-1,bytes=-1=;countHardLimit={nodes}");
+        let address = self.addresses()[0].to_string();
+        let write = async {
+            let connector = Client::connector().with_sasl(SaslOptions::digest_md5("locks", PASSWORD));
+            let client = connector.connect(&address).await?;
+            let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+            for (node, data) in
+                [("", ""), ("/zookeeper_limits", limits.as_str()), ("/zookeeper_stats", "count=0,bytes=0")]
+            {
+                match client.create(&format!("{QUOTA}{node}"), data.as_bytes(), &options).await {
+                    Ok(_) | Err(Error::NodeExists) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            client.set_data(&format!("{QUOTA}/zookeeper_limits"), limits.as_bytes(), None).await.map(drop)
+        };
+        // The caller's thread runs a runtime already.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let written = std::thread::scope(|scope| scope.spawn(move || runtime.block_on(write)).join());
+        written.map_err(|_| io::Error::other("the client panicked"))?.map_err(io::Error::other)
     }
 }
 
@@ -108,7 +147,7 @@ impl Deployment for Etcd {
         input.rewind()?;
         let mut etcdctl = Command::new(require("etcdctl").map_err(io::Error::other)?);
         etcdctl.arg(format!("--endpoints={}", self.addresses()[0]));
-        etcdctl.args(["--dial-timeout=60s", "--command-timeout=60s", "--user=root:admin"]);
+        etcdctl.args(["--dial-timeout=60s", "--command-timeout=60s", "--user=root:root-secret"]);
         stdout_of(etcdctl.args(["user", "passwd", "locks", "--interactive=false"]).stdin(input)).map(drop)
     }
 }
@@ -141,6 +180,45 @@ impl Redundant for Etcd {
 impl Redundant for ZooKeeper {
     fn fail(&mut self, role: Role, failure: Failure) -> io::Result<()> {
         fail(&mut self.members, self.net.as_ref(), role, failure)
+    }
+}
+
+impl Switchable for Etcd {
+    fn switch_over(&mut self) -> io::Result<()> {
+        let cluster = self.cluster()?;
+        cluster.move_leader(cluster.followers()?[0])?;
+        cluster.wait_until_stable()
+    }
+}
+
+impl Switchable for ZooKeeper {
+    /// ZooKeeper has no command for it, so an operator restarts the leader.
+    fn switch_over(&mut self) -> io::Result<()> {
+        let old = self.members.leader()?;
+        self.members.servers_mut()[old].stop(Signal::TERM)?;
+        self.members.leader_after(old)?;
+        self.members.servers_mut()[old].restart().map_err(io::Error::other)?;
+        self.members.wait_until_stable()
+    }
+}
+
+impl Exhaustible for Etcd {
+    fn exhaust(&mut self) -> io::Result<()> {
+        self.cluster()?.set_space_alarm(true)
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        self.cluster()?.set_space_alarm(false)
+    }
+}
+
+impl Exhaustible for ZooKeeper {
+    fn exhaust(&mut self) -> io::Result<()> {
+        self.set_quota(1)
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        self.set_quota(-1)
     }
 }
 

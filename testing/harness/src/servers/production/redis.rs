@@ -8,7 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{
-    Deployment, Failure, Limited, PASSWORD, Redundant, Role, addresses_of, fail_process, proxies_for,
+    Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Role, Switchable, addresses_of,
+    fail_process, proxies_for,
 };
 use crate::BoxError;
 use crate::faults::proxy::Proxy;
@@ -92,6 +93,10 @@ impl Deployment for Redis {
         format!("redis://locks@{addresses}")
     }
 
+    fn behind_dead_address(&self, _dead: SocketAddr) -> Vec<SocketAddr> {
+        self.addresses()
+    }
+
     fn set_password(&mut self, password: &str) -> io::Result<()> {
         set_password(&self.0, password)
     }
@@ -170,6 +175,10 @@ impl Deployment for Redlock {
         format!("redlock+redis://locks@{addresses}?restart_delay=0s")
     }
 
+    fn option_for_slow_server(&self) -> Option<&'static str> {
+        Some("node_timeout=3s")
+    }
+
     fn set_password(&mut self, password: &str) -> io::Result<()> {
         set_password(&self.0.servers, password)
     }
@@ -213,6 +222,65 @@ impl Redundant for Redlock {
     }
 }
 
+impl Switchable for Sentinel {
+    fn switch_over(&mut self) -> io::Result<()> {
+        let old = self.0.master()?;
+        for replica in self.0.replicas()? {
+            wait_for_replica(&self.0.servers[old], &self.0.servers[replica])?;
+        }
+        self.0.fail_over(old)?;
+        self.0.wait_until_stable()
+    }
+}
+
+impl Switchable for Cluster {
+    /// Each replica takes over from its master.
+    fn switch_over(&mut self) -> io::Result<()> {
+        (3..self.0.servers.len()).try_for_each(|replica| self.0.fail_over(replica, None))?;
+        self.0.wait_until_stable()
+    }
+}
+
+impl Exhaustible for Redis {
+    fn exhaust(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0, "1")
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0, "0")
+    }
+}
+
+impl Exhaustible for Sentinel {
+    fn exhaust(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "1")
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "0")
+    }
+}
+
+impl Exhaustible for Cluster {
+    fn exhaust(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "1")
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "0")
+    }
+}
+
+impl Exhaustible for Redlock {
+    fn exhaust(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "1")
+    }
+
+    fn make_room(&mut self) -> io::Result<()> {
+        set_memory_limit(&self.0.servers, "0")
+    }
+}
+
 #[async_trait(?Send)]
 impl Limited for Redis {
     async fn fill(&self) -> Result<Box<dyn Any>, BoxError> {
@@ -246,6 +314,11 @@ fn set_password(servers: &[Server], password: &str) -> io::Result<()> {
         check_reply(&query(server, &["CLIENT", "KILL", "USER", "locks"])?)?;
     }
     Ok(())
+}
+
+/// Sets `maxmemory` in bytes. Zero means no limit.
+fn set_memory_limit(servers: &[Server], bytes: &str) -> io::Result<()> {
+    servers.iter().try_for_each(|server| ok(server, &["CONFIG", "SET", "maxmemory", bytes]))
 }
 
 /// Waits until a replica has what its master has now. A failover may lose anything else.

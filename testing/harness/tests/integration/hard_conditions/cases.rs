@@ -1,5 +1,10 @@
 //! The hard conditions.
 
+mod full;
+mod refused;
+mod slow;
+mod switchover;
+
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -8,7 +13,12 @@ use leasehold::config::DEFAULT_TTL;
 use leasehold_harness::faults::proxy::Mode;
 use leasehold_harness::servers::production::{Deployment, Failure, Limited, PASSWORD, Redundant, Role};
 
+pub(super) use self::full::full_store;
+pub(super) use self::refused::refused_login_behind_dead_address;
+pub(super) use self::slow::{slow_login, slow_reconnect, slow_server};
+pub(super) use self::switchover::switchover;
 use super::clients::{Access, Fleet, PATIENCE, connect, release, take};
+use super::commands::{Diagnosis, Host};
 
 const CALLERS: usize = 200;
 /// How long after the server's password the file is changed.
@@ -81,10 +91,13 @@ pub(super) async fn connection_limit(deployment: &mut impl Limited) {
 
 async fn one_fails(deployment: &mut impl Redundant, role: Role, failure: Failure) {
     let access = Access::to(deployment);
+    let host = Host::with_job(&access.target(0)).await;
     let fleet = Fleet::with_ttl(&access, deployment.ttl_for(role, failure)).await;
     let fleet = if role == Role::Member { fleet.with_waiters().await } else { fleet };
     deployment.fail(role, failure).unwrap();
-    fleet.all_are_served().await;
+    fleet.old_and_new_are_served().await;
+    tokio::join!(fleet.keeps_its_leases(), host.ordinary_commands_work(fleet.leases(), Diagnosis::Degraded));
+    fleet.hands_over().await;
 }
 
 pub(super) async fn member_hung(deployment: &mut impl Redundant) {
