@@ -322,7 +322,7 @@ impl StoreUrl {
             if !path.is_empty() && !is_socket_with_login {
                 f.write_str("/")?;
             }
-            encode(f, path, "?@")?;
+            encode(f, path, if normalize::hides_option(*scheme, "", path) { "?@=" } else { "?@" })?;
         } else {
             // Otherwise the parser would strip the path's own `//` as the optional prefix.
             f.write_str(if path.starts_with("//") { "//" } else { "" })?;
@@ -330,7 +330,7 @@ impl StoreUrl {
         }
         for (index, (name, value)) in options.iter().enumerate() {
             write!(f, "{}{name}=", if index == 0 { '?' } else { '&' })?;
-            encode(f, value, "&")?;
+            encode(f, value, if normalize::hides_option(*scheme, name, value) { "&=" } else { "&" })?;
         }
         Ok(())
     }

@@ -6,9 +6,11 @@ mod ignored;
 mod keywords;
 mod parts;
 mod redis;
+mod separators;
 mod sql;
 
 use parts::Parts;
+pub(super) use separators::hides_option;
 
 use super::{Scheme, UrlError, invalid};
 
@@ -28,7 +30,8 @@ pub(super) fn normalize(text: &str) -> Result<(Scheme, String), UrlError> {
     let name = name.to_ascii_lowercase();
     let scheme = aliases::resolve(&name).filter(|scheme| jdbc.is_none() || scheme.is_sql());
     let Some(mut scheme) = scheme else { return Err(aliases::unknown(&name, rest, jdbc.is_some())) };
-    if !scheme.is_redis() && !scheme.is_sql() {
+    separators::check_url(scheme, rest)?;
+    if !scheme.is_redis() && !scheme.is_sql() && !scheme.is_mongodb() {
         return Ok((scheme, rest.to_owned()));
     }
     let (rest, master) = if name.ends_with("-sentinel") { redis::split_fragment(rest) } else { (rest, None) };
@@ -39,7 +42,7 @@ pub(super) fn normalize(text: &str) -> Result<(Scheme, String), UrlError> {
         parts.options.extend(master.map(|master| ("sentinelMasterId".to_owned(), master.to_owned())));
         let is_lettuce = name.ends_with("-sentinel") || name == "redis-socket";
         scheme = redis::rewrite(scheme, &mut parts, is_lettuce)?;
-    } else {
+    } else if scheme.is_sql() {
         // These two JDBC drivers decode the query as a form. MariaDB's does not.
         if jdbc.is_some() && scheme != Scheme::Mariadb {
             parts.options.iter_mut().for_each(|(_, value)| *value = value.replace('+', "%20"));

@@ -61,14 +61,14 @@ const POSTGRES: &[&str] = &[
     // server settings for the application's own statements
     "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout",
     // Prisma, Rails, SQLAlchemy, node-postgres and Supabase
-    "pgbouncer", "min_messages", "prepared_statement_cache_size", "uselibpqcompat", "supa",
+    "pgbouncer", "min_messages", "prepared_statement_cache_size", "supa",
 ];
 
 /// For MySQL and MariaDB.
 #[rustfmt::skip]
 const MYSQL: &[&str] = &[
     // Connector/J
-    "allowMultiQueries", "allowPublicKeyRetrieval", "alwaysSendSetIsolation", "autoReconnect",
+    "allowMultiQueries", "alwaysSendSetIsolation", "autoReconnect",
     "autoReconnectForPools", "cacheCallableStmts", "cachePrepStmts", "cacheResultSetMetadata",
     "cacheServerConfiguration", "characterEncoding", "characterSetResults", "connectionAttributes",
     "connectionCollation", "connectionTimeZone", "createDatabaseIfNotExist", "defaultFetchSize",
@@ -92,16 +92,54 @@ const MYSQL: &[&str] = &[
     "queueLimit", "supportBigNumbers", "waitForConnections",
 ];
 
-/// Removes the options that have no effect on this scheme.
-pub(super) fn remove(scheme: Scheme, parts: &mut Parts) {
+/// For MongoDB. Locks always use the primary, and a majority's journal.
+#[rustfmt::skip]
+const MONGODB: &[&str] = &[
+    "w", "journal", "wTimeoutMS", "readConcernLevel", "readPreference", "readPreferenceTags", "maxStalenessSeconds",
+    "localThresholdMS", "retryWrites", "retryReads", "maxAdaptiveRetries", "enableOverloadRetargeting",
+    "maxPoolSize", "minPoolSize", "maxConnecting", "maxIdleTimeMS", "waitQueueTimeoutMS", "timeoutMS",
+    "connectTimeoutMS", "socketTimeoutMS", "serverSelectionTimeoutMS", "serverSelectionTryOnce",
+    "serverMonitoringMode", "compressors", "zlibCompressionLevel", "uuidRepresentation",
+    // older drivers, and single ones
+    "fsync", "j", "safe", "slaveOk", "wtimeout", "waitQueueMultiple", "maxLifeTimeMS", "socketCheckIntervalMS",
+    "zstdCompressionLevel",
+];
+
+/// The SQL options that ask for a check if they are `false`. The store gets that value, so that it can warn.
+const STRICT_IF_FALSE: [(&str, &[Scheme]); 2] =
+    [("uselibpqcompat", &[Scheme::Postgres]), ("allowPublicKeyRetrieval", &[Scheme::Mysql, Scheme::Mariadb])];
+
+/// Returns whether an option has no effect on this scheme, whatever its value.
+pub(super) fn is_listed(scheme: Scheme, name: &str) -> bool {
     let lists: &[&[&str]] = match scheme {
         Scheme::Postgres => &[SQL, POSTGRES],
         Scheme::Mysql | Scheme::Mariadb => &[SQL, MYSQL],
-        _ => &[REDIS],
+        _ if scheme.is_mongodb() => &[MONGODB],
+        _ if scheme.is_redis() => &[REDIS],
+        _ => &[],
     };
-    let is_listed =
-        |name: &str| lists.iter().copied().flatten().any(|known| known.eq_ignore_ascii_case(name));
-    parts.options.retain(|(name, value)| !(is_listed(name) || scheme.is_sql() && is_harmless(name, value)));
+    lists.iter().copied().flatten().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Returns whether an option is removed with some values, which nothing else checks.
+pub(super) fn depends_on_value(scheme: Scheme, name: &str) -> bool {
+    let others = ["tlsVersions", "enabledTLSProtocols", "sslnegotiation"];
+    let mut names = STRICT_IF_FALSE.iter().map(|(name, _)| *name).chain(others);
+    scheme.is_sql() && names.any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Removes the options that have no effect on this scheme.
+pub(super) fn remove(scheme: Scheme, parts: &mut Parts) {
+    parts
+        .options
+        .retain(|(name, value)| !(is_listed(scheme, name) || scheme.is_sql() && is_harmless(name, value)));
+    for (own, _) in STRICT_IF_FALSE.iter().filter(|(_, schemes)| schemes.contains(&scheme)) {
+        let is_false = |value: &str| ["false", "no", "0"].contains(&&*unescape(value).to_ascii_lowercase());
+        let is_strict =
+            parts.options.iter().any(|(name, value)| own.eq_ignore_ascii_case(name) && is_false(value));
+        parts.options.retain(|(name, _)| !own.eq_ignore_ascii_case(name));
+        parts.options.extend(is_strict.then(|| ((*own).to_owned(), "false".to_owned())));
+    }
 }
 
 /// Returns whether a SQL option has no effect with this value, though it would with another.

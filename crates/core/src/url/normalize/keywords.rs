@@ -1,7 +1,8 @@
 //! Parses libpq's `host=db-1 dbname=app` form.
 
 use super::parts::{Parts, escape};
-use crate::url::{UrlError, invalid};
+use super::separators;
+use crate::url::{Scheme, UrlError, invalid};
 
 const SYNTAX_HELP: &str =
     "write a URL, or pairs such as host=db-1 user=locks dbname=app; put a value with spaces in single quotes";
@@ -23,9 +24,13 @@ pub(super) fn parse(text: &str) -> Result<Parts, UrlError> {
     while !rest.is_empty() {
         let pair = rest.split_once('=').map(|(name, after)| (name.trim_end(), after.trim_start()));
         let pair = pair.filter(|(name, _)| is_keyword(name) && !name.contains(char::is_uppercase));
+        let is_quoted = pair.is_some_and(|(_, after)| after.starts_with('\''));
         let Some((name, (value, after))) = pair.and_then(|(name, after)| Some((name, value(after)?))) else {
             return invalid("invalid connection string: expected keyword=value pairs", SYNTAX_HELP);
         };
+        if !is_quoted {
+            separators::check_value(Scheme::Postgres, name, &value)?;
+        }
         parts.options.retain(|(other, _)| other != name);
         if !value.is_empty() {
             parts.options.push((name.to_owned(), escape(value.as_bytes())));

@@ -147,3 +147,88 @@ fn refusals_say_what_to_write() {
         assert!(error.help().contains(advice), "{text}: {error:?}");
     }
 }
+
+#[test]
+fn mongodb_options_without_effect_are_dropped() {
+    assert_same(&[
+        (
+            "mongodb://h/app?W=1&readPreferenceTags=dc:ny,rack:1&readPreferenceTags=&tls=true",
+            "mongodb://h/app?tls=true",
+        ),
+        (
+            "mongodb://h?maxStalenessSeconds=120&waitQueueTimeoutMS=1&maxConnecting=1&timeoutMS=0",
+            "mongodb://h",
+        ),
+        ("mongodb://h?localThresholdMS=1&zlibCompressionLevel=9&serverMonitoringMode=poll", "mongodb://h"),
+        ("mongodb+srv://a;b=:c;d=@h/?w=majority;journal=true", "mongodb+srv://a;b=:c;d=@h"),
+    ]);
+    for option in ["proxyHost=p", "authMechanismProperties=SERVICE_NAME:other", "tlsCRLFile=/crl"] {
+        assert!(format!("mongodb://h?{option}").parse::<StoreUrl>().is_err(), "{option}");
+    }
+}
+
+#[test]
+fn no_part_of_a_url_swallows_an_option() {
+    for template in [
+        "mongodb://h/db?w=majority{}ssl=true",
+        "mongodb://h/db?w=1{}journal=true{}proxyHost=p",
+        "mongodb://h/db?appName=shop{}tls=true",
+        "mongodb://h/db?w=1{}collection=other",
+        "postgres://me@h/app?pool=5{}sslmode=require",
+        "postgres://me@h/app?pool=5{}unknown=1",
+        "postgres://me@h/app?application_name=shop{}sslmode=require",
+        "postgres://me@h/app?sslnegotiation=postgres{}channel_binding=require",
+        "jdbc:mysql://h/app?user=me{}useSSL=true",
+        "mysql://me@h/app?tlsVersions=TLSv1.2,TLSv1.3{}requireSSL=true",
+        "mysql://me@h/app?allowPublicKeyRetrieval=true{}requireSSL=true",
+        "redis://h?client_name=shop{}ssl=true",
+        "redis://h?prefix=app:{}ssl=true",
+        "redis://h?password=pw{}tls=true",
+        "zookeeper://h?auth_file=/auth{}sasl=plain",
+        "etcds://h?server_name=e1{}ca=/ca.pem",
+        "kubernetes://jobs?kubeconfig=/config{}context=test",
+        "sqlite:/x.db?group=a{}group=b",
+    ] {
+        for separator in [";", "; ", ",", "?", " ", "#"] {
+            let text = template.replace("{}", separator);
+            let error = text.parse::<StoreUrl>().expect_err(&text);
+            assert!(error.help().contains("separate them with &"), "{text}: {error:?}");
+        }
+    }
+    for text in [
+        "mongodb://h/db;ssl=true",
+        "mongodb://h/db&tls=true",
+        "redis://h,ssl=true",
+        "host=h user=me keepalives=1;sslmode=require",
+        "host=h user=me keepalives= sslmode=require",
+    ] {
+        let error = text.parse::<StoreUrl>().expect_err(text);
+        assert!(error.help().contains("separate them with &"), "{text}: {error:?}");
+    }
+}
+
+#[test]
+fn values_may_contain_separators() {
+    assert_same(&[
+        ("redis://h?prefix=app;env=prod:", "redis://h?prefix=app%3Benv%3Dprod:"),
+        ("redis://h?prefix=a;ssl%3Dtrue", "redis://h?prefix=a%3Bssl=true"),
+        ("mongodb://h/a;ssl%3Dtrue", "mongodb://h/a%3Bssl=true"),
+        ("postgres://me@h?pool=5;encoding=utf8", "postgres://me@h"),
+        ("postgres://me@h?options=-c search_path=a,b", "host=h user=me options='-c search_path=a,b'"),
+        ("host=h user=me application_name='a;port=1'", "postgres://me@h?application_name=a;port%3D1"),
+    ]);
+    assert_eq!(parse("sqlite:/srv/a;group=b").path, "/srv/a;group=b");
+}
+
+#[test]
+fn sql_options_that_ask_for_a_check_reach_the_store() {
+    assert_same(&[
+        ("postgres://me@h?uselibpqcompat=true", "postgres://me@h"),
+        ("mysql://me@h?allowPublicKeyRetrieval=true", "mysql://me@h"),
+    ]);
+    assert_eq!(parse("postgres://me@h?useLibpqCompat=false").options["uselibpqcompat"], "false");
+    assert_eq!(
+        parse("mysql://me@h?allowpublickeyretrieval=FALSE").options["allowPublicKeyRetrieval"],
+        "false"
+    );
+}
