@@ -15,6 +15,7 @@ use crate::backend::{Backend, Key, Kind, Timing, Write};
 use crate::conn::Lane;
 use crate::schema::lock::Lock;
 use crate::schema::{self, micros};
+use crate::state::conflicts::Writer;
 use crate::state::observed::Evidence;
 use crate::state::view::View;
 use crate::state::{Client, Source, Step};
@@ -33,14 +34,29 @@ struct Receipt {
 enum Effect {
     /// Only this waiter's entry has to last longer.
     Refresh(ClaimId),
+    /// The write that adds a waiter.
+    Join,
     /// A waiter's write, if the queue has changed.
     Wait,
     /// A waiter's write, in any case.
     Withdraw,
     /// A write, if the queue has changed.
     Update,
+    /// The grant to the first waiter.
+    Turn,
     /// A write, in any case.
     Force,
+}
+
+impl Effect {
+    fn writer(self) -> Writer {
+        match self {
+            Self::Join => Writer::Joiner,
+            Self::Refresh(_) | Self::Wait | Self::Withdraw => Writer::Waiter,
+            Self::Turn => Writer::Next,
+            Self::Update | Self::Force => Writer::Other,
+        }
+    }
 }
 
 /// Sweeps a lock's queue, runs `apply` on it and stores the result.
@@ -77,8 +93,7 @@ async fn change<B: Backend, T>(
             Some(_) if renewed.is_some() && loaded.document.is_none() => {
                 Step::Prepare(Write::of(schema::encode(&Lock::default(), loaded.now)))
             }
-            Some(write) if effect < Effect::Update => Step::Enqueue(write, result),
-            Some(write) => Step::Write(write, result),
+            Some(write) => Step::Contend(effect.writer(), write, result),
             None => Step::Keep(result),
         })
     });
@@ -146,8 +161,9 @@ pub(crate) async fn claim<B: Backend>(
         let Some(lifetime) = lifetime.filter(|_| effect == Effect::Wait) else { return (result, effect) };
         // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
         let wanted = view.lifetime_of(claim.id);
-        let is_enough =
-            (wanted..=wanted * 2).contains(&lifetime) || std::mem::replace(&mut has_tried_write, true);
+        let is_enough = (wanted..=wanted * 2).contains(&lifetime)
+            || !view.may_rewrite(claim.id)
+            || std::mem::replace(&mut has_tried_write, true);
         (result, if is_enough { Effect::Refresh(claim.id) } else { effect })
     };
     finish_claim(change(client, &claim.name, Op::Claim, apply).await)
@@ -171,6 +187,7 @@ fn apply_claim<B: Backend>(
     allowance: Duration,
 ) -> (Result<ClaimStatus>, Effect) {
     let is_held = view.queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
+    let position = view.position_of(claim.id);
     let state = match client.link.profile.timing {
         Timing::StoreClock => {
             view.queue.claim_with_allowance(view.at, claim, allowance, &mut view.counter, None)
@@ -197,7 +214,11 @@ fn apply_claim<B: Backend>(
         _ => {}
     }
     let effect = match state {
-        State::Waiting { .. } | State::Closed(_) => Effect::Wait,
+        State::Waiting { .. } | State::Closed(_) => match (position, view.position_of(claim.id)) {
+            (None, Some(_)) => Effect::Join,
+            _ => Effect::Wait,
+        },
+        State::Granted(_) if position == Some(0) => Effect::Turn,
         // A write shows that a repeated grant is durable.
         State::Granted(_) if is_held => Effect::Force,
         _ => Effect::Update,

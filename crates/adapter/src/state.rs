@@ -1,5 +1,6 @@
 //! What a client knows of the store, and the loop that changes a document.
 
+pub(crate) mod conflicts;
 pub(crate) mod observed;
 mod turns;
 pub(crate) mod view;
@@ -10,9 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::store_support::hex_id;
-use leasehold_core::{Backoff, BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
+use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
 use tokio::sync::Semaphore;
 
+use self::conflicts::{Conflicts, Writer};
 use self::observed::Observations;
 use self::turns::Turns;
 use crate::backend::{Backend, Connection, Document, Key, Kind, Query, Read, Write};
@@ -24,10 +26,6 @@ use crate::schema;
 const MAX_COPIES: usize = 10_000;
 /// How long the store's time may be extrapolated. The drift in that time is within the margin of any lease.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(15);
-/// The longest that a waiter gives way after a conflict, before jitter. Its entry must not expire meanwhile.
-const MAX_YIELD: Duration = Duration::from_millis(400);
-const CONFLICT_BACKOFF: Backoff =
-    Backoff::new(Duration::from_millis(2), Duration::from_millis(100)).with_jitter(0.9);
 
 pub(crate) type Version<B> = <<B as Backend>::Connection as Connection>::Version;
 
@@ -71,8 +69,8 @@ impl<V> Loaded<V> {
 pub(crate) enum Step<T> {
     Keep(T),
     Write(Write, T),
-    /// A waiter's write, which gives way to the others after a conflict.
-    Enqueue(Write, T),
+    /// A write to a lock. The writer decides how long it gives way after a conflict.
+    Contend(Writer, Write, T),
     /// Only this waiter's entry has to last longer.
     Refresh(ClaimId, T),
     Delete(T),
@@ -190,10 +188,12 @@ impl<B: Backend> Client<B> {
         lane: Lane,
         mut step: impl FnMut(&Loaded<Version<B>>) -> Result<Step<T>>,
     ) -> Result<Updated<T>> {
+        let mut conflicts = Conflicts::new(lane, self.link.clock.now());
         let _turn = self.turns.take(key).await;
         // In a burst, updates then finish one after another, and the later ones can guess.
         let mut admission = self.admissions[lane as usize].acquire().await.ok();
-        let (mut next, mut may_be_stale, mut conflicts) = (self.guess(key, lane), true, 0);
+        let mut next = self.guess(key, lane);
+        let mut may_be_stale = true;
         let mut is_quiet = true;
         loop {
             let loaded = match next.take() {
@@ -208,9 +208,9 @@ impl<B: Backend> Client<B> {
             };
             let previous = loaded.document.as_ref().map(|document| document.version.clone());
             let step = step(&loaded);
-            let is_waiter = matches!(step, Ok(Step::Enqueue(..)));
+            let writer = if let Ok(Step::Contend(writer, ..)) = step { writer } else { Writer::Other };
             let (write, result) = match (step, &previous) {
-                (Ok(Step::Write(write, result) | Step::Enqueue(write, result)), _) => {
+                (Ok(Step::Write(write, result) | Step::Contend(_, write, result)), _) => {
                     (Some(write), Some(result))
                 }
                 (Ok(Step::Refresh(waiter, result)), _) if loaded.source != Source::Guess => {
@@ -230,11 +230,12 @@ impl<B: Backend> Client<B> {
                     continue;
                 }
             };
+            let mut unwritten = None;
             if let Some(write) = write {
                 self.check_size(key, lane, &loaded, &write)?;
                 let is_remembered = key.kind == Kind::Lock
                     && is_quiet
-                    && !is_waiter
+                    && matches!(writer, Writer::Next | Writer::Other)
                     && write.holder != crate::Holder::Foreign;
                 match (self.write(key, lane, previous, write).await?, result) {
                     (Some(written), Some(result)) => {
@@ -250,22 +251,22 @@ impl<B: Backend> Client<B> {
                         next = Some(written);
                         continue;
                     }
-                    (None, _) => {}
+                    (None, result) => unwritten = result,
                 }
             }
             // A copy of a lock that others change would only cost a failed write.
             (is_quiet, may_be_stale) = (false, true);
-            if loaded.source != Source::Guess && (lane == Lane::Ordinary || is_waiter) {
+            if loaded.source == Source::Guess {
+                continue;
+            }
+            let pause = conflicts.pause(writer, loaded.sent, self.link.clock.now());
+            if !pause.is_zero() {
                 drop(admission.take());
-                // Waiters that retried at a fixed rate could starve the grant, once they overload the machine.
-                let took = self.link.clock.now().since(loaded.sent);
-                let backoff = if is_waiter {
-                    Backoff::new(took * 4, MAX_YIELD).with_jitter(1.0)
-                } else {
-                    CONFLICT_BACKOFF
-                };
-                tokio::time::sleep(backoff.delay(conflicts)).await;
-                conflicts += 1;
+                tokio::time::sleep(pause).await;
+            }
+            if let Some(result) = unwritten.filter(|_| conflicts.has_given_up(writer, self.link.clock.now()))
+            {
+                return Ok((result, None));
             }
         }
     }

@@ -18,6 +18,8 @@ use crate::schema::{self, micros};
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 /// A waiter with less time left rewrites the lock, so that no refresh revives an entry that others saw expire.
 const MIN_REFRESH_TIME: Duration = Duration::from_millis(300);
+/// How many waiters may change the lifetimes of their entries at one time.
+const REWRITERS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct View {
@@ -121,6 +123,18 @@ impl View {
         let entry = self.queue.members.iter().find(|entry| entry.id == id && entry.held.is_none())?;
         let is_in_time = entry.until.since(self.at.boot) >= MIN_REFRESH_TIME;
         (is_in_time && !self.is_rewound).then(|| self.lifetime_of(id))
+    }
+
+    /// Returns how many waiters are ahead of this one.
+    pub(crate) fn position_of(&self, id: ClaimId) -> Option<usize> {
+        self.queue.members.iter().filter(|entry| entry.held.is_none()).position(|entry| entry.id == id)
+    }
+
+    /// Returns whether a waiter may rewrite its entry now. They take turns, because on a busy server all of them want to.
+    pub(crate) fn may_rewrite(&self, id: ClaimId) -> bool {
+        let waiters = self.queue.members.iter().filter(|entry| entry.held.is_none()).count();
+        let shift = usize::try_from(micros(self.at.boot) / 1000 % 1_000_000).unwrap_or(0);
+        self.position_of(id).is_some_and(|position| (position + shift) % waiters < REWRITERS)
     }
 
     /// Returns the store's time, if it decides expiry.

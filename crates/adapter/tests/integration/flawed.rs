@@ -35,15 +35,18 @@ pub(crate) struct Flaws {
     /// How far the time in a response is ahead.
     pub(crate) date_ahead: Duration,
     pub(crate) ignores_conditions: bool,
+    /// How many of the next writes fail, as if another client had been first.
+    pub(crate) conflicts: u32,
 }
 
 type Version = (u64, ServerTime);
 
 impl Flawed {
     pub(crate) fn new(timing: Timing) -> Self {
+        let map = super::database(timing);
         Self {
-            map: super::database(timing),
-            profile: Profile::new(timing),
+            profile: map.profile(),
+            map,
             flaws: Arc::default(),
             connections: Arc::default(),
             number: 0,
@@ -110,6 +113,10 @@ impl Connection for Flawed {
         write: &Write,
     ) -> Result<Option<Written<Version>>> {
         let flaws = self.travel().await;
+        if flaws.conflicts > 0 {
+            self.flaws.lock().unwrap().conflicts -= 1;
+            return Ok(None);
+        }
         let current = self.map.read(key, false).await?.document.map(|document| document.version);
         let previous = if flaws.ignores_conditions { current } else { previous.map(|previous| previous.0) };
         let Some(Written { version, now }) = self.map.write(key, previous.as_ref(), write).await? else {

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod coarse_clock;
+mod conflicts;
 mod flawed;
 #[path = "../example/map.rs"]
 mod map;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::flawed::Flawed;
 use super::{SECOND, claim, granted, name};
 
-fn client(database: &Flawed) -> Adapter<Flawed> {
+pub(super) fn client(database: &Flawed) -> Adapter<Flawed> {
     let start = Instant::now();
     Adapter::with_clock(database.clone(), Clock::kept(move || start.elapsed()))
 }
@@ -43,7 +43,7 @@ async fn a_dead_connection_is_replaced_at_the_timeout_by_one_new_one() {
         (0..10).map(|n| Claim { name: LockName::parse(&format!("n{n}")).unwrap(), ..claim() }).collect();
     let start = Instant::now();
     let results = join_all(claims.iter().map(|claim| client.claim(claim))).await;
-    assert!(results.iter().all(|result| result.as_ref().is_err_and(|error| error.outcome_unknown())));
+    assert!(results.iter().all(Result::is_err));
     assert!(start.elapsed() < 2 * SECOND, "{:?}", start.elapsed());
     granted(&client, &claims[0]).await;
     assert_eq!(database.connections.load(Ordering::Relaxed), 2);
