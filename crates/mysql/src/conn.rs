@@ -1,20 +1,22 @@
 //! A connection that sends each batch as one multi-statement query and splits the results.
 
 mod encode;
+mod guard;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use leasehold_core::{Secret, StoreErrorKind};
-use leasehold_sql::{Cell, Connection, Failure, Hosts, Result, Row, Statement};
+use leasehold_sql::{Cell, Connection, Failure, Hosts, Pace, Recovery, Result, Row, Statement};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
 
 use self::encode::encode_batch;
+use self::guard::{GUARD, TRIPPED, commit_index, guarded, is_guard};
 use crate::config::{Server, Settings};
 use crate::dialect::WAKE_PREFIX;
-use crate::error::{LOCK_WAIT_TIMEOUT, classify, is_outage, number, table_lock};
+use crate::error::{INTERRUPTED, LOCK_WAIT_TIMEOUT, classify, is_outage, number, table_lock};
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
@@ -31,7 +33,7 @@ const SET_ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMIT
 /// Identifies the server. After a failover, the host name, port or replication id differs.
 const IDENTIFY: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */)";
 /// What is asked of each new connection. A proxy or a compatible server may refuse any of it.
-const PROBES: [&str; 3] = [IDENTIFY, "SELECT DATABASE()", "SELECT @@read_only"];
+const PROBES: [&str; 4] = [IDENTIFY, "SELECT DATABASE()", "SELECT @@read_only", GUARD];
 
 /// A connection to a writable server.
 #[derive(Debug)]
@@ -42,17 +44,22 @@ pub struct MySqlLink {
     server: String,
     /// The database name as the server spells it, which may differ from the URL in case.
     database: String,
+    /// The server's name in error messages.
+    address: String,
+    /// Whether the server accepts the [guard].
+    has_guard: bool,
 }
 
 /// Connects to the first writable server.
 pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
     let Settings { servers, timeout, connect_timeout, .. } = settings;
     if let [server] = &servers[..] {
-        return in_time(settings, server, MySqlLink::open(server, *timeout)).await;
+        return in_time(settings, server, hosts.pace(), MySqlLink::open(server, *timeout, hosts.pace()))
+            .await;
     }
     let mut attempts = Vec::with_capacity(servers.len());
     for server in servers {
-        attempts.push(MySqlLink::open(server, *timeout));
+        attempts.push(MySqlLink::open(server, *timeout, hosts.pace()));
     }
     let head_start = *timeout / u32::try_from(servers.len()).unwrap_or(1).max(1);
     // End just before the pool's own deadline, which would report a refused login as an outage.
@@ -61,8 +68,9 @@ pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlL
 
 /// Like [`connect`]. If there is no server to choose, the first batch sets up the session and checks the server.
 pub(crate) async fn log_in(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
+    let pace = hosts.pace();
     match &settings.servers[..] {
-        [server] => in_time(settings, server, MySqlLink::log_in(server, settings.timeout)).await,
+        [server] => in_time(settings, server, pace, MySqlLink::log_in(server, settings.timeout, pace)).await,
         _ => connect(settings, hosts).await,
     }
 }
@@ -70,29 +78,29 @@ pub(crate) async fn log_in(settings: &Settings, hosts: &Hosts) -> Result<MySqlLi
 async fn in_time(
     settings: &Settings,
     server: &Server,
+    pace: &Pace,
     opening: impl Future<Output = Result<MySqlLink>>,
 ) -> Result<MySqlLink> {
-    let limit = settings.connect_timeout;
-    tokio::time::timeout(limit, opening).await.map_err(|_| {
+    pace.within(settings.connect_timeout, opening).await.map_err(|limit| {
         Failure::disconnected(format!("no response from {} within {limit:?}", server.name))
             .help("check the server and the network")
     })?
 }
 
 impl MySqlLink {
-    async fn open(server: &Server, timeout: Duration) -> Result<Self> {
-        let mut link = Self::log_in(server, timeout).await?;
+    async fn open(server: &Server, timeout: Duration, pace: &Pace) -> Result<Self> {
+        let mut link = Self::log_in(server, timeout, pace).await?;
         link.run(&[]).await?;
         Ok(link)
     }
 
-    async fn log_in(server: &Server, timeout: Duration) -> Result<Self> {
+    async fn log_in(server: &Server, timeout: Duration, pace: &Pace) -> Result<Self> {
         let attempt = |password: Option<Secret>| async move {
             let mut options = server.options.current();
             if let Some(password) = password {
                 options = options.password(password.expose());
             }
-            options.connect().await.map_err(classify)
+            pace.measure(options.connect()).await.map_err(classify)
         };
         let conn = Failure::log_in(server.password.as_ref(), timeout, attempt).await?;
         let mut set_up = vec![
@@ -103,32 +111,50 @@ impl MySqlLink {
         ];
         set_up.extend(PROBES.map(Statement::from));
         let database = server.options.current().get_database().unwrap_or_default().to_owned();
-        Ok(Self { conn, set_up, server: server.name.clone(), database })
+        Ok(Self {
+            conn,
+            set_up,
+            server: server.name.clone(),
+            database,
+            address: server.name.clone(),
+            has_guard: false,
+        })
     }
 
     /// Sets up the session, checks the server and runs `batch`, in one round trip.
     async fn run_first(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
-        let mut all = std::mem::take(&mut self.set_up);
-        let probes = all.len() - PROBES.len()..all.len();
-        all.extend_from_slice(batch);
+        let set_up = std::mem::take(&mut self.set_up);
+        let probes = set_up.len() - PROBES.len()..set_up.len();
+        let all: Vec<_> = set_up.iter().chain(batch).collect();
         // An outage is no refusal: a missing identity would look like a failover.
-        let is_refused = |index, number| probes.contains(&index) && !is_outage(number);
+        let is_refused = |index, number| probes.contains(&index) && !is_outage(number) && number != TRIPPED;
         let mut results = Vec::with_capacity(all.len());
         let outcome = self.run_tolerating(&all, is_refused, &mut results).await;
+        let has_tripped = outcome.as_ref().is_err_and(|error| is_tripped(all.get(results.len()), error));
         let rows = results.split_off(probes.end.min(results.len()));
         let mut answers = results.into_iter().skip(probes.start).map(|mut rows| rows.pop());
         let mut text = || answers.next().flatten().and_then(|mut row| row.text().ok());
         let (identity, database) = (text(), text());
         // If the server does not say, its first refused write does.
-        if answers.next().flatten().is_some_and(is_on) {
-            return Err(Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", self.server))
-                .help("put the primary in the URL, or list several servers: mysql://host1,host2/database"));
+        if answers.next().flatten().is_some_and(is_on) || has_tripped {
+            return Err(self.read_only());
         }
+        self.has_guard = answers.next().flatten().is_some();
         outcome.map_err(|error| classify_in(batch, error))?;
         self.server = identity.unwrap_or_else(|| self.server.clone());
         self.database = database.unwrap_or_else(|| self.database.clone());
         Ok(rows)
     }
+
+    fn read_only(&self) -> Failure {
+        Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", self.address))
+            .help("put the primary in the URL, or list several servers: mysql://host1,host2/database")
+    }
+}
+
+/// Returns whether the statement that has failed is a guard that has found the server read-only.
+fn is_tripped(failed: Option<&&Statement>, error: &Error) -> bool {
+    failed.is_some_and(|statement| is_guard(statement)) && number(error) == Some(TRIPPED)
 }
 
 /// Classifies the error of a batch.
@@ -156,11 +182,7 @@ fn is_on(mut row: Row) -> bool {
 
 impl MySqlLink {
     /// Executes a batch and appends each statement's rows to `results`, up to the first that fails.
-    pub(crate) async fn execute(
-        &mut self,
-        batch: &[Statement],
-        results: &mut Vec<Vec<Row>>,
-    ) -> Result<(), Error> {
+    async fn execute(&mut self, batch: &[&Statement], results: &mut Vec<Vec<Row>>) -> Result<(), Error> {
         let expected = results.len() + batch.len();
         let mut rows = Vec::new();
         // Safe from SQL injection: `encode_batch` hex-encodes all strings.
@@ -182,7 +204,7 @@ impl MySqlLink {
     /// error aborts the rest of the batch, which is then sent again.
     async fn run_tolerating(
         &mut self,
-        batch: &[Statement],
+        batch: &[&Statement],
         may_fail: impl Fn(usize, u16) -> bool,
         results: &mut Vec<Vec<Row>>,
     ) -> Result<(), Error> {
@@ -205,14 +227,24 @@ impl Connection for MySqlLink {
         if !self.set_up.is_empty() {
             return Box::pin(self.run_first(batch)).await;
         }
+        let all = if self.has_guard { guarded(batch) } else { batch.iter().collect() };
         // The connection to kill may be gone or belong to another user. The earlier statements are committed by then.
-        let is_wake_up =
-            |index: usize, _| batch.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
-        let mut results = Vec::with_capacity(batch.len());
-        self.run_tolerating(batch, is_wake_up, &mut results)
-            .await
-            .map_err(|error| classify_in(batch, error))?;
-        Ok(results)
+        let is_wake_up = |index: usize, _| all.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
+        let mut results = Vec::with_capacity(all.len());
+        let Err(error) = self.run_tolerating(&all, is_wake_up, &mut results).await else {
+            let own = all.iter().zip(results).filter(|(statement, _)| !is_guard(statement));
+            return Ok(own.map(|(_, rows)| rows).collect());
+        };
+        let failed = results.len();
+        let may_have_committed = commit_index(&all).is_some_and(|commit| {
+            failed > commit || (failed == commit && number(&error) == Some(INTERRUPTED))
+        });
+        let failure = if is_tripped(all.get(failed), &error) {
+            self.read_only().with_recovery(Recovery::Away)
+        } else {
+            classify_in(batch, error)
+        };
+        Err(if may_have_committed { failure.with_recovery(Recovery::Away).unknown() } else { failure })
     }
 
     fn server(&self) -> &str {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Result, SingleShortcuts, Statement};
+use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement};
 
 use crate::config::Settings;
 use crate::conn::{self, MySqlLink, lock_wait_timeout};
@@ -38,7 +38,7 @@ impl Database for MySql {
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        Ok(Self { settings: Settings::parse(url)?, hosts: Arc::default() })
+        Ok(Self { settings: Settings::parse(url)?, hosts: Arc::new(Hosts::for_url(url)) })
     }
 
     fn label(&self) -> &str {
@@ -51,6 +51,10 @@ impl Database for MySql {
 
     fn connect_timeout(&self) -> Duration {
         self.settings.connect_timeout
+    }
+
+    fn pace(&self) -> Arc<Pace> {
+        self.hosts.pace().clone()
     }
 
     fn tables(&self) -> &str {

@@ -5,6 +5,8 @@ use leasehold_sql::{Dialect, Migration, ShedlockSql, SingleShortcuts};
 /// The prefix of Leasehold's table names.
 pub(crate) const TABLES: &str = "leasehold_";
 
+/// The statement that ends a transaction.
+pub(crate) const COMMIT: &str = "COMMIT";
 /// The prefix that identifies a wake-up statement.
 pub(crate) const WAKE_PREFIX: &str = "KILL ";
 /// Wakes a listener by killing the idle connection that holds its named lock.
@@ -58,7 +60,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     // MySQL 8.0.1 and MariaDB 10.6 added SKIP LOCKED. Older versions wait for the lock.
     free: "/*!80001 SKIP LOCKED */ /*M!100600 SKIP LOCKED */",
     lightly: &["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"],
-    commit: &["COMMIT", "SET SESSION wait_timeout = DEFAULT"],
+    commit: &[COMMIT, "SET SESSION wait_timeout = DEFAULT"],
     moved: "ON DUPLICATE KEY UPDATE version = VALUES(version), last_token = VALUES(last_token), used = VALUES(used)",
     later: "ON DUPLICATE KEY UPDATE until_at = GREATEST(until_at, VALUES(until_at))",
     anew: "ON DUPLICATE KEY UPDATE made_by = VALUES(made_by), body = VALUES(body), made = VALUES(made), \

@@ -7,6 +7,9 @@ use crate::config::Settings;
 use crate::conn::MySqlLink;
 use crate::dialect::TABLES;
 
+/// A wait for a semi-synchronous replica that ends sooner than this, an hour, may well end in an ordinary outage.
+const LONG_SEMI_SYNC_WAIT_MILLIS: u64 = 3_600_000;
+
 pub(crate) async fn describe(settings: &Settings, conn: &mut MySqlLink) -> Result<String> {
     let mut row = conn.query_row("SELECT VERSION(), DATABASE()".into()).await?;
     let (version, database) = (row.text()?, row.text()?);
@@ -73,7 +76,9 @@ struct Variables(Vec<(String, String)>);
 impl Variables {
     async fn of(conn: &mut MySqlLink) -> Result<Self> {
         let names = "'innodb_flush_log_at_trx_commit', 'sync_binlog', 'log_bin', 'wsrep_on', 'wait_timeout', \
-                     'group_replication_single_primary_mode', 'binlog_format'";
+                     'group_replication_single_primary_mode', 'binlog_format', \
+                     'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_source_timeout', \
+                     'rpl_semi_sync_master_wait_point', 'rpl_semi_sync_master_timeout'";
         let batch = [
             Statement::from(&*format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")),
             Statement::from(
@@ -215,7 +220,31 @@ async fn replicas(conn: &mut MySqlLink, variables: &Variables) -> Result<Check> 
                    semi-synchronous replication";
         return Ok(Check::warning(NAME, Code::FAILOVER, message, fix));
     }
-    Ok(Check::ok(NAME, if count == 0 { "no replica found" } else { "replicas have every commit" }))
+    Ok(if count == 0 { Check::ok(NAME, "no replica found") } else { semi_synchronous(variables) })
+}
+
+/// Checks that no client sees a commit before a semi-synchronous replica has it.
+fn semi_synchronous(variables: &Variables) -> Check {
+    const NAME: &str = "failover";
+    let is_renamed = !variables.get("rpl_semi_sync_source_timeout").is_empty();
+    let prefix = if is_renamed { "rpl_semi_sync_source" } else { "rpl_semi_sync_master" };
+    if variables.get(&format!("{prefix}_wait_point")) == "AFTER_COMMIT" {
+        let message = "clients see a commit before a replica has it: a lock can be lost in a failover";
+        let fix = format!("SET GLOBAL {prefix}_wait_point = AFTER_SYNC");
+        return Check::warning(NAME, Code::FAILOVER, message, fix);
+    }
+    match variables.get(&format!("{prefix}_timeout")).parse::<u64>() {
+        Ok(millis) if millis < LONG_SEMI_SYNC_WAIT_MILLIS => {
+            let message = format!(
+                "replication turns asynchronous after {millis} ms without a replica: a lock can then be lost in a failover"
+            );
+            let fix = format!(
+                "if a rare duplicate run is unacceptable, use tokens (leasehold explain fencing) or raise {prefix}_timeout"
+            );
+            Check::warning(NAME, Code::FAILOVER, message, fix)
+        }
+        _ => Check::ok(NAME, "replicas have every commit"),
+    }
 }
 
 /// Returns the number of connected replicas, or `None` if this user cannot see them.
@@ -246,6 +275,20 @@ mod tests {
     fn version_is_shortened_to_product_and_number() {
         assert_eq!(product_and_version("5.5.5-10.11.14-MariaDB-0+deb12u2"), "MariaDB 10.11.14");
         assert_eq!(product_and_version("8.0.36-0ubuntu0.22.04.1"), "MySQL 8.0.36");
+    }
+
+    #[test]
+    fn semi_synchronous_replication_that_can_lose_a_lock_is_reported() {
+        use leasehold_core::Health;
+        for prefix in ["rpl_semi_sync_source", "rpl_semi_sync_master"] {
+            let health = |point, timeout| {
+                let names = ["wait_point", "timeout"].map(|name| format!("{prefix}_{name}"));
+                semi_synchronous(&variables(&[(&names[0], point), (&names[1], timeout)])).health
+            };
+            assert_eq!(health("AFTER_COMMIT", "4294967295"), Health::Warning);
+            assert_eq!(health("AFTER_SYNC", "10000"), Health::Warning);
+            assert_eq!(health("AFTER_SYNC", "4294967295"), Health::Ok);
+        }
     }
 
     #[test]

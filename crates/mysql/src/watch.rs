@@ -15,12 +15,11 @@
 use std::time::Duration;
 
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Failure, Hosts, ListenCallback, PROBE, Result, Row, Statement, Value};
+use leasehold_sql::{Connection as _, Failure, Hosts, ListenCallback, PROBE, Result, Row, Statement, Value};
 
 use crate::config::Settings;
 use crate::conn::{MySqlLink, connect};
 use crate::dialect::{DIALECT, TABLES, WAKE_LISTENER};
-use crate::error::classify;
 
 /// The longest single wait. If wake-ups do not work, messages are found after this long.
 const MAX_WAIT: Duration = Duration::from_secs(2);
@@ -168,13 +167,10 @@ impl ListenerConnection {
     async fn execute(&mut self, text: &str, extra_time: Duration) -> Result<Vec<Row>> {
         let batch =
             [Statement { text: DIALECT.expand(text, TABLES).into(), values: vec![self.listener_id.clone()] }];
-        let mut results = Vec::new();
-        let response =
-            tokio::time::timeout(self.timeout + extra_time, self.conn.execute(&batch, &mut results));
+        let response = tokio::time::timeout(self.timeout + extra_time, self.conn.run(&batch));
         let response = response
             .await
             .map_err(|_| Failure::disconnected("the server does not respond to the listener"))?;
-        response.map_err(classify)?;
-        Ok(results.into_iter().flatten().collect())
+        Ok(response?.into_iter().flatten().collect())
     }
 }

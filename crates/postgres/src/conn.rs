@@ -1,12 +1,12 @@
 //! Opens connections and runs pipelined batches of statements on them.
 
+mod alerts;
 mod direct;
 mod prepared;
 mod probe;
 mod tls;
 
 use std::error::Error as StdError;
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,15 +14,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::{FutureExt, join, poll_immediate};
 use leasehold_core::store_support::TlsClient;
-use leasehold_core::{Secret, UrlError};
-use leasehold_sql::{Cell, Connection, Failure, Hosts, Recovery, Result, Row, Statement, Value};
+use leasehold_core::{Secret, StoreUrl, UrlError};
+use leasehold_sql::{Cell, Connection, Failure, Hosts, Pace, Recovery, Result, Row, Statement, Value};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{AsyncMessage, Client, Config, Socket};
+use tokio_postgres::{Client, Config};
 
+use self::alerts::{Alerts, drive};
 use self::direct::is_served_by;
 use self::prepared::Prepared;
 use self::probe::{Probes, ServerInfo};
@@ -49,6 +50,9 @@ pub struct PostgresLink {
     prepared: Option<Arc<Mutex<Prepared>>>,
     /// The payloads of notifications, until a listener takes them.
     payloads: Option<UnboundedReceiver<String>>,
+    alerts: Arc<Alerts>,
+    is_only_host: bool,
+    pace: Arc<Pace>,
 }
 
 impl PostgresLink {
@@ -60,13 +64,13 @@ impl PostgresLink {
     }
 
     /// Fails unless the server can hold locks.
-    fn accept(&mut self, info: ServerInfo, is_only_host: bool) -> Result<()> {
+    fn accept(&mut self, info: ServerInfo) -> Result<()> {
         let ServerInfo { identity, is_standby, is_read_only, encoding, process } = info;
         if is_standby {
             return Err(server_error("25006", "the server is a read-only standby"));
         }
         // A demoted primary is often made read-only. If it is the only host, it can still be inspected.
-        if is_read_only && !is_only_host {
+        if is_read_only && !self.is_only_host {
             return Err(server_error("25006", "the server is read-only"));
         }
         if let Some(encoding) = encoding.filter(|encoding| encoding != "UTF8") {
@@ -91,7 +95,7 @@ impl PostgresLink {
             Some(prepared) => prepared
                 .lock()
                 .await
-                .of(&self.client, batch)
+                .of(&self.client, batch, self.pace.is_slow())
                 .await
                 .map_err(|error| classify(&error, "the database"))?,
             None => vec![None; batch.len()],
@@ -115,6 +119,7 @@ impl PostgresLink {
             let result = result.map_err(|error| classify(&error, "the database"))?;
             rows.push(result.iter().map(decode_row).collect::<Result<_>>()?);
         }
+        self.alerts.check(self.is_only_host)?;
         Ok(rows)
     }
 }
@@ -137,13 +142,17 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(settings: &Settings) -> Result<Self, UrlError> {
+    pub(crate) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self, UrlError> {
         Ok(Self {
             tls: TlsClient::new(settings.tls.options.clone())?,
             probes: Arc::default(),
-            hosts: Hosts::default(),
+            hosts: Hosts::for_url(url),
             primary: AtomicUsize::new(0),
         })
+    }
+
+    pub(crate) fn pace(&self) -> &Arc<Pace> {
+        self.hosts.pace()
     }
 
     /// Connects to the primary. The payloads of the connection's notifications go to `notifications`.
@@ -188,7 +197,7 @@ impl Connector {
     ) -> Result<PostgresLink> {
         let mut conn = self.open(settings, index, notifications).await?;
         let info = self.probes.run(&conn.client).await?;
-        conn.accept(info, settings.hosts.len() == 1)?;
+        conn.accept(info)?;
         Ok(conn)
     }
 
@@ -200,14 +209,16 @@ impl Connector {
     ) -> Result<PostgresLink> {
         let (host, port) = &settings.hosts[index];
         let attempt = |password| async move {
-            let opened = driver_config(settings, host, *port, password).connect(MakeTls(&self.tls)).await;
+            let config = driver_config(settings, host, *port, password);
+            let opened = self.pace().measure(config.connect(MakeTls(&self.tls))).await;
             opened.map_err(|error| classify(&error, &format!("{host}:{port}")))
         };
         let password = settings.password_for(host, *port);
         let (client, connection) =
             Box::pin(Failure::log_in(password.as_ref(), settings.timeout, attempt)).await?;
         let (sender, payloads) = unbounded_channel();
-        let task = tokio::spawn(drive(connection, notifications.unwrap_or(sender)));
+        let alerts = Arc::<Alerts>::default();
+        let task = tokio::spawn(drive(connection, notifications.unwrap_or(sender), alerts.clone()));
         Ok(PostgresLink {
             client: Arc::new(client),
             task: Some(task),
@@ -215,26 +226,10 @@ impl Connector {
             server: String::new(),
             prepared: None,
             payloads: Some(payloads),
+            alerts,
+            is_only_host: settings.hosts.len() == 1,
+            pace: self.pace().clone(),
         })
-    }
-}
-
-/// Performs a connection's I/O until it closes.
-async fn drive(
-    mut connection: tokio_postgres::Connection<Socket, tls::Stream>,
-    notifications: UnboundedSender<String>,
-) {
-    while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
-        match message {
-            Ok(AsyncMessage::Notification(notification)) => {
-                drop(notifications.send(notification.payload().to_owned()));
-            }
-            Ok(_) => {}
-            Err(error) => {
-                tracing::debug!(target: "leasehold_postgres::link", %error, "database connection closed");
-                return;
-            }
-        }
     }
 }
 
@@ -265,7 +260,7 @@ impl Connection for PostgresLink {
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
         let Some(probes) = self.unchecked.take() else { return self.send(batch).await };
         let (info, rows) = Box::pin(join(probes.run(&self.client), self.send(batch))).await;
-        self.accept(info?, true)?;
+        self.accept(info?)?;
         rows
     }
 
@@ -277,6 +272,9 @@ impl Connection for PostgresLink {
             server: self.server.clone(),
             prepared: self.prepared.clone(),
             payloads: None,
+            alerts: self.alerts.clone(),
+            is_only_host: self.is_only_host,
+            pace: self.pace.clone(),
         })
     }
 

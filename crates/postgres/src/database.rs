@@ -1,15 +1,16 @@
 //! The `Database` implementation for PostgreSQL.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, ListenCallback, Result, Shortcuts, Statement};
+use leasehold_sql::{Database, Dialect, ListenCallback, Pace, Result, Shortcuts, Statement};
 
 use crate::config::Settings;
 use crate::conn::{Connector, PostgresLink};
-use crate::dialect::{CHANNEL, DIALECT, SHORTCUTS};
+use crate::dialect::{CHANNEL, CONFIRM_GRANT, DIALECT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
@@ -24,6 +25,7 @@ impl Database for Postgres {
 
     const DIALECT: Dialect = DIALECT;
     const SHORTCUTS: Option<Shortcuts> = Some(SHORTCUTS);
+    const CONFIRM_GRANT: Option<&'static str> = Some(CONFIRM_GRANT);
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 
@@ -39,7 +41,7 @@ impl Database for Postgres {
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         let settings = Settings::parse(url)?;
-        let connector = Connector::new(&settings)?;
+        let connector = Connector::new(url, &settings)?;
         Ok(Self { settings, connector })
     }
 
@@ -53,6 +55,10 @@ impl Database for Postgres {
 
     fn connect_timeout(&self) -> Duration {
         self.settings.connect_timeout
+    }
+
+    fn pace(&self) -> Arc<Pace> {
+        self.connector.pace().clone()
     }
 
     fn tables(&self) -> &str {

@@ -10,14 +10,24 @@ const INSERT_LOCKS: &str =
     "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
                     ON CONFLICT (name) DO NOTHING";
 
-/// Makes the commit synchronous, or a crash could lose a lease that a client relies on.
+/// Makes the commit synchronous, or a crash could lose a lease that a client relies on. Also lets through the
+/// warning that a wait for a standby was cancelled.
 macro_rules! durable {
     () => {
         "set_config('synchronous_commit',
                     CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on'
-                         ELSE current_setting('synchronous_commit') END, true)"
+                         ELSE current_setting('synchronous_commit') END, true),
+         set_config('client_min_messages', 'warning', true)"
     };
 }
+
+/// Locking the row is a write to the log, without which a commit waits for nothing.
+pub(crate) const CONFIRM_GRANT: &str = concat!(
+    "SELECT ",
+    durable!(),
+    " FROM {t}claim WHERE name = ? AND id = ? AND token IS NOT NULL
+        AND current_setting('synchronous_standby_names', true) <> '' FOR KEY SHARE"
+);
 
 pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
     grant: include_str!("shortcuts/grant.sql"),
@@ -58,7 +68,11 @@ pub(crate) const DIALECT: Dialect = Dialect {
     // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
     // id is ours.
     number: "SELECT max(id) FROM {t}record",
-    say: "SELECT pg_notify('leasehold_' || ?, ?)::text",
+    // A notification is sent even if the wait for a standby is cancelled. A grant whose end is 0 makes its waiter ask.
+    say: "SELECT pg_notify('leasehold_' || ear,
+                           CASE WHEN word LIKE 'h%.%' AND current_setting('synchronous_standby_names', true) <> ''
+                                THEN regexp_replace(word, '[0-9a-f]+$', '0') ELSE word END)::text
+          FROM (SELECT ? AS ear, ? AS word) notice",
     ring: None,
     bare: (
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],

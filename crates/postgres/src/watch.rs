@@ -26,15 +26,17 @@ pub(crate) async fn listen(
         conn.run(&[format!("LISTEN \"{channel}\"").as_str().into()]).await?;
         Ok::<_, Failure>(conn)
     };
-    let subscribed = timeout(settings.connect_timeout + settings.timeout, subscribe).await;
-    let silent = |_| Failure::disconnected("the server does not respond to the listener");
-    let mut conn = subscribed.map_err(silent)??;
+    let subscribed = connector.pace().within(settings.connect_timeout + settings.timeout, subscribe).await;
+    let silent = || Failure::disconnected("the server does not respond to the listener");
+    let mut conn = subscribed.map_err(|_| silent())??;
     callback(None);
     loop {
         match timeout(MAX_QUIET, payloads.recv()).await {
             Ok(Some(payload)) => callback(Some(&payload)),
             Ok(None) => return Err(Failure::disconnected("the connection ended")),
-            Err(_) => drop(timeout(settings.timeout, conn.run(&["SELECT 1".into()])).await.map_err(silent)??),
+            Err(_) => drop(
+                timeout(settings.timeout, conn.run(&["SELECT 1".into()])).await.map_err(|_| silent())??,
+            ),
         }
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod database;
 pub(crate) mod hosts;
 mod migrate;
+pub(crate) mod pace;
 pub(crate) mod pipeline;
 pub(crate) mod pool;
 
@@ -33,6 +34,8 @@ pub(crate) struct Client<D: Database> {
     pub(crate) pool: Arc<Pool<D>>,
     pub(crate) queries: Queries,
     pub(crate) sweeps: SweepQueries,
+    /// The expanded [`Database::CONFIRM_GRANT`].
+    pub(crate) confirm_grant: Option<Arc<str>>,
     /// The statements for ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<Shedlock>,
     pub(crate) clock: Clock,
@@ -47,6 +50,7 @@ impl<D: Database> Client<D> {
         Self {
             queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
             sweeps: SweepQueries::new(&D::DIALECT, database.tables()),
+            confirm_grant: D::CONFIRM_GRANT.map(|text| D::DIALECT.expand(text, database.tables()).into()),
             shedlock: database
                 .shedlock()
                 .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),
@@ -111,7 +115,13 @@ impl<D: Database> Client<D> {
 
     /// Returns the statements that begin a transaction.
     pub(crate) fn begin(&self) -> Vec<Statement> {
-        let queries = if self.pool.is_slow() { &self.queries.begin_slow } else { &self.queries.begin };
+        self.begin_with(false)
+    }
+
+    /// Like [`begin`](Self::begin). A transaction that `expects_slow_link` gets the longer idle timeout on any link.
+    pub(crate) fn begin_with(&self, expects_slow_link: bool) -> Vec<Statement> {
+        let is_slow = expects_slow_link || self.pool.pace.is_slow();
+        let queries = if is_slow { &self.queries.begin_slow } else { &self.queries.begin };
         queries.iter().map(|text| Statement::new(text, Vec::new())).collect()
     }
 

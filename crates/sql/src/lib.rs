@@ -42,6 +42,8 @@ pub use config::{TIMEOUT, aliased, connect_timeout, invalid_option, shares_shedl
 pub use conn::database::{Connection, Database, ListenCallback};
 #[doc(hidden)]
 pub use conn::hosts::Hosts;
+#[doc(hidden)]
+pub use conn::pace::Pace;
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};

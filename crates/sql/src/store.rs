@@ -193,7 +193,7 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     fn extra_time(&self) -> Duration {
-        self.client().pool.round_trip.extra_time()
+        self.client().pool.pace.extra_time()
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use leasehold_sql::{Statement, Value};
 
 /// Joins the statements with `;` and inlines their parameters.
-pub(crate) fn encode_batch(batch: &[Statement]) -> String {
+pub(crate) fn encode_batch(batch: &[&Statement]) -> String {
     let mut text = String::with_capacity(batch.iter().map(|statement| statement.text.len() + 64).sum());
     for (index, Statement { text: sql, values }) in batch.iter().enumerate() {
         if index > 0 {
@@ -57,6 +57,6 @@ mod tests {
     fn values_are_inlined_as_numbers_and_hex() {
         let values = vec!["it's; \\?".into(), (-5_i64).into(), Value::Text(None), Value::Bytes(vec![0, 255])];
         let batch = [Statement::new(&"a ?, ?, ?, ? b".into(), values), Statement::from("c")];
-        assert_eq!(encode_batch(&batch), "a _utf8mb4 X'697427733b205c3f', -5, NULL, X'00ff' b;c");
+        assert_eq!(encode_batch(&batch.each_ref()), "a _utf8mb4 X'697427733b205c3f', -5, NULL, X'00ff' b;c");
     }
 }

@@ -23,6 +23,7 @@ mod handoff;
 mod latency;
 mod pipeline;
 mod probes;
+mod read_only;
 mod shedlock;
 mod tls;
 mod transaction;

@@ -43,13 +43,15 @@ fn misspelling(server: SocketAddr, words: &'static [&str]) -> SocketAddr {
 #[tokio::test]
 async fn every_probe_is_optional() {
     let Some(server) = or_skip(Mysqld::mariadb().start()) else { return };
-    for words in [&["@@hostname", "DATABASE()", "@@read_only"][..], &["@@server_id"]] {
+    for words in
+        [&["@@hostname", "DATABASE()", "@@read_only"][..], &["@@server_id"], &["CONCAT(@@read_only)"]]
+    {
         let url = format!(
             "mysql://{LOGIN}{}/locks?ssl-mode=disabled&timeout=20s",
             misspelling(server.address(), words)
         );
         let store = MySqlStore::open(&url.parse().unwrap()).unwrap();
-        let held = claim(&format!("job{}", words.len()));
+        let held = claim(&format!("job{}", words.concat().len()));
         granted(&store, &held).await;
         waits(&store, &claim(held.name.as_str())).await;
         assert_eq!(end(&store, &held).await, Release::Released);

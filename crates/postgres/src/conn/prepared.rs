@@ -46,18 +46,20 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     /// Returns the prepared form of each statement in a batch, if it has one. Prepares at most one per call,
-    /// because other clients may be waiting for this transaction.
+    /// because other clients may be waiting for this transaction, and none if the link `is_slow`.
     pub(crate) async fn of(
         &mut self,
         client: &Client,
         batch: &[Statement],
+        is_slow: bool,
     ) -> Result<Vec<Option<tokio_postgres::Statement>>, tokio_postgres::Error> {
         let now = self.clock.now();
         if now >= self.until {
             self.usage.retain(|_, it| std::mem::take(&mut it.uses) >= PREPARE_AFTER && it.prepared.is_some());
             (self.count, self.until) = (self.usage.len(), now.after(CACHE_LIFETIME));
         }
-        let (mut all, mut may_prepare) = (Vec::with_capacity(batch.len()), self.count < MAX_PREPARED);
+        let mut all = Vec::with_capacity(batch.len());
+        let mut may_prepare = self.count < MAX_PREPARED && !is_slow;
         for Statement { text, values } in batch {
             let usage = self.usage.entry(text.clone()).or_default();
             if usage.prepared.is_none() && usage.uses >= PREPARE_AFTER && std::mem::take(&mut may_prepare) {

@@ -3,6 +3,8 @@
 --
 -- The snapshot may be older than the row lock. If the lease's token is still the last one, nobody else holds the lock,
 -- and the waiter is still the first or has left. A grant leaves `used` alone, so that it does not outdate a join.
+--
+-- The notification is sent even if the wait for a standby is cancelled. A grant whose end is 0 makes its waiter ask.
 WITH raised AS (
   UPDATE {t}name n SET version = n.version + 2, last_token = coalesce(q.now + next.run - 1, n.last_token),
                        used = CASE WHEN next.place IS NULL THEN q.now ELSE n.used END
@@ -24,7 +26,9 @@ granted AS (
                         run = r.run, held_since = r.now, renewals = 0, tenure = 1
   FROM raised r WHERE c.name = $2 AND c.place = (SELECT next_place FROM raised)
   RETURNING pg_notify('leasehold_' || c.ear,
-                      'h' || concat_ws('.', to_hex(r.key), to_hex(c.token), to_hex(c.run), to_hex(c.until_at)))),
+                      'h' || concat_ws('.', to_hex(r.key), to_hex(c.token), to_hex(c.run),
+                                       CASE WHEN current_setting('synchronous_standby_names', true) <> '' THEN '0'
+                                            ELSE to_hex(c.until_at) END))),
 deleted AS (
   DELETE FROM {t}claim
   WHERE name = $2 AND place = (SELECT own_place FROM raised WHERE next_place IS NULL OR EXISTS (SELECT FROM granted))

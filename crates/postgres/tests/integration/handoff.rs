@@ -15,7 +15,7 @@ use leasehold_testbed::servers::postgres::{LOGIN, query};
 use crate::shortcuts::{fresh, race, start, statements, token};
 
 /// Starts a server on which the claims that meet `condition` last ten minutes, however slow the machine is.
-async fn start_keeping(condition: &str) -> Option<(Server, PostgresStore)> {
+pub(crate) async fn start_keeping(condition: &str) -> Option<(Server, PostgresStore)> {
     let (server, store) = start().await?;
     let keep = format!(
         "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql
@@ -27,12 +27,12 @@ async fn start_keeping(condition: &str) -> Option<(Server, PostgresStore)> {
     Some((server, store))
 }
 
-fn fair() -> Claim {
+pub(crate) fn fair() -> Claim {
     Claim { turn: QueuePolicy::Fifo, ..claim("job") }
 }
 
 /// Opens a client that never polls, and waits until its listener works. The lock must be held.
-async fn listening(server: &Server) -> (PostgresStore, Proxy) {
+pub(crate) async fn listening(server: &Server) -> (PostgresStore, Proxy) {
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let url = format!("postgres://{LOGIN}{}/locks?timeout=30s", proxy.address());
     let store = PostgresStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap();
@@ -43,7 +43,7 @@ async fn listening(server: &Server) -> (PostgresStore, Proxy) {
 }
 
 /// Repeats a claim until its entry has an offer, which needs a listener and a fast response.
-async fn queue(server: &Server, store: &PostgresStore, claim: &Claim) -> Cursor {
+pub(crate) async fn queue(server: &Server, store: &PostgresStore, claim: &Claim) -> Cursor {
     let id = u128::from_be_bytes(claim.id.to_bytes());
     let offers = format!("SELECT count(tenure) FROM leasehold_claim WHERE id = '\\x{id:032x}'");
     soon("an offer", async {

@@ -12,5 +12,6 @@ mod pool;
 mod round_trips;
 mod shedlock;
 mod shortcuts;
+mod standby;
 mod tls;
 mod transaction;

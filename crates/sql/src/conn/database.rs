@@ -1,12 +1,14 @@
 //! The traits that a SQL back end implements.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::conn::pace::Pace;
 use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
 use crate::schema::shortcuts::{Shortcuts, SingleShortcuts};
@@ -32,6 +34,11 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// that they must follow, a name that they must not precede, and a limit. Without one, a listing omits them.
     const LIST_SHEDLOCK: Option<&'static str> = None;
 
+    /// A statement that makes the current transaction's commit wait for the synchronous standbys, if there are any and a
+    /// claim holds its lock. Its parameters are the name and the claim's id. Not a stable interface.
+    #[doc(hidden)]
+    const CONFIRM_GRANT: Option<&'static str> = None;
+
     /// Statements for the most common requests. Not a stable interface.
     #[doc(hidden)]
     const SHORTCUTS: Option<Shortcuts> = None;
@@ -56,6 +63,12 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Returns how long [`connect`](Self::connect) may take.
     fn connect_timeout(&self) -> Duration {
         self.timeout()
+    }
+
+    /// Returns the estimate of the server's response time, if the back end's logins share it. Not a stable interface.
+    #[doc(hidden)]
+    fn pace(&self) -> Arc<Pace> {
+        Arc::default()
     }
 
     /// Returns the prefix of Leasehold's table names, including the schema if there is one.

@@ -1,14 +1,16 @@
 //! Finds the server that accepts a connection among those of a URL.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use leasehold_core::StoreUrl;
 use tokio::time::{Instant, sleep_until};
 
 use crate::conn::database::Connection;
+use crate::conn::pace::Pace;
 use crate::conn::pool::lock;
 use crate::error::{Failure, Result};
 
@@ -20,9 +22,22 @@ const ROUTE_DELAY: Duration = Duration::from_millis(250);
 pub struct Hosts {
     /// The identity of the server that the last connection reached.
     known: Mutex<Option<String>>,
+    pace: Arc<Pace>,
 }
 
 impl Hosts {
+    /// Creates the state of a store that has yet to connect.
+    #[must_use]
+    pub fn for_url(url: &StoreUrl) -> Self {
+        Self { known: Mutex::default(), pace: Arc::new(Pace::for_url(url)) }
+    }
+
+    /// Returns the estimate of the hosts' response time.
+    #[must_use]
+    pub fn pace(&self) -> &Arc<Pace> {
+        &self.pace
+    }
+
     /// Starts the attempts in order, and returns the index and connection of the one that wins.
     ///
     /// A silent host keeps its precedence for `head_start`, so that clients agree on a server. Another route to the
@@ -30,7 +45,7 @@ impl Hosts {
     ///
     /// # Errors
     ///
-    /// Returns the most telling failure if none succeeds within `limit`.
+    /// Returns the most telling failure if none succeeds within `limit`, which a slow server may extend.
     #[expect(
         clippy::disallowed_methods,
         reason = "these times only set Tokio's timers, and no lease depends on them"
@@ -50,6 +65,7 @@ impl Hosts {
         let mut last = Failure::disconnected("the URL has no server");
         let (index, connection) = loop {
             let now = Instant::now();
+            let limit = limit + self.pace.extension();
             let ahead = ready.keys().next().map(|index| silent.range(..index).count());
             let wait =
                 ahead.map_or(limit, |ahead| head_start.saturating_mul(ahead.try_into().unwrap_or(u32::MAX)));

@@ -140,7 +140,7 @@ impl<D: Database> Client<D> {
         match conn {
             Ok(conn) if conn.share().is_some() => self.send_each(conn, calls, queue, closing).await,
             Ok(conn) => {
-                if self.pool.round_trip.get() >= LINGER_FROM && !self.pool.has_idle() {
+                if self.pool.pace.round_trip() >= LINGER_FROM && !self.pool.has_idle() {
                     tokio::time::sleep(LINGER).await;
                 }
                 tokio::task::yield_now().await;

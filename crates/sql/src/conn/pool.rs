@@ -3,22 +3,21 @@
 //! The transactions of different locks are not pipelined on one connection, because the database would sync each commit
 //! separately. Commits on separate connections can share a sync.
 
+mod login;
+
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Clock, RoundTrip, StoreErrorKind, SuspectedLoss};
+use leasehold_core::{BootTime, Clock, StoreErrorKind, SuspectedLoss};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::conn::database::{Connection as _, Database};
+use crate::conn::pace::Pace;
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::statement::{Row, Statement};
 
-/// The approximate number of round trips to open a connection.
-const CONNECT_ROUND_TRIPS: u32 = 4;
-/// From this round-trip time on, the usual idle timeout of a transaction is too short.
-const SLOW_ROUND_TRIP: Duration = Duration::from_millis(400);
 /// Maximum concurrent transactions. More would only wait for each other.
 const MAX_CONNECTIONS: usize = 6;
 /// Extra connections for releases, which must not wait behind claims.
@@ -28,12 +27,6 @@ pub(crate) const MAX_RENEWAL_CONNECTIONS: usize = 3;
 /// Maximum idle connections.
 const MAX_KEPT: usize = MAX_CONNECTIONS + MAX_URGENT_CONNECTIONS + MAX_RENEWAL_CONNECTIONS;
 
-/// How long a request waits for a spare login before it starts its own, besides the round trips of one.
-const SPARE_LOGIN_WAIT: Duration = Duration::from_millis(50);
-/// The least time for which a login is unanswered before a second one starts.
-const SECOND_LOGIN_DELAY: Duration = Duration::from_millis(500);
-/// The most second logins in one outage. MySQL blocks a host that abandons 100 logins in a row.
-const MAX_SECOND_LOGINS: usize = 16;
 /// A cancelled request counts as unanswered after this part of the timeout, besides a few round trips.
 const UNANSWERED_DIVISOR: u32 = 16;
 /// How long after a full server's refusal requests share the open connections without asking for another.
@@ -96,7 +89,7 @@ pub(crate) struct Pool<D: Database> {
     unreachable: AtomicBool,
     /// Serializes connection attempts while `unreachable` is set.
     connect_lock: tokio::sync::Mutex<()>,
-    pub(crate) round_trip: RoundTrip,
+    pub(crate) pace: Arc<Pace>,
     loss: Mutex<Option<SuspectedLoss>>,
     loss_signal: Notify,
 }
@@ -104,6 +97,7 @@ pub(crate) struct Pool<D: Database> {
 impl<D: Database> Pool<D> {
     pub(crate) fn new(database: Arc<D>, clock: Clock) -> Self {
         Self {
+            pace: database.pace(),
             database,
             idle: Mutex::default(),
             in_use: AtomicUsize::new(0),
@@ -120,7 +114,6 @@ impl<D: Database> Pool<D> {
             server: Mutex::default(),
             unreachable: AtomicBool::new(false),
             connect_lock: tokio::sync::Mutex::default(),
-            round_trip: RoundTrip::default(),
             loss: Mutex::default(),
             loss_signal: Notify::new(),
         }
@@ -150,14 +143,10 @@ impl<D: Database> Pool<D> {
     pub(crate) async fn is_server_full(self: &Arc<Self>) -> bool {
         let spare = async {
             self.checkout(Priority::Normal).await?.recycle();
-            within(self.database.connect_timeout(), "no response", self.database.connect()).await?
+            let opened = self.pace.within(self.database.connect_timeout(), self.database.connect()).await;
+            opened.map_err(|limit| timed_out("no response", limit))?
         };
         spare.await.is_err_and(|failure| failure.is_server_full())
-    }
-
-    /// Returns whether the link is slow enough to need a longer idle timeout in transactions.
-    pub(crate) fn is_slow(&self) -> bool {
-        self.round_trip.get() >= SLOW_ROUND_TRIP
     }
 
     pub(crate) fn has_idle(&self) -> bool {
@@ -187,7 +176,8 @@ impl<D: Database> Pool<D> {
             Priority::Renewal => &self.renewal,
         };
         let timeout = self.database.timeout();
-        let permit = within(timeout, "no pooled connection became free", permit.acquire()).await?;
+        let permit = self.pace.within(timeout, permit.acquire()).await;
+        let permit = permit.map_err(|limit| timed_out("no pooled connection became free", limit))?;
         let permit = permit.map_err(|_| closed())?;
         if priority != Priority::Normal {
             // This client may hold a lease, and must not have to compete for a connection.
@@ -228,48 +218,6 @@ impl<D: Database> Pool<D> {
         }
     }
 
-    /// Opens a connection, but takes another if that becomes free first. The login then goes on for the pool.
-    async fn connect_or_take(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
-        if set_up == SetUp::WithFirstBatch {
-            return Ok((self.connect(set_up).await?, None));
-        }
-        let has_spare_login = || self.spare_logins.available_permits() < MAX_CONNECTIONS;
-        let patience = SPARE_LOGIN_WAIT + CONNECT_ROUND_TRIPS * self.round_trip.get();
-        if let Ok(Some(found)) = tokio::time::timeout(patience, self.next_idle(has_spare_login)).await {
-            return Ok(found);
-        }
-        let (pool, started) = (self.clone(), self.clock.now());
-        let mut login = Box::pin(async move { pool.connect(set_up).await });
-        let found = tokio::select! {
-            biased;
-            connection = &mut login => return Ok((connection?, None)),
-            Some(found) = self.next_idle(|| true) => found,
-        };
-        if let Ok(permit) = self.spare_logins.clone().try_acquire_owned() {
-            let pool = self.clone();
-            tokio::spawn(async move {
-                if let Ok(connection) = login.await {
-                    pool.keep(connection, started);
-                }
-                drop(permit);
-                pool.freed.notify_waiters();
-            });
-        }
-        Ok(found)
-    }
-
-    /// Waits for an idle connection while one `is_expected`.
-    async fn next_idle(&self, is_expected: impl Fn() -> bool) -> Option<Found<D::Connection>> {
-        loop {
-            let freed = self.freed.notified();
-            let found = self.take_idle(&mut None);
-            if found.is_some() || !is_expected() {
-                return found;
-            }
-            freed.await;
-        }
-    }
-
     /// Adds an idle connection, or closes it if there are enough.
     fn keep(&self, connection: D::Connection, used: BootTime) {
         let mut idle = lock(&self.idle);
@@ -299,52 +247,29 @@ impl<D: Database> Pool<D> {
         }
     }
 
-    async fn connect(&self, set_up: SetUp) -> Result<D::Connection> {
-        let timeout_message = format!("no response from {}", self.database.label());
-        let connecting = async {
-            // Connect one at a time to a struggling server. Abandoned attempts pile up until it recovers, and
-            // it accepts only a limited number.
-            let _guard = if self.unreachable.load(Ordering::Acquire) {
-                Some(self.connect_lock.lock().await)
-            } else {
-                None
-            };
-            tokio::select! {
-                biased;
-                connection = self.log_in(set_up) => connection,
-                Some(connection) = self.log_in_again(set_up) => Ok(connection),
-            }
-        };
-        let connection =
-            within(self.database.connect_timeout(), &timeout_message, connecting).await.flatten();
-        self.unreachable.store(connection.is_err(), Ordering::Release);
-        let connection = connection?;
-        self.second_logins.store(MAX_SECOND_LOGINS, Ordering::Relaxed);
-        if set_up == SetUp::AtOnce {
-            self.note_server(connection.server());
+    /// Awaits a response for `limit`. A slow server gets another round trip, while a login starts in case the connection is
+    /// dead.
+    async fn await_response<T>(
+        self: &Arc<Self>,
+        limit: Duration,
+        response: impl Future<Output = T>,
+    ) -> Result<T> {
+        let mut response = pin!(response);
+        if let Ok(response) = tokio::time::timeout(limit, &mut response).await {
+            return Ok(response);
         }
-        Ok(connection)
+        let extension = self.pace.extension().min(self.pace.round_trip());
+        if !extension.is_zero() {
+            self.start_spare_login();
+            if let Ok(response) = tokio::time::timeout(extension, response).await {
+                return Ok(response);
+            }
+        }
+        Err(self.no_response(limit + extension))
     }
 
-    async fn log_in(&self, set_up: SetUp) -> Result<D::Connection> {
-        let started = Clock::system().now();
-        let connection = match set_up {
-            SetUp::AtOnce => self.database.connect().await?,
-            SetUp::WithFirstBatch => self.database.log_in().await?,
-        };
-        self.round_trip.record(Clock::system().now().since(started) / CONNECT_ROUND_TRIPS);
-        Ok(connection)
-    }
-
-    /// Starts a second login once the first is overdue. The kernel repeats a lost SYN only after a second or more, which
-    /// may be the rest of a lease, and this one's SYNs fall in between.
-    async fn log_in_again(&self, set_up: SetUp) -> Option<D::Connection> {
-        let usual = CONNECT_ROUND_TRIPS * self.round_trip.get();
-        tokio::time::sleep(SECOND_LOGIN_DELAY.max(2 * usual)).await;
-        self.second_logins
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-            .ok()?;
-        self.log_in(set_up).await.ok()
+    fn no_response(&self, limit: Duration) -> Failure {
+        timed_out(&format!("no response from {}", self.database.label()), limit)
     }
 
     fn note_server(&self, server: &str) {
@@ -384,7 +309,7 @@ impl<D: Database> Pool<D> {
 /// is unknown.
 #[derive(Debug)]
 pub(crate) struct PooledConnection<'a, D: Database> {
-    pool: &'a Pool<D>,
+    pool: &'a Arc<Pool<D>>,
     connection: Option<D::Connection>,
     /// When it was last used, if it came from the pool and has not responded since. It may be stale.
     idle_since: Option<BootTime>,
@@ -414,24 +339,20 @@ impl<D: Database> PooledConnection<'_, D> {
     }
 
     async fn send(&mut self, batch: &[Statement], if_died_idle: Recovery) -> Result<Vec<Vec<Row>>> {
-        let database = &self.pool.database;
         // Take the connection out, so that cancellation closes it.
         let mut connection = self.connection.take().ok_or_else(closed)?;
         for statement in batch {
             tracing::trace!(target: "leasehold_sql::pool", text = &*statement.text, "sending statement");
         }
-        let timeout_message = format!("no response from {}", database.label());
         let sent = Clock::system().now();
         let mut in_flight = InFlight { pool: self.pool, sent: Some(self.pool.clock.now()) };
-        let (result, timed_out) = match within(self.timeout, &timeout_message, connection.run(batch)).await {
-            Ok(result) => (result, false),
-            Err(timeout_message) => (Err(timeout_message), true),
-        };
+        let response = self.pool.await_response(self.timeout, connection.run(batch)).await;
+        let timed_out = response.is_err();
         in_flight.sent.take_if(|_| !timed_out);
         drop(in_flight);
-        match result {
+        match response.flatten() {
             Ok(rows) => {
-                self.pool.round_trip.record(Clock::system().now().since(sent));
+                self.pool.pace.record(Clock::system().now().since(sent));
                 if self.set_up == SetUp::WithFirstBatch && self.idle_since.is_none() {
                     self.pool.note_server(connection.server());
                 }
@@ -497,8 +418,8 @@ struct InFlight<'a, D: Database> {
 impl<D: Database> Drop for InFlight<'_, D> {
     fn drop(&mut self) {
         let (Some(sent), pool) = (self.sent, self.pool) else { return };
-        let patience = pool.database.timeout() / UNANSWERED_DIVISOR + 2 * pool.round_trip.get();
-        if pool.clock.now().since(sent) >= patience {
+        let patience = pool.database.timeout() / UNANSWERED_DIVISOR + 2 * pool.pace.round_trip();
+        if pool.clock.now().since(sent) >= patience.min(pool.database.timeout()) {
             lock(&pool.idle).iter_mut().for_each(|idle| idle.is_suspect |= idle.used <= sent);
         }
     }
@@ -508,11 +429,9 @@ fn closed() -> Failure {
     Failure::new(StoreErrorKind::Unavailable, "the store was closed")
 }
 
-async fn within<T>(limit: Duration, timeout_message: &str, result: impl Future<Output = T>) -> Result<T> {
-    tokio::time::timeout(limit, result).await.map_err(|_| {
-        Failure::disconnected(format!("{timeout_message} within {limit:?}"))
-            .help("check the server and the network, or raise timeout= in the URL")
-    })
+fn timed_out(message: &str, limit: Duration) -> Failure {
+    Failure::disconnected(format!("{message} within {limit:?}"))
+        .help("check the server and the network, or raise timeout= in the URL")
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

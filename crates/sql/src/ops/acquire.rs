@@ -36,7 +36,7 @@ impl<D: Database> Context<D> {
         let early = self.watcher.subscribe_early(claim);
         let hears_soon = early.is_some()
             && allowance.is_zero()
-            && self.client.pool.round_trip.get() <= MAX_HANDOFF_ROUND_TRIP;
+            && self.client.pool.pace.round_trip() <= MAX_HANDOFF_ROUND_TRIP;
         let offer = hears_soon.then(|| waiters.offer(claim)).flatten();
         let result = self.send_claim(claim, allowance, offer, is_fresh).await;
         let result = result.inspect_err(|_| waiters.failed(claim.id))?;

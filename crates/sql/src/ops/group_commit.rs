@@ -243,7 +243,7 @@ impl<D: Database> Context<D> {
         let targets: Vec<Target> = batch.iter().map(Job::target).collect();
         let locked = async {
             let mut conn = self.client.pool.checkout(priority).await?;
-            let queues = self.lock_queues(&mut conn, &targets, OnLocked::Skip).await?;
+            let queues = self.lock_queues(&mut conn, self.client.begin(), &targets, OnLocked::Skip).await?;
             Ok::<_, Failure>((conn, queues))
         };
         let (conn, queues) = match locked.await {

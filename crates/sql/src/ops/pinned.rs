@@ -16,6 +16,7 @@ impl<D: Database> Context<D> {
     pub(crate) async fn update_unpinned<T>(
         &self,
         priority: Priority,
+        expects_slow_link: bool,
         names: &[&LockName],
         wait_for: WaitFor,
         apply: impl Fn(&LockName, &Loaded, &mut Queue) -> T,
@@ -31,7 +32,8 @@ impl<D: Database> Context<D> {
             conn.recycle();
             return Ok(Vec::new());
         }
-        let queues = self.lock_queues(&mut conn, &targets, OnLocked::Report(wait_for)).await?;
+        let begin = self.client.begin_with(expects_slow_link);
+        let queues = self.lock_queues(&mut conn, begin, &targets, OnLocked::Report(wait_for)).await?;
         let (mut results, mut updates) = (Vec::new(), Vec::new());
         for ((name, _), before) in targets.iter().zip(queues) {
             let Some(before) = before else { continue };

@@ -33,6 +33,10 @@ impl<D: Database> Context<D> {
         batch.push(Statement::new(&self.client.queries.refresh, values));
         batch.push(rows::read_statement(&self.client.queries, &claim.name));
         let read_index = batch.len() - 1;
+        // The read may find a grant whose own commit has stopped waiting for the standbys.
+        let confirm =
+            |text| Statement::new(text, vec![claim.name.as_str().into(), claim.id.to_bytes().into()]);
+        batch.extend(self.client.confirm_grant.as_ref().map(confirm));
         let mut results = self.client.commit(&mut conn, batch).await?;
         conn.recycle();
         let loaded = rows::load(results.swap_remove(read_index))?;

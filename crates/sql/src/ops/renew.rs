@@ -18,8 +18,11 @@ use crate::ops::transaction::WaitFor;
 use crate::schema::rows::Loaded;
 use crate::schema::shedlock::is_taken_over;
 
-/// Maximum locks per transaction. More would hold row locks for too long.
-const MAX_BATCH: usize = 64;
+/// Maximum locks per transaction. It covers a batch of the engine, which on a slow link has time for only one.
+const MAX_BATCH: usize = 100;
+/// Leases with this TTL are always renewed with the idle timeout of a slow link. If the link turns slow, the usual one would
+/// cost the connection, and a new login much of the lease.
+const LONG_TTL: Duration = Duration::from_secs(10);
 /// How long finished renewals are held back for those whose rows were locked, besides a few round trips.
 const MAX_GRACE: Duration = Duration::from_millis(200);
 /// That time is also at most the shortest TTL divided by this.
@@ -60,7 +63,7 @@ impl<D: Database> Context<D> {
             }
         };
         let grace = batch.iter().map(|renew| renew.claim.ttl / GRACE_DIVISOR).fold(MAX_GRACE, Duration::min);
-        let _ = tokio::time::timeout(grace + 2 * self.client.pool.round_trip.get(), rest).await;
+        let _ = tokio::time::timeout(grace + 2 * self.client.pool.pace.round_trip(), rest).await;
         let result = |(index, renew): (usize, &Renew)| {
             let result = results.remove(&index).unwrap_or_else(|| Err(row_locked()));
             result.map_err(|failure| {
@@ -95,8 +98,9 @@ impl<D: Database> Context<D> {
         let renew = |name: &LockName, loaded: &Loaded, queue: &mut Queue| {
             apply(groups.get(name).map_or(&[], Vec::as_slice), loaded, queue)
         };
+        let are_long = groups.values().flatten().all(|(_, renew)| renew.claim.ttl >= LONG_TTL);
         for names in names.chunks(MAX_BATCH) {
-            let attempt = || self.update_unpinned(Priority::Renewal, names, wait_for, renew);
+            let attempt = || self.update_unpinned(Priority::Renewal, are_long, names, wait_for, renew);
             match self.client.retry(|| attempt().map_err(Failure::final_if_table_lock)).await {
                 Ok(renewed) => results.extend(renewed.into_iter().flatten()),
                 Err(failure) => {

@@ -45,7 +45,8 @@ impl<D: Database> Context<D> {
             for batch in names.chunks(QUEUES_AT_ONCE) {
                 // An empty operation sweeps a queue, starts its lock delay and notifies its waiters.
                 let batch: Vec<_> = batch.iter().collect();
-                let sweep = || self.update_unpinned(Priority::Normal, &batch, WaitFor::Nothing, |_, _, _| ());
+                let sweep =
+                    || self.update_unpinned(Priority::Normal, false, &batch, WaitFor::Nothing, |_, _, _| ());
                 match self.client.retry(sweep).await {
                     // A queue that cannot be read must not stop every pass.
                     Err(failure) if failure.kind() != StoreErrorKind::Protocol => return Err(failure),

@@ -92,7 +92,7 @@ impl<D: Database> Context<D> {
         apply: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
     ) -> Result<T> {
         let mut conn = self.client.pool.checkout(priority).await?;
-        let originals = self.lock_queues(&mut conn, targets, OnLocked::Wait).await?;
+        let originals = self.lock_queues(&mut conn, self.client.begin(), targets, OnLocked::Wait).await?;
         let Some(originals) = originals.into_iter().collect::<Option<Vec<_>>>() else {
             // A sweep deleted the row while this transaction waited for it.
             return Err(Failure::disconnected("the lock's row was deleted during the request")
@@ -161,11 +161,12 @@ impl<D: Database> Context<D> {
         Ok(())
     }
 
-    /// Begins a transaction, then locks and loads the given queues. An entry is `None` if its row was skipped
+    /// Runs `begin`, then locks and loads the given queues. An entry is `None` if its row was skipped
     /// as locked, or was deleted by a sweep during the wait.
     pub(crate) async fn lock_queues(
         &self,
         conn: &mut PooledConnection<'_, D>,
+        begin: Vec<Statement>,
         targets: &[Target],
         on_locked: OnLocked,
     ) -> Result<Vec<Option<Loaded>>> {
@@ -187,7 +188,7 @@ impl<D: Database> Context<D> {
         } else {
             (&queries.insert_locks_nowait, &queries.lock_free_rows)
         };
-        let mut batch = self.client.begin();
+        let mut batch = begin;
         if let OnLocked::Report(WaitFor::Lease(id)) = on_locked {
             batch.extend(
                 each().map(|name| Statement::new(&queries.lock_lease, vec![name, id.to_bytes().into()])),

@@ -23,7 +23,7 @@ const TEXT_COLUMNS: &str = "id ear host login program tag turn note shut_host sh
 #[derive(Debug)]
 pub(crate) struct Queries {
     pub(crate) begin: Vec<Arc<str>>,
-    /// Like `begin`, with an idle timeout that allows for a one-second round trip.
+    /// Like `begin`, with an idle timeout that allows for a round trip of two seconds.
     pub(crate) begin_slow: Vec<Arc<str>>,
     pub(crate) begin_relaxed: Vec<Arc<str>>,
     pub(crate) insert_locks: Template,

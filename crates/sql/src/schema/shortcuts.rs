@@ -28,7 +28,7 @@ pub struct Shortcuts {
     pub begin: &'static str,
     /// Waits for the row of the lock `$1`, so that the queue cannot change under the next statement.
     pub lock: &'static str,
-    /// What `{durable}` expands to: an expression that makes the commit wait for the disk.
+    /// What `{durable}` expands to: expressions that make the commit wait for the disk.
     pub durable: &'static str,
 }
 

@@ -59,7 +59,7 @@ pub(crate) struct Handoff {
     pub(crate) key: i64,
     pub(crate) token: Token,
     pub(crate) tokens: u32,
-    /// When the grant expires.
+    /// When the grant expires, or 0 if the waiter must confirm it with the server.
     pub(crate) until: ServerTime,
 }
 
