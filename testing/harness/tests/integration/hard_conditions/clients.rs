@@ -213,7 +213,7 @@ impl Fleet {
         self
     }
 
-    pub(super) fn leases(&self) -> impl Iterator<Item = &Lease> {
+    pub(super) fn leases(&self) -> impl Iterator<Item = &Lease> + Clone {
         self.groups.iter().flat_map(|group| &group.leases)
     }
 
