@@ -3,13 +3,15 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use leasehold_adapter::{Profile, Timing};
+use leasehold_core::store_support::{RotatedFile, TlsClient, TlsOptions, Verify, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The default database, and the default collection.
 const DEFAULT_NAME: &str = "leasehold";
-const DEFAULT_PORT: u16 = 27017;
+pub(crate) const DEFAULT_PORT: u16 = 27017;
 /// The options that go to the driver. It gets its own values for the others, because locks depend on them.
 const FORWARDED: [&str; 16] = [
     "replicaSet",
@@ -33,6 +35,8 @@ const FORWARDED: [&str; 16] = [
 const DEFAULTS: [(&str, &str); 3] =
     [("authMechanism", "DEFAULT"), ("tlsAllowInvalidCertificates", "false"), ("tlsInsecure", "false")];
 const FILES: [&str; 3] = ["ca", "tlsCAFile", "tlsCertificateKeyFile"];
+/// Leasehold checks no revocation, so these must be `true`.
+const NO_REVOCATION: [&str; 2] = ["tlsDisableOCSPEndpointCheck", "tlsDisableCertificateRevocationCheck"];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
@@ -42,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) database: String,
     pub(crate) collection: String,
     pub(crate) timeout: Duration,
+    /// How long a request to a slow server may take. It is zero if the URL has a timeout.
+    pub(crate) patience: Duration,
     /// The name of the store in error messages.
     pub(crate) label: String,
 }
@@ -51,7 +57,7 @@ impl Settings {
         // No `..`, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
         let hosts = match scheme {
-            Scheme::Mongodb => url.each_once(DEFAULT_PORT, "server", "list each server once")?,
+            Scheme::Mongodb => servers(url)?,
             Scheme::MongodbSrv if matches!(hosts[..], [Endpoint { port: None, .. }]) => hosts.clone(),
             Scheme::MongodbSrv => {
                 let message = "a mongodb+srv URL has one host name and no port";
@@ -99,6 +105,12 @@ impl Settings {
             let name = if name == "ca" { "tlsCAFile" } else { name };
             _ = write!(text, "{}{name}={}", std::mem::replace(&mut separator, '&'), encode(&value));
         }
+        check_tls(url)?;
+        // Any option of TLS turns it on, also one that the driver does not get.
+        let is_stated = options.contains_key("tls") || options.contains_key("ssl");
+        if !is_stated && options.keys().any(|name| name.starts_with("tls")) {
+            _ = write!(text, "{separator}tls=true");
+        }
         let connection = ConnectionString::parse(&text).map_err(|error| {
             UrlError::new(
                 format!("invalid MongoDB URL: {}", error.kind),
@@ -108,8 +120,39 @@ impl Settings {
         let mut label = format!("{}://{base}/{database}", scheme.as_str());
         label.extend((collection != DEFAULT_NAME).then(|| format!("?collection={collection}")));
         let (database, collection) = (database.to_owned(), collection.to_owned());
-        Ok(Self { connection, password, database, collection, timeout: url.timeout()?, label })
+        let patience = if options.contains_key("timeout") {
+            Duration::ZERO
+        } else {
+            Profile::new(Timing::StoreClock).patience
+        };
+        Ok(Self { connection, password, database, collection, timeout: url.timeout()?, patience, label })
     }
+}
+
+/// Returns the servers with their ports. A Unix socket, whose path is percent-encoded, has none.
+fn servers(url: &StoreUrl) -> Result<Vec<Endpoint>, UrlError> {
+    let mut servers = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+    for server in servers.iter_mut().filter(|server| server.host.to_ascii_uppercase().contains("%2F")) {
+        check_unix_socket("mongodb://localhost")?;
+        server.port = None;
+    }
+    Ok(servers)
+}
+
+/// Checks the options of TLS that the driver lacks, and the client's key.
+fn check_tls(url: &StoreUrl) -> Result<(), UrlError> {
+    for name in NO_REVOCATION {
+        if url.options.get(name).is_some_and(|value| !value.eq_ignore_ascii_case("true")) {
+            let message = format!("{name}= asks to check for revoked certificates, which is not supported");
+            return Err(UrlError::new(
+                message,
+                "remove it; after a revocation, replace the CA in tlsCAFile=",
+            ));
+        }
+    }
+    let Some((name, path)) = url.options.get_key_value("tlsCertificateKeyFile") else { return Ok(()) };
+    let file = RotatedFile::open(name, path.as_ref())?;
+    TlsClient::new(TlsOptions::new(url, Verify::Full, None, Some((file.clone(), file)))?).map(drop)
 }
 
 fn is_forwarded(name: &str, value: &str) -> bool {
@@ -150,6 +193,8 @@ fn encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use mongodb::options::Tls;
+
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
@@ -174,6 +219,37 @@ mod tests {
     }
 
     #[test]
+    fn any_option_of_tls_turns_it_on() {
+        let has_tls = |options: &str| {
+            let tls = parse(&format!("mongodb://a?{options}")).unwrap().connection.tls;
+            matches!(tls, Some(Tls::Enabled(tls)) if tls.allow_invalid_certificates != Some(true))
+        };
+        for options in [
+            "tlsAllowInvalidCertificates=false",
+            "tlsInsecure=false",
+            "appName=a&tlsAllowInvalidHostnames=true",
+            "tlsDisableOCSPEndpointCheck=true",
+            "tlsCertificateKeyFilePassword=hunter2",
+        ] {
+            assert!(has_tls(options), "{options}");
+        }
+        assert!(!has_tls("ssl=false&tlsInsecure=false") && !has_tls("w=1"));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_socket_has_no_port() {
+        let hosts = parse("mongodb://%2Ftmp%2FMongo.sock").unwrap().connection.host_info;
+        assert!(format!("{hosts:?}").contains(r#"Unix { path: "/tmp/Mongo.sock" }"#), "{hosts:?}");
+    }
+
+    #[test]
+    fn only_the_default_timeout_waits_for_a_slow_server() {
+        assert!(!parse("mongodb://a").unwrap().patience.is_zero());
+        assert!(parse("mongodb://a?timeout=1500ms").unwrap().patience.is_zero());
+    }
+
+    #[test]
     fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "mongodb://a,A",
@@ -183,6 +259,8 @@ mod tests {
             "mongodb://me:hunter2@a/a.b",
             "mongodb://me:hunter2@a?collection=",
             "mongodb://me:hunter2@a?tls=maybe",
+            "mongodb://me:hunter2@a?w=majority;ssl=true",
+            "mongodb://me:hunter2@a?tlsDisableOCSPEndpointCheck=false",
             "mongodb://me:hunter2@a?ca=/no/such/file",
             "mongodb://me:hunter2@a?tls=true&TLS=true",
             "mongodb+srv://me:hunter2@a.b.c,d.e.f",

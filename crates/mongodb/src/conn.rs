@@ -1,22 +1,26 @@
 //! Connects and logs in, with the settings that locks need.
 
+mod dialer;
 mod heartbeats;
+mod tls;
 
+use std::collections::HashSet;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_adapter::{Failure, Result};
-use mongodb::bson::{Document, doc};
+use mongodb::bson::Document;
 use mongodb::options::{Acknowledgment, ClientOptions, Tls, WriteConcern};
 use mongodb::{Client, Collection};
 
+use self::dialer::{Dialer, Session};
 use self::heartbeats::Heartbeats;
+pub(crate) use self::heartbeats::Router;
 use crate::config::Settings;
 use crate::error::classify;
 
 /// Enough for the adapter's concurrent requests and change streams.
 const MAX_CONNECTIONS: u32 = 32;
-/// Less than the client's default timeout, so that its error says why no server was found.
-const MIN_SELECTION_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -29,7 +33,10 @@ pub(crate) struct Server {
     /// How long the server may work on a request that the client has given up.
     pub(crate) time_limit: Duration,
     pub(crate) index: tokio::sync::OnceCell<()>,
+    /// The ids of the documents that were read with a router's time, and not written since.
+    pub(crate) timed_by_router: Mutex<HashSet<String>>,
     heartbeats: Heartbeats,
+    dialer: Dialer,
 }
 
 impl Server {
@@ -43,7 +50,6 @@ impl Server {
             }
             let majority = WriteConcern::builder().w(Acknowledgment::Majority).journal(true);
             options.write_concern = Some(majority.w_timeout(time_limit).build());
-            options.server_selection_timeout = Some(MIN_SELECTION_TIME.max(settings.timeout * 2));
             (options.max_pool_size, options.max_connecting) =
                 (Some(MAX_CONNECTIONS), Some(MAX_CONNECTIONS / 4));
             options.app_name.get_or_insert_with(|| "leasehold".to_owned());
@@ -54,13 +60,8 @@ impl Server {
                 Some(Tls::Enabled(tls)) => Some(tls.allow_invalid_certificates != Some(true)),
                 _ => None,
             };
-            let heartbeats = Heartbeats::of(&mut options);
-            let client = Client::with_options(options).map_err(failure)?;
-            let admin = client.database("admin");
-            let hello = tokio::select! {
-                hello = admin.run_command(doc! {"hello": 1}).into_future() => hello.map_err(failure)?,
-                failure = heartbeats.all_fail() => return Err(failure),
-            };
+            let mut dialer = Dialer::new(options, settings);
+            let Session { client, heartbeats, hello } = dialer.connect().await?;
             let collection = client.database(&settings.database).collection(&settings.collection);
             Ok(Self {
                 client,
@@ -70,7 +71,9 @@ impl Server {
                 tls,
                 time_limit,
                 index: Default::default(),
+                timed_by_router: Mutex::default(),
                 heartbeats,
+                dialer,
             })
         };
         Failure::log_in(settings.password.as_ref(), time_limit, attempt).await
@@ -88,6 +91,11 @@ impl Server {
 
     pub(crate) fn is_sharded(&self) -> bool {
         self.hello.get_str("msg").is_ok_and(|kind| kind == "isdbgrid")
+    }
+
+    /// Returns the routers that respond within `window` of the first, and the number of all, unless they are hidden.
+    pub(crate) async fn routers(&self, window: Duration) -> Option<(Vec<Router>, usize)> {
+        self.dialer.routers(window).await
     }
 
     pub(crate) fn failure(&self, error: &mongodb::error::Error) -> Failure {

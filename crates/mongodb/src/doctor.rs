@@ -1,5 +1,7 @@
 //! Health checks: the user's permissions, the members of the replica set, and TLS.
 
+mod sharded;
+
 use leasehold_adapter::Result;
 use leasehold_core::{Check, Code};
 use mongodb::bson::{Bson, Document, doc};
@@ -57,12 +59,11 @@ async fn rights(server: &Server) -> Option<Check> {
     })
 }
 
-pub(crate) async fn checkup(server: &Server) -> Vec<Check> {
+fn members(server: &Server) -> Check {
     const NAME: &str = "members";
     let count = |field| server.hello.get_array(field).map_or(0, Vec::len);
     let (members, arbiters) = (count("hosts") + count("passives"), count("arbiters"));
-    let members = match members {
-        _ if server.is_sharded() => Check::ok(NAME, "a sharded cluster"),
+    match members {
         0 => Check::ok(NAME, "a standalone server: waiters poll, and locks are unavailable if it fails"),
         1 if arbiters == 0 => Check::ok(NAME, "one member: locks are unavailable if it fails"),
         1 | 2 => Check::warning(
@@ -74,7 +75,13 @@ pub(crate) async fn checkup(server: &Server) -> Vec<Check> {
             "use three members with data: rs.add(\"HOST:PORT\")",
         ),
         _ => Check::ok(NAME, format!("{members} members with data; a majority acknowledges each write")),
-    };
+    }
+}
+
+pub(crate) async fn checkup(server: &Server) -> Vec<Check> {
+    let topology =
+        async { if server.is_sharded() { sharded::checkup(server).await } else { vec![members(server)] } };
+    let (rights, topology) = tokio::join!(rights(server), topology);
     let tls = match server.tls {
         Some(true) => Check::ok("cleartext", "TLS"),
         Some(false) => Check::warning(
@@ -85,5 +92,5 @@ pub(crate) async fn checkup(server: &Server) -> Vec<Check> {
         ),
         None => Check::ok("cleartext", "no TLS; a SCRAM login does not send the password"),
     };
-    rights(server).await.into_iter().chain([members, tls]).collect()
+    rights.into_iter().chain(topology).chain([tls]).collect()
 }

@@ -5,8 +5,14 @@ use leasehold_core::{Code, StoreErrorKind};
 use mongodb::error::{Error, ErrorKind, WriteFailure};
 
 /// Part of the message for a certificate that fails verification.
-pub(crate) const UNTRUSTED: &str = "invalid peer certificate";
+const UNTRUSTED: &str = "invalid peer certificate";
+/// Part of that message if no trusted CA has signed it.
+pub(crate) const UNKNOWN_ISSUER: &str = "UnknownIssuer";
+/// Parts of the names of the TLS alerts for a missing or unacceptable client certificate.
+const REJECTIONS: [&str; 4] = ["Certificate", "UnknownCA", "HandshakeFailure", "DecryptError"];
 const UNAUTHORIZED: i32 = 13;
+/// `UserWritesBlocked`, by an administrator or for lack of disk space.
+const BLOCKED: i32 = 371;
 const DUPLICATE_KEY: i32 = 11000;
 /// `InvalidNamespace`, `CommandNotSupportedOnView` and `DatabaseDifferCase`.
 const WRONG_NAME: [i32; 3] = [73, 166, 13297];
@@ -25,6 +31,31 @@ pub(crate) fn is_duplicate(error: &Error) -> bool {
     code_and_message(error).is_some_and(|(code, _)| code == DUPLICATE_KEY)
 }
 
+/// Returns whether the server has refused a write for a reason that leaves reads working.
+pub(crate) fn refuses_writes(error: &Error) -> bool {
+    code_and_message(error).is_some_and(|(code, message)| {
+        code == BLOCKED || is_full(code, message) || is_forbidden(code, message)
+    })
+}
+
+fn is_full(code: i32, message: &str) -> bool {
+    FULL.contains(&code) && message.contains("space") || code == BLOCKED && message.contains("DiskUse")
+}
+
+fn is_forbidden(code: i32, message: &str) -> bool {
+    code == UNAUTHORIZED || message.contains("not allowed to do action")
+}
+
+/// Returns whether a connection has failed because one side does not accept the other's certificate.
+pub(crate) fn is_tls_refusal(reason: &str) -> bool {
+    reason.contains(UNTRUSTED) || is_rejected(reason)
+}
+
+fn is_rejected(reason: &str) -> bool {
+    let alert = reason.split_once("received fatal alert: ");
+    alert.is_some_and(|(_, name)| REJECTIONS.iter().any(|part| name.contains(part)))
+}
+
 pub(crate) fn grant_help(database: &str) -> String {
     format!(
         r#"log in as a user with this role: db.grantRolesToUser("USER", [{{role: "readWrite", db: "{database}"}}])"#
@@ -32,16 +63,12 @@ pub(crate) fn grant_help(database: &str) -> String {
 }
 
 pub(crate) fn classify(error: &Error, database: &str) -> Failure {
-    // Some messages quote the whole command, or describe every server.
-    let short = |text: &str| {
-        text.split(" to execute command").next().unwrap_or_default().chars().take(400).collect::<String>()
-    };
     let unavailable = |message: String| {
         Failure::new(StoreErrorKind::Unavailable, message)
             .help("check that the servers are up and have a primary: rs.status()")
     };
     match (&*error.kind, code_and_message(error)) {
-        (_, Some((code, message))) if FULL.contains(&code) && message.contains("space") => {
+        (_, Some((code, message))) if is_full(code, message) => {
             Failure::new(StoreErrorKind::Full, short(message)).help("free space on the server, or run: leasehold prune").unknown()
         }
         (_, Some((code, message))) if WRONG_NAME.contains(&code) => {
@@ -51,7 +78,7 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
             Failure::new(StoreErrorKind::Denied, "the server requires authentication, and the URL has no user")
                 .help("log in: mongodb://USER@host/database?password_file=/path")
         }
-        (_, Some((code, message))) if code == UNAUTHORIZED || message.contains("not allowed to do action") => {
+        (_, Some((code, message))) if is_forbidden(code, message) => {
             Failure::new(StoreErrorKind::Denied, short(message)).code(Code::RIGHTS).help(grant_help(database))
         }
         (ErrorKind::Authentication { .. }, _) if !is_interrupted(error) => {
@@ -65,7 +92,7 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
         (ErrorKind::IncompatibleServer { message, .. }, _) => {
             Failure::new(StoreErrorKind::Protocol, short(message)).help("use MongoDB 4.4 or later")
         }
-        (ErrorKind::ServerSelection { message, .. }, _) => unreachable(&short(&reasons(message))),
+        (ErrorKind::ServerSelection { message, .. }, _) => no_primary(reasons(message)),
         (ErrorKind::DnsResolve { message, .. }, _) => {
             // The resolver's message for an unknown name is a dump of its query.
             let is_unknown = message.contains("no records found");
@@ -77,6 +104,21 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
     }
 }
 
+/// Some messages quote the whole command, or describe every server.
+fn short(text: &str) -> String {
+    text.split(" to execute command").next().unwrap_or_default().chars().take(400).collect()
+}
+
+/// Converts the errors of the servers that could not be used, when none of the others is the primary.
+pub(crate) fn no_primary(mut errors: Vec<String>) -> Failure {
+    errors.sort();
+    errors.dedup();
+    if errors.is_empty() {
+        return unreachable("no server has reported itself as the primary");
+    }
+    unreachable(&short(&errors.join("; ")))
+}
+
 /// Converts the reason why no server could be used.
 pub(crate) fn unreachable(reason: &str) -> Failure {
     if reason.contains(UNTRUSTED) {
@@ -85,6 +127,13 @@ pub(crate) fn unreachable(reason: &str) -> Failure {
             format!("the server's certificate is not trusted: {reason}"),
         )
         .help("name its CA with tlsCAFile=PATH, and use a host name that the certificate has");
+    }
+    if is_rejected(reason) {
+        return Failure::new(
+            StoreErrorKind::Denied,
+            format!("the server rejected the TLS handshake: {reason}"),
+        )
+        .help("set tlsCertificateKeyFile= to a client certificate that the server trusts");
     }
     let help = if reason.contains("failed to lookup address") {
         "check the host name: it comes from the URL, its SRV records or rs.conf()"
@@ -101,13 +150,7 @@ fn is_interrupted(error: &Error) -> bool {
 }
 
 /// Extracts each server's error from the driver's description of the topology.
-fn reasons(message: &str) -> String {
+fn reasons(message: &str) -> Vec<String> {
     let errors = message.split("Error: Kind: ").skip(1).filter_map(|rest| rest.split(", labels:").next());
-    let mut errors: Vec<_> = errors.collect();
-    errors.dedup();
-    if errors.is_empty() {
-        "no server has reported itself as the primary".to_owned()
-    } else {
-        errors.join("; ")
-    }
+    errors.map(str::to_owned).collect()
 }

@@ -1,7 +1,7 @@
 //! The Leasehold store for MongoDB: a standalone server, a replica set or a sharded cluster.
 //!
 //! Each lock is one document, changed by conditional writes that a majority has journaled. The primary's clock decides
-//! expiry. `docs/stores/mongodb.md` has the URL, the permissions and the limits.
+//! expiry, also behind a router. `docs/stores/mongodb.md` has the URL, the permissions and the limits.
 //!
 //! # What this crate does not do
 //!

@@ -1,8 +1,10 @@
 //! The adapter's requests, on one collection.
 //!
-//! A document is `{_id: "KIND:NAME", version, text, written, active, wakes, refreshed}`. The version is random.
+//! A document is `{_id: "KIND:NAME", version, text, written, active, wakes, refreshed}`. The version is random. In a sharded
+//! cluster it also has `read`.
 
 mod list;
+mod shard;
 
 use std::fmt;
 
@@ -41,6 +43,7 @@ impl Backend for MongoDb {
         let mut profile = Profile::new(Timing::StoreClock);
         (profile.wake, profile.max_bytes, profile.timeout) = (Wake::Push, MAX_BYTES, self.0.timeout);
         profile.has_refresh = true;
+        profile.patience = self.0.patience;
         profile
     }
 
@@ -85,6 +88,12 @@ impl Connection for Server {
     type Version = i64;
 
     async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<i64>> {
+        let id = id(key.kind, &key.name);
+        if self.is_sharded()
+            && let Some(read) = self.read_on_shard(&id, may_be_stale).await?
+        {
+            return Ok(read);
+        }
         // A primary may have been replaced without knowing it. A linearizable read waits for a majority to confirm it.
         // With one member, that would take until the journal's next periodic flush.
         let may_be_stale = may_be_stale && self.is_replicated();
@@ -97,17 +106,25 @@ impl Connection for Server {
         };
         // `$facet` has a result even if nothing matches.
         let pipeline = vec![
-            doc! {"$match": {"_id": id(key.kind, &key.name)}},
+            doc! {"$match": {"_id": id}},
             doc! {"$facet": {"found": [{"$limit": 1}]}},
             doc! {"$addFields": {"now": "$$NOW"}},
         ];
-        let result = self.aggregate(pipeline, concern).await?.pop().unwrap_or_default();
+        let Some(result) = self.aggregate(pipeline, concern).await?.pop() else {
+            // A router has no result at all if the database does not exist.
+            let hello = self.client.database("admin").run_command(doc! {"hello": 1}).await;
+            let now = time(&hello.map_err(|error| self.failure(&error))?, "localTime")?;
+            return Ok(Read { document: None, now, may_be_stale });
+        };
         let found =
             result.get_array("found").ok().and_then(|found| found.first()).and_then(Bson::as_document);
         Ok(Read { document: found.map(parse).transpose()?, now: time(&result, "now")?, may_be_stale })
     }
 
     async fn write(&self, key: &Key, previous: Option<&i64>, write: &Write) -> Result<Option<Written<i64>>> {
+        if self.needs_new_read(&id(key.kind, &key.name)).await? {
+            return Ok(None);
+        }
         let version =
             getrandom::u64().map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))?;
         let version = version.cast_signed();
@@ -151,7 +168,11 @@ impl Connection for Server {
     }
 
     async fn list(&self, query: &Query) -> Result<Page<i64>> {
-        self.page(query).await
+        let (mut page, shard_time) = tokio::try_join!(self.page(query), self.shard_time())?;
+        if let Some(now) = shard_time {
+            page.documents.iter_mut().for_each(|(_, read)| read.now = now);
+        }
+        Ok(page)
     }
 
     async fn watch(&self, key: &Key) -> Result<Option<Changes>> {

@@ -4,83 +4,156 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use leasehold_adapter::Failure;
-use leasehold_core::{Code, StoreErrorKind};
+use leasehold_core::{Clock, Code, StoreErrorKind};
+use mongodb::ServerType;
 use mongodb::bson::Document;
 use mongodb::event::EventHandler;
-use mongodb::event::sdam::SdamEvent;
+use mongodb::event::sdam::{SdamEvent, ServerHeartbeatSucceededEvent, TopologyDescription};
 use mongodb::options::{ClientOptions, ServerAddress};
 use tokio::sync::watch;
 
 use crate::error;
 
+/// A router of a sharded cluster, at its last response.
+#[derive(Debug, Clone)]
+pub(crate) struct Router {
+    pub(crate) address: ServerAddress,
+    /// How far its clock was ahead of this host's, in microseconds.
+    pub(crate) offset: i128,
+    pub(crate) round_trip: Duration,
+}
+
 #[derive(Debug, Clone)]
 enum Seen {
     /// The server is usable, and its replica set has this many members.
     Members(usize),
+    Router(Router),
     Unusable {
         failure: Failure,
         is_outage: bool,
     },
 }
 
+#[derive(Debug, Default)]
+struct State {
+    servers: HashMap<ServerAddress, Seen>,
+    /// Why there is no primary, if each server has responded or failed.
+    no_primary: Option<Failure>,
+}
+
 #[derive(Debug)]
 pub(super) struct Heartbeats {
-    seen: Arc<watch::Sender<HashMap<ServerAddress, Seen>>>,
+    state: Arc<watch::Sender<State>>,
     seeds: Vec<ServerAddress>,
 }
 
 impl Heartbeats {
     /// Subscribes to the heartbeats of the client that will be made from `options`.
     pub(super) fn of(options: &mut ClientOptions) -> Self {
-        let seen = Arc::new(watch::Sender::new(HashMap::new()));
-        let (sender, set) = (seen.clone(), options.repl_set_name.clone());
+        let state = Arc::new(watch::Sender::new(State::default()));
+        let (sender, set) = (state.clone(), options.repl_set_name.clone());
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
             let (address, seen) = match event {
                 SdamEvent::ServerHeartbeatSucceeded(event) => {
-                    (event.server_address, judge(&event.reply, set.as_deref()))
+                    let router = router(&event).filter(|_| set.is_none());
+                    let seen = router.map_or_else(|| judge(&event.reply, set.as_deref()), Seen::Router);
+                    (event.server_address, seen)
                 }
                 SdamEvent::ServerHeartbeatFailed(event) => {
                     let reason = format!("{}: {}", event.server_address, event.failure.kind);
-                    let (failure, is_outage) =
-                        (error::unreachable(&reason), !reason.contains(error::UNTRUSTED));
+                    let failure = error::unreachable(&reason);
+                    let is_outage = !error::is_tls_refusal(&reason);
                     (event.server_address, Seen::Unusable { failure, is_outage })
+                }
+                SdamEvent::TopologyDescriptionChanged(event) => {
+                    return sender.send_modify(|state| state.no_primary = no_primary(&event.new_description));
                 }
                 _ => return,
             };
-            sender.send_modify(|all| drop(all.insert(address, seen)));
+            sender.send_modify(|state| drop(state.servers.insert(address, seen)));
         }));
-        Self { seen, seeds: options.hosts.clone() }
+        Self { state, seeds: options.hosts.clone() }
     }
 
-    /// Returns once no server is usable, with the reason. An error in the configuration comes before an outage.
-    pub(super) async fn all_fail(&self) -> Failure {
-        let mut changes = self.seen.subscribe();
-        loop {
-            let failure = {
-                let all = changes.borrow_and_update();
-                let failures = all.values().map(|seen| match seen {
-                    Seen::Unusable { failure, is_outage } => Some((*is_outage, failure.clone())),
-                    Seen::Members(_) => None,
-                });
-                let failures = failures.collect::<Option<Vec<_>>>();
-                let failures = failures.filter(|_| self.seeds.iter().all(|seed| all.contains_key(seed)));
-                failures.into_iter().flatten().min_by_key(|(is_outage, _)| *is_outage)
-            };
-            match failure {
-                Some((_, failure)) => return failure,
-                // `self` keeps the sender alive.
-                None => drop(changes.changed().await),
-            }
+    /// Returns once no server is usable, with the reason and whether it is an outage. An error in the configuration comes first.
+    pub(super) async fn all_fail(&self) -> (Failure, bool) {
+        let failure = |state: &State| {
+            let failures = state.servers.values().map(|seen| match seen {
+                Seen::Unusable { failure, is_outage } => Some((failure.clone(), *is_outage)),
+                Seen::Members(_) | Seen::Router(_) => None,
+            });
+            let failures = failures.collect::<Option<Vec<_>>>().filter(|_| self.has_all_seeds(state))?;
+            failures.into_iter().min_by_key(|(_, is_outage)| *is_outage)
+        };
+        self.until(failure).await
+    }
+
+    /// Returns once each server has responded or failed, and none is the primary.
+    pub(super) async fn no_primary(&self) -> Failure {
+        self.until(|state| state.no_primary.clone()).await
+    }
+
+    /// Waits for a usable server. If that is a router, returns it with the others that respond within `window`.
+    pub(super) async fn routers(&self, window: Duration) -> Vec<Router> {
+        let is_router = |seen: &Seen| match seen {
+            Seen::Router(_) => Some(true),
+            Seen::Members(_) => Some(false),
+            Seen::Unusable { .. } => None,
+        };
+        if !self.until(|state| state.servers.values().find_map(is_router)).await {
+            return Vec::new();
         }
+        _ = tokio::time::timeout(window, self.until(|state| self.has_all_seeds(state).then_some(()))).await;
+        let state = self.state.borrow();
+        let routers = state.servers.values().filter_map(|seen| match seen {
+            Seen::Router(router) => Some(router.clone()),
+            Seen::Members(_) | Seen::Unusable { .. } => None,
+        });
+        routers.collect()
     }
 
     /// Returns whether the server is the only member of its replica set.
     pub(super) fn is_alone(&self) -> bool {
-        let all = self.seen.borrow();
-        !all.is_empty() && all.values().all(|seen| matches!(seen, Seen::Members(1)))
+        let servers = &self.state.borrow().servers;
+        !servers.is_empty() && servers.values().all(|seen| matches!(seen, Seen::Members(1)))
     }
+
+    fn has_all_seeds(&self, state: &State) -> bool {
+        self.seeds.iter().all(|seed| state.servers.contains_key(seed))
+    }
+
+    async fn until<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
+        let mut changes = self.state.subscribe();
+        loop {
+            if let Some(found) = find(&changes.borrow_and_update()) {
+                return found;
+            }
+            // `self` keeps the sender alive.
+            _ = changes.changed().await;
+        }
+    }
+}
+
+fn router(event: &ServerHeartbeatSucceededEvent) -> Option<Router> {
+    event.reply.get_str("msg").ok().filter(|kind| *kind == "isdbgrid")?;
+    let millis = event.reply.get_datetime("localTime").ok()?.timestamp_millis();
+    let offset = i128::from(millis) * 1000 - i128::from(Clock::system().wall_micros());
+    Some(Router { address: event.server_address.clone(), offset, round_trip: event.duration })
+}
+
+fn no_primary(topology: &TopologyDescription) -> Option<Failure> {
+    let servers = topology.servers();
+    let is_pending = servers
+        .values()
+        .any(|server| server.server_type() == ServerType::Unknown && server.error().is_none());
+    if is_pending || topology.has_writable_server() {
+        return None;
+    }
+    let errors = servers.values().filter_map(|server| Some(server.error()?.kind.to_string()));
+    Some(error::no_primary(errors.collect()))
 }
 
 fn judge(hello: &Document, wanted: Option<&str>) -> Seen {

@@ -1,0 +1,90 @@
+//! Reads the time of a shard, which also dates each write and refresh.
+//!
+//! A router evaluates `$$NOW` on its own clock, and only `$currentDate` in an update is left to the shard. So a read
+//! through a router is an update of the field `read`, which keeps the version and wakes nobody.
+
+use std::sync::PoisonError;
+
+use leasehold_adapter::{Read, Result};
+use leasehold_core::ServerTime;
+use mongodb::bson::{Document, doc};
+use mongodb::options::{Acknowledgment, ReturnDocument, WriteConcern};
+
+use super::{parse, time};
+use crate::conn::Server;
+use crate::error;
+
+/// The document that is updated in place of one that does not exist. No listing covers it.
+const CLOCK_ID: &str = "clock:leasehold";
+const FIELD: &str = "read";
+
+/// A result of the driver.
+type Reply<T> = mongodb::error::Result<T>;
+
+impl Server {
+    /// Reads a document with its shard's time. Returns `None` if the server refuses updates, as it does a reader's.
+    pub(super) async fn read_on_shard(&self, id: &str, may_be_stale: bool) -> Result<Option<Read<i64>>> {
+        let Some((stored, dated)) = self.unless_refused(self.find_dated(id, may_be_stale).await)? else {
+            self.timed_by_router.lock().unwrap_or_else(PoisonError::into_inner).insert(id.to_owned());
+            return Ok(None);
+        };
+        let document = stored.as_ref().map(parse).transpose()?;
+        Ok(Some(Read { document, now: time(&dated, FIELD)?, may_be_stale }))
+    }
+
+    /// Returns the shard's time, or `None` if there is no shard or it refuses updates.
+    pub(crate) async fn shard_time(&self) -> Result<Option<ServerTime>> {
+        if !self.is_sharded() {
+            return Ok(None);
+        }
+        let dated = self.unless_refused(self.date_clock(true).await)?;
+        dated.map(|dated| time(&dated, FIELD)).transpose()
+    }
+
+    /// Returns whether a write must wait for another read, because it may have been decided on a router's time.
+    pub(super) async fn needs_new_read(&self, id: &str) -> Result<bool> {
+        if !self.timed_by_router.lock().unwrap_or_else(PoisonError::into_inner).remove(id) {
+            return Ok(false);
+        }
+        // If updates are still refused, that is the write's error.
+        self.date_clock(true).await.map(|_| true).map_err(|error| self.failure(&error))
+    }
+
+    /// Returns the document if it exists, and one that has the time.
+    async fn find_dated(&self, id: &str, may_be_stale: bool) -> Reply<(Option<Document>, Document)> {
+        // Another program's document is left as it is.
+        let own = doc! {"_id": id, "version": {"$type": "long"}, "text": {"$type": "string"}};
+        if let Some(mut stored) = self.date(own, false, may_be_stale).await? {
+            let dated = stored.remove(FIELD).map(|now| doc! {FIELD: now}).unwrap_or_default();
+            return Ok((Some(stored), dated));
+        }
+        // An update that changes nothing does not show that the primary is still one. The clock's does.
+        let other = self.collection.find_one(doc! {"_id": id}).max_time(self.time_limit).into_future();
+        let (other, dated) = tokio::try_join!(other, self.date_clock(may_be_stale))?;
+        Ok((other.filter(|other| parse(other).is_err()), dated))
+    }
+
+    async fn date_clock(&self, may_be_stale: bool) -> Reply<Document> {
+        self.date(doc! {"_id": CLOCK_ID}, true, may_be_stale).await.map(Option::unwrap_or_default)
+    }
+
+    async fn date(&self, filter: Document, creates: bool, may_be_stale: bool) -> Reply<Option<Document>> {
+        let request = self.collection.find_one_and_update(filter, doc! {"$currentDate": {FIELD: true}});
+        let request =
+            request.upsert(creates).return_document(ReturnDocument::After).max_time(self.time_limit);
+        if may_be_stale {
+            let primary = WriteConcern::builder().w(Acknowledgment::Nodes(1)).journal(false).build();
+            request.write_concern(primary).await
+        } else {
+            request.await
+        }
+    }
+
+    fn unless_refused<T>(&self, reply: Reply<T>) -> Result<Option<T>> {
+        match reply {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if error::refuses_writes(&error) => Ok(None),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+}
