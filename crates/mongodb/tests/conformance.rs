@@ -1,22 +1,32 @@
-//! Runs the conformance suite against a replica set and a standalone server, in real time. Each case has a collection.
+//! Runs the conformance suite against a replica set, a standalone server and a sharded cluster, in real time. Each case has a
+//! collection.
 
+use std::any::Any;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_mongodb::open;
-use leasehold_testbed::servers::mongodb::{Config, MongoDb};
-use leasehold_testbed::servers::require;
+use leasehold_testbed::servers::mongodb::{Config, MongoDb, Sharded};
+use leasehold_testbed::servers::{StartError, require};
+
+/// Running servers.
+struct Deployment {
+    url: String,
+    _servers: Box<dyn Any + Send>,
+}
 
 /// Started by the first case that needs it, and stopped by `main`.
-type Shared = Arc<Mutex<Option<MongoDb>>>;
+type Shared = Arc<Mutex<Option<Deployment>>>;
+type Start = fn() -> Result<Deployment, StartError>;
 
 fn main() -> ExitCode {
-    let all: [Shared; 2] = Default::default();
+    let all: [Shared; 3] = Default::default();
     let exit_code = Suite::all([
-        suite("a MongoDB replica set", &all[0], 1),
-        suite("a standalone MongoDB", &all[1], 0).called("standalone").a_tenth(),
+        suite("a MongoDB replica set", &all[0], || with_members(1)),
+        suite("a standalone MongoDB", &all[1], || with_members(0)).called("standalone").a_tenth(),
+        suite("a sharded MongoDB", &all[2], sharded).called("sharded"),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -24,20 +34,30 @@ fn main() -> ExitCode {
     exit_code
 }
 
-fn suite(name: &str, shared: &Shared, members: usize) -> Suite {
-    let (missing, shared) = (require("mongod").err().map(|missing| missing.to_string()), shared.clone());
-    Suite::new(name, move || std::future::ready(fixture(&shared, members))).unless(missing).as_one()
+fn with_members(members: usize) -> Result<Deployment, StartError> {
+    let servers = MongoDb::start(Config { members, ..Config::default() })?;
+    Ok(Deployment { url: servers.url(), _servers: Box::new(servers) })
 }
 
-fn fixture(shared: &Shared, members: usize) -> Check<Fixture> {
+fn sharded() -> Result<Deployment, StartError> {
+    let servers = Sharded::start()?;
+    Ok(Deployment { url: servers.url(), _servers: Box::new(servers) })
+}
+
+fn suite(name: &str, shared: &Shared, start: Start) -> Suite {
+    let (missing, shared) = (require("mongod").err().map(|missing| missing.to_string()), shared.clone());
+    Suite::new(name, move || std::future::ready(fixture(&shared, start))).unless(missing).as_one()
+}
+
+fn fixture(shared: &Shared, start: Start) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-    let servers = match &mut *shared {
-        Some(servers) => servers,
-        none => none.insert(MongoDb::start(Config { members, ..Config::default() })?),
+    let deployment = match &mut *shared {
+        Some(deployment) => deployment,
+        none => none.insert(start()?),
     };
     let url =
-        format!("{}&timeout=10s&collection=case{}", servers.url(), NEXT.fetch_add(1, Ordering::Relaxed))
+        format!("{}&timeout=10s&collection=case{}", deployment.url, NEXT.fetch_add(1, Ordering::Relaxed))
             .parse()?;
     Ok(Fixture::new(open(&url)?).second(open(&url)?).trims_skips_first())
 }

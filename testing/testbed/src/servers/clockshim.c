@@ -75,10 +75,11 @@ int pthread_cond_timedwait(pthread_cond_t *told_by, pthread_mutex_t *mutex, cons
 }
 
 /* A Valkey that finds the processor's own counter asks for the time once in a millisecond, and adds what it counted
- * since. One that cannot read about the processor asks each time. */
+ * since. One that cannot read about the processor asks each time. MongoDB crashes if it cannot. */
 static FILE *open_but(const char *function, const char *path, const char *mode) {
   FILE *(*open)(const char *, const char *) = (FILE * (*)(const char *, const char *)) dlsym(RTLD_NEXT, function);
-  if (open && strcmp(path, "/proc/cpuinfo") != 0) return open(path, mode);
+  int is_mongodb = strncmp(program_invocation_short_name, "mongo", 5) == 0;
+  if (open && (is_mongodb || strcmp(path, "/proc/cpuinfo") != 0)) return open(path, mode);
   errno = ENOENT;
   return NULL;
 }

@@ -1,4 +1,6 @@
-//! MongoDB for tests: a standalone server or a replica set. Clients log in with the role `readWrite`.
+//! MongoDB for tests: a standalone server, a replica set or a sharded cluster. Clients log in with the role `readWrite`.
+
+mod sharded;
 
 use std::fmt::Display;
 use std::fs::Permissions;
@@ -12,12 +14,14 @@ use std::time::Duration;
 use mongodb::bson::Document;
 pub use mongodb::bson::doc;
 
+pub use self::sharded::Sharded;
 use super::certificates::Certificates;
 use super::{Recipe, Server, StartError, addresses, start_all, until};
 
 /// The database of the user `locks`.
 pub const DATABASE: &str = "leasehold";
 const PASSWORD: &str = "mongo-secret";
+const ADMINISTRATOR: &str = "root:root-secret@";
 const SET: &str = "locks";
 /// A new user waits for the initial sync of every member, which is slow on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -75,10 +79,7 @@ impl MongoDb {
                 doc! {"replSetInitiate": {"_id": SET, "members": members, "settings": settings}},
             )?;
         }
-        let primary = this.servers[this.primary()?].address();
-        // Until there is a user, a client on loopback may create one.
-        let root = doc! {"createUser": "root", "pwd": "root-secret", "roles": ["root"], "mechanisms": ["SCRAM-SHA-1"]};
-        run(primary, "", "admin", root)?;
+        create_root(this.servers[this.primary()?].address())?;
         this.add_user("locks", PASSWORD, "readWrite")?;
         Ok(this)
     }
@@ -103,7 +104,7 @@ impl MongoDb {
     ///
     /// Fails if there is no primary, or it refuses.
     pub fn admin(&self, database: &str, command: Document) -> io::Result<Document> {
-        run(self.servers[self.primary()?].address(), "root:root-secret@", database, command)
+        run(self.servers[self.primary()?].address(), ADMINISTRATOR, database, command)
     }
 
     /// Waits until a running server accepts writes, and returns its index.
@@ -112,11 +113,6 @@ impl MongoDb {
     ///
     /// Fails if none does.
     pub fn primary(&self) -> io::Result<usize> {
-        let is_primary = |server: &Server| {
-            let hello = || run(server.address(), "", "admin", doc! {"hello": 1});
-            server.is_awake()
-                && hello().is_ok_and(|hello| hello.get_bool("isWritablePrimary").is_ok_and(|is| is))
-        };
         let mut found = None;
         until("there is a primary", || {
             found = self.servers.iter().position(is_primary);
@@ -162,9 +158,7 @@ impl Recipe for Config {
         // The default is half of the machine's memory.
         command.arg("--wiredTigerCacheSizeGB=0.25").arg(format!("--port={port}")).current_dir(folder);
         if self.members > 0 {
-            std::fs::write(folder.join("members.key"), "c2VjcmV0IG9mIHRoZSBtZW1iZXJz")?;
-            std::fs::set_permissions(folder.join("members.key"), Permissions::from_mode(0o600))?;
-            command.args(["--keyFile=members.key", "--replSet", SET]);
+            command.arg(write_key(folder)?).args(["--replSet", SET]);
         }
         if self.has_tls {
             let files = Certificates::of(folder);
@@ -183,6 +177,25 @@ impl Recipe for Config {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         TcpStream::connect(address).is_ok() && run(address, "", "admin", doc! {"hello": 1}).is_ok()
     }
+}
+
+/// Writes the key with which servers log in to each other, and returns the argument that names it.
+fn write_key(folder: &Path) -> io::Result<&'static str> {
+    std::fs::write(folder.join("members.key"), "c2VjcmV0IG9mIHRoZSBtZW1iZXJz")?;
+    std::fs::set_permissions(folder.join("members.key"), Permissions::from_mode(0o600))?;
+    Ok("--keyFile=members.key")
+}
+
+/// Creates the administrator. Until there is a user, a client on loopback may create one.
+fn create_root(address: SocketAddr) -> io::Result<()> {
+    let root =
+        doc! {"createUser": "root", "pwd": "root-secret", "roles": ["root"], "mechanisms": ["SCRAM-SHA-1"]};
+    run(address, "", "admin", root).map(drop)
+}
+
+fn is_primary(server: &Server) -> bool {
+    let hello = || run(server.address(), "", "admin", doc! {"hello": 1});
+    server.is_awake() && hello().is_ok_and(|hello| hello.get_bool("isWritablePrimary").is_ok_and(|is| is))
 }
 
 /// Runs a command on one server. It has its own thread, because the caller may be in a runtime.

@@ -44,6 +44,32 @@ fn a_standalone_server_works_with_tls_and_errors_name_their_fix() {
 }
 
 #[test]
+fn the_systems_cas_are_trusted_and_a_wrong_tls_setting_is_no_outage() {
+    let Some(server) = or_skip(MongoDb::start(Config { has_tls: true, ..Config::default() })) else { return };
+    let Some(plain) = or_skip(MongoDb::start(Config::default())) else { return };
+    let run = "leasehold run a --store-down run -- echo ran";
+    let folder = server.servers[0].folder().display();
+    let url = server.url_at(format!("localhost:{}", server.servers[0].address().port()));
+    let host = Host::new(format!("{url}&tls=true"));
+    host.expect(&format!("env SSL_CERT_FILE={folder}/ca.pem leasehold run a -- echo ran"), 0, &["ran"]);
+
+    let certificate = std::fs::read_to_string(format!("{folder}/server.pem")).unwrap();
+    let key = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+    std::fs::write(host.path("client.pem"), certificate + key).unwrap();
+    let with_key = format!("{url}&tlsCAFile={folder}/ca.pem&tlsCertificateKeyFile=");
+    Host::new(format!("{with_key}{folder}/both.pem")).expect("leasehold run a -- echo ran", 0, &["ran"]);
+    let encrypted =
+        format!("{with_key}{}&tlsCertificateKeyFilePassword=hunter2", host.path("client.pem").display());
+    assert!(!Host::new(encrypted).expect(run, 78, &["without a passphrase"]).contains("hunter2"));
+
+    Host::new(format!("{}&tls=true", plain.url())).expect(run, 77, &["does not use TLS", "tls=false"]);
+    for mode in ["preferTLS", "requireTLS"] {
+        server.admin("admin", doc! {"setParameter": 1, "tlsMode": mode}).unwrap();
+    }
+    Host::new(url).expect(run, 77, &["requires TLS", "tls=true"]);
+}
+
+#[test]
 fn a_minimal_role_works_and_doctor_names_what_it_lacks() {
     let Some(set) = or_skip(MongoDb::one_member()) else { return };
     let user_with = |name: &str, actions: &[&str]| {
