@@ -1,12 +1,19 @@
 //! Parses a store URL, and finds the cluster and its credentials.
 
+pub(crate) mod plugin;
+
+use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use kube::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{Kubeconfig, KubeconfigError};
 use leasehold_adapter::{Failure, Result, Timing};
 use leasehold_core::{Code, Endpoint, Scheme, StoreErrorKind, StoreUrl, UrlError};
+
+use self::plugin::PluginSlot;
 
 const EXAMPLE: &str =
     "write kubernetes://NAMESPACE; the cluster and the login come from the pod or a kubeconfig file";
@@ -21,6 +28,9 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     pub(crate) is_timeout_explicit: bool,
     pub(crate) timing: Timing,
+    pub(crate) plugin: PluginSlot,
+    /// Whether a connection of this client has asked if the namespace exists, and has not been told that it does not.
+    pub(crate) is_namespace_checked: Arc<AtomicBool>,
 }
 
 impl Settings {
@@ -56,19 +66,31 @@ impl Settings {
             timeout: url.timeout()?,
             is_timeout_explicit: option("timeout").is_some(),
             timing,
+            plugin: PluginSlot::default(),
+            is_namespace_checked: Arc::default(),
         })
     }
 
+    /// Runs the login plug-in, if there is one, and waits for it. The first request reports any failure.
+    pub(crate) fn log_in_now(&self) {
+        if let Ok(Some(plugin)) = self.load().and_then(|mut config| self.plugin.take(&mut config)) {
+            plugin.log_in_now();
+        }
+    }
+
     /// Reads the URL's kubeconfig file, or else those that kubectl would, or else the pod's service account.
-    pub(crate) async fn load(&self) -> Result<Config> {
+    pub(crate) fn load(&self) -> Result<Config> {
+        let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let listed: Vec<_> =
+            std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
         let files = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
-            None => Kubeconfig::read(),
+            None if listed.is_empty() => Kubeconfig::read(),
+            None => merge(&listed),
         };
+        // A mistyped KUBECONFIG must not move the locks to the pod's own cluster.
         let is_absent = |error: &KubeconfigError| match error {
-            KubeconfigError::ReadConfig(_, _) => {
-                std::env::var_os("KUBECONFIG").is_none_or(|paths| paths.is_empty())
-            }
+            KubeconfigError::ReadConfig(_, _) => listed.is_empty(),
             other => matches!(other, KubeconfigError::FindPath),
         };
         let may_use_pod =
@@ -79,9 +101,11 @@ impl Settings {
                     .help("set automountServiceAccountToken: true in the pod")
             });
         }
-        let options = KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
-        let config = async { Config::from_custom_kubeconfig(files?, &options).await };
-        config.await.map_err(|error| {
+        let config = files.and_then(|mut files| {
+            files.current_context = self.context.clone().or(files.current_context);
+            Config::try_from(files)
+        });
+        config.map_err(|error| {
             if let (KubeconfigError::LoadContext(_), Some(context)) = (&error, &self.context) {
                 let failure = unusable(format!("the kubeconfig has no context {context:?}")).code(Code::URL);
                 return failure.help("choose one of: kubectl config get-contexts");
@@ -96,6 +120,26 @@ impl Settings {
                 .help("name a file with kubeconfig=PATH or KUBECONFIG, and check it with: kubectl config get-contexts")
         })
     }
+}
+
+/// Merges the files of `KUBECONFIG` as kubectl does. It skips those that do not exist, but fails if none does.
+fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, KubeconfigError> {
+    let mut merged: Option<Kubeconfig> = None;
+    let mut missing = None;
+    for path in paths {
+        match Kubeconfig::read_from(path) {
+            Ok(mut file) => {
+                // kubectl writes an empty name into a file without a current context.
+                file.current_context.take_if(|name| name.is_empty());
+                merged = Some(merged.unwrap_or_default().merge(file)?);
+            }
+            Err(KubeconfigError::ReadConfig(error, path)) if error.kind() == io::ErrorKind::NotFound => {
+                missing.get_or_insert(KubeconfigError::ReadConfig(error, path));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    merged.ok_or(missing.unwrap_or(KubeconfigError::FindPath))
 }
 
 fn unusable(message: String) -> Failure {
@@ -130,12 +174,12 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn a_broken_kubeconfig_is_not_quoted() {
+    #[test]
+    fn a_broken_kubeconfig_is_not_quoted() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "users:\n- user: {token: hunter2\n  name: [").unwrap();
         let settings = parse(&format!("kubernetes://a?kubeconfig={}", file.path().display())).unwrap();
-        let failure = format!("{:?}", settings.load().await.unwrap_err());
+        let failure = format!("{:?}", settings.load().unwrap_err());
         assert!(failure.contains("not valid YAML") && !failure.contains("hunter2"), "{failure}");
     }
 }

@@ -1,18 +1,24 @@
 //! Requests to the API server: JSON, the server's time, and backoff when it limits them.
 
+mod login_wait;
 mod token_file;
+mod transport;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use http::header::{AUTHORIZATION, CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
+use futures_util::future::join;
+use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
 use leasehold_adapter::{Failure, Result};
 use leasehold_core::{Backoff, BootTime, Clock, ServerTime, StoreErrorKind};
 use serde_json::Value;
+use tokio::sync::OnceCell;
 
-use self::token_file::TokenFile;
+pub(crate) use self::login_wait::LoginWait;
+use self::transport::Transport;
 use crate::config::Settings;
 use crate::error;
 
@@ -21,8 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), MAX_PAUSE).with_jitter(0.5);
 
 pub(crate) struct Api {
-    client: kube::Client,
-    token_file: Option<TokenFile>,
+    transport: Transport,
     pub(crate) server: String,
     pub(crate) namespace: String,
     pub(crate) is_verified: bool,
@@ -30,6 +35,9 @@ pub(crate) struct Api {
     timeout: Duration,
     /// When the next request may be sent, and the number of 429s in a row.
     pause: Mutex<(BootTime, u32)>,
+    is_namespace_checked: Arc<AtomicBool>,
+    /// Lets the concurrent first requests share one check of the namespace.
+    namespace_check: OnceCell<()>,
 }
 
 pub(crate) struct Reply {
@@ -43,31 +51,23 @@ pub(crate) struct Reply {
 impl Api {
     /// Loads the credentials.
     pub(crate) async fn connect(settings: &Settings, clock: &Clock) -> Result<Self> {
-        let mut config = settings.load().await?;
-        let token_file = TokenFile::take(&mut config.auth_info, clock.now()).await?;
-        // `kube` would also repeat writes with an unknown outcome.
-        config.default_retry = false;
-        // `kube` uses the process's provider, and rustls panics if a program links two and has chosen neither.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        let config = settings.load()?;
         let server = config
             .cluster_url
             .authority()
             .map_or("", |at| at.as_str().rsplit('@').next().unwrap_or_default());
         let server = server.to_owned();
         let is_verified = !config.accept_invalid_certs && config.cluster_url.scheme_str() == Some("https");
-        // A login plug-in runs here, and must not stop the renewals of this thread.
-        let client = tokio::task::spawn_blocking(move || kube::Client::try_from(config)).await;
-        let client = client.map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))?;
-        let (namespace, timeout, clock) = (settings.namespace.clone(), settings.timeout, clock.clone());
         Ok(Self {
-            client: client.map_err(error::transport)?,
-            token_file,
+            transport: Transport::new(config, &settings.plugin, clock).await?,
             server,
-            namespace,
+            namespace: settings.namespace.clone(),
             is_verified,
-            clock,
-            timeout,
+            clock: clock.clone(),
+            timeout: settings.timeout,
             pause: Mutex::default(),
+            is_namespace_checked: settings.is_namespace_checked.clone(),
+            namespace_check: OnceCell::new(),
         })
     }
 
@@ -83,7 +83,16 @@ impl Api {
         body: Option<&Value>,
         expected: &[StatusCode],
     ) -> Result<Reply> {
-        let reply = self.receive(self.clock.now(), self.send(method, path, body).await?).await?;
+        let needs_check = method == Method::GET
+            && !self.is_namespace_checked.load(Ordering::Relaxed)
+            && path.starts_with(&self.leases(""));
+        let request = self.exchange(method, path, body);
+        let reply = if needs_check {
+            let (reply, checked) = join(request, Box::pin(self.check_namespace())).await;
+            checked.and(reply)?
+        } else {
+            request.await?
+        };
         // A proxy's 404 does not mean that there is no Lease.
         let is_expected = expected.contains(&reply.code)
             && reply.body["kind"] == "Status"
@@ -92,6 +101,26 @@ impl Api {
             return Ok(reply);
         }
         Err(self.failure(&reply).await)
+    }
+
+    /// Fails if the namespace does not exist. A read of its Leases would find nothing, as if every lock were free.
+    ///
+    /// Any other result passes. A user who may not ask has a Role in the namespace, or is refused the Leases too.
+    async fn check_namespace(&self) -> Result<()> {
+        let check = || async {
+            let path = format!("/api/v1/namespaces/{}", self.namespace);
+            match self.exchange(Method::GET, &path, None).await {
+                Ok(reply) if error::is_missing_namespace(reply.code, &reply.body) => {
+                    return Err(error::status(reply.code, &reply.body, &self.namespace));
+                }
+                Ok(reply) if reply.code.is_success() || error::is_missing_right(reply.code, &reply.body) => {
+                    self.is_namespace_checked.store(true, Ordering::Relaxed);
+                }
+                Ok(_) | Err(_) => {}
+            }
+            Ok(())
+        };
+        self.namespace_check.get_or_try_init(check).await.copied()
     }
 
     /// Starts a watch.
@@ -109,7 +138,7 @@ impl Api {
 
     async fn failure(&self, reply: &Reply) -> Failure {
         // A server that is starting has not loaded the roles, and forbids everything.
-        if reply.code == StatusCode::FORBIDDEN
+        if error::is_missing_right(reply.code, &reply.body)
             && let ready = self.send(Method::GET, "/readyz", None).await
             && !ready.is_ok_and(|ready| ready.status().is_success())
         {
@@ -120,6 +149,10 @@ impl Api {
         error::status(reply.code, &reply.body, &self.namespace)
     }
 
+    async fn exchange(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Reply> {
+        self.receive(self.clock.now(), self.send(method, path, body).await?).await
+    }
+
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response<Body>> {
         let pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner).0.since(self.clock.now());
         if pause > self.timeout / 2 {
@@ -127,15 +160,16 @@ impl Api {
         } else if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
-        let request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json");
-        let mut request = request.header(USER_AGENT, concat!("leasehold/", env!("CARGO_PKG_VERSION")));
-        if let Some(file) = &self.token_file {
-            request = request.header(AUTHORIZATION, file.header(self.clock.now()).await);
-        }
-        let request =
-            request.body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()));
-        let request = request.map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))?;
-        let response = self.client.send(request).await.map_err(error::transport)?;
+        let build = || {
+            Request::builder()
+                .method(method.clone())
+                .uri(path)
+                .header(CONTENT_TYPE, "application/json")
+                .header(USER_AGENT, concat!("leasehold/", env!("CARGO_PKG_VERSION")))
+                .body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()))
+                .map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))
+        };
+        let response = self.transport.send(build).await?;
         let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
         if response.status() == StatusCode::TOO_MANY_REQUESTS {
             let asked =

@@ -7,15 +7,34 @@ use leasehold_adapter::Failure;
 use leasehold_core::{Code, StoreErrorKind};
 use serde_json::Value;
 
+const ADMISSION_HELP: &str = "check the cluster's admission policies and webhooks for Leases";
+
+/// Converts a failure to create a client, which contacts no server.
+pub(crate) fn setup(error: kube::Error, has_plugin_certificate: bool) -> Failure {
+    match error {
+        // The reason may quote the key.
+        kube::Error::RustlsTls(_) if has_plugin_certificate => {
+            Failure::new(StoreErrorKind::Denied, "cannot use the login plug-in's certificate and key")
+                .help("check the kubeconfig's user and certificate-authority with: kubectl auth whoami")
+        }
+        kube::Error::Auth(_) => transport(error),
+        other => Failure::new(StoreErrorKind::Denied, format!("cannot use the kubeconfig: {other}"))
+            .help("check it with: kubectl auth whoami"),
+    }
+}
+
 /// Converts a failure to get any response.
 pub(crate) fn transport(error: kube::Error) -> Failure {
     let causes: Vec<String> =
         std::iter::successors(error.source(), |cause| (*cause).source()).map(ToString::to_string).collect();
     let reason = causes.last().cloned().unwrap_or_else(|| error.to_string());
     if matches!(error, kube::Error::Auth(_)) || causes.iter().any(|cause| cause.starts_with("auth ")) {
-        // A login plug-in's output may have credentials.
-        return Failure::new(StoreErrorKind::Unavailable, "cannot get a token from the login plug-in")
-            .help("check the kubeconfig's user with: kubectl auth whoami");
+        // The output of its command may have credentials.
+        return Failure::new(
+            StoreErrorKind::Denied,
+            "cannot get a token from the kubeconfig's auth-provider",
+        )
+        .help("check the kubeconfig's user with: kubectl auth whoami");
     }
     if reason.contains("invalid peer certificate") {
         return Failure::new(
@@ -45,10 +64,16 @@ pub(crate) fn status(code: StatusCode, body: &Value, namespace: &str) -> Failure
         StatusCode::FORBIDDEN if reason.contains("exceeded quota") => failure(StoreErrorKind::Full).help(
             "raise the namespace's quota for count/leases.coordination.k8s.io, or run: leasehold prune",
         ),
-        StatusCode::FORBIDDEN => {
-            failure(StoreErrorKind::Denied).code(Code::RIGHTS).help(grant_help(namespace))
+        StatusCode::FORBIDDEN if reason.contains("status unknown for quota") => failure(StoreErrorKind::Full)
+            .help(format!("check the quota: kubectl -n {namespace} describe quota")),
+        // The admission plug-ins of a server that is starting say this.
+        StatusCode::FORBIDDEN if reason.contains("not yet ready to handle request") => {
+            failure(StoreErrorKind::Unavailable).help("check the cluster with: kubectl get --raw /readyz")
         }
-        StatusCode::NOT_FOUND if body["details"]["kind"] == "namespaces" => {
+        StatusCode::FORBIDDEN => {
+            failure(StoreErrorKind::Denied).code(Code::RIGHTS).help(forbidden_help(body, namespace))
+        }
+        _ if is_missing_namespace(code, body) => {
             failure(StoreErrorKind::Denied).help(format!("create it: kubectl create namespace {namespace}"))
         }
         StatusCode::TOO_MANY_REQUESTS => throttled(),
@@ -60,11 +85,34 @@ pub(crate) fn status(code: StatusCode, body: &Value, namespace: &str) -> Failure
                 .help("remove the annotations that other programs have added to the Lease")
         }
         _ if code.is_client_error() && body["kind"] == "Status" => {
-            failure(StoreErrorKind::Unexpected).help("check the cluster's admission policies for Leases")
+            failure(StoreErrorKind::Unexpected).help(ADMISSION_HELP)
         }
         _ => failure(StoreErrorKind::Unavailable)
             .help("check the cluster with: kubectl get --raw /readyz")
             .unknown(),
+    }
+}
+
+/// Returns whether the server's authorizer has refused the request. Admission and proxies use the same code.
+pub(crate) fn is_missing_right(code: StatusCode, body: &Value) -> bool {
+    let after_user = body["message"].as_str().and_then(|message| message.split_once("forbidden: User \""));
+    code == StatusCode::FORBIDDEN && after_user.is_some_and(|(_, rest)| rest.contains("\" cannot "))
+}
+
+pub(crate) fn is_missing_namespace(code: StatusCode, body: &Value) -> bool {
+    code == StatusCode::NOT_FOUND && body["details"]["kind"] == "namespaces"
+}
+
+fn forbidden_help(body: &Value, namespace: &str) -> String {
+    let mut causes = body["details"]["causes"].as_array().into_iter().flatten();
+    if is_missing_right(StatusCode::FORBIDDEN, body) {
+        grant_help(namespace)
+    } else if causes.any(|cause| cause["reason"] == "NamespaceTerminating") {
+        format!("the namespace {namespace} is being deleted: use another, or create it again once it is gone")
+    } else if body["kind"] == "Status" {
+        ADMISSION_HELP.to_owned()
+    } else {
+        "a proxy or firewall has refused the request: check server and proxy-url in the kubeconfig".to_owned()
     }
 }
 

@@ -21,6 +21,9 @@ use std::sync::Arc;
 use leasehold_adapter::Adapter;
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
+use self::config::Settings;
+use self::conn::LoginWait;
+
 /// Creates a store from a URL, `kubernetes://NAMESPACE`. It reads its credentials and connects at the first request.
 ///
 /// # Errors
@@ -36,12 +39,21 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 ///
 /// As [`open`].
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
-    let settings = config::Settings::parse(url)?;
-    Ok(Adapter::with_clock(store::Kubernetes { settings, clock: clock.clone() }, clock))
+    Ok(with_settings(Settings::parse(url)?, clock))
+}
+
+fn with_settings(settings: Settings, clock: Clock) -> impl Store + use<> {
+    let plugin = settings.plugin.clone();
+    let store = Adapter::with_clock(store::Kubernetes { settings, clock: clock.clone() }, clock);
+    LoginWait { store, plugin }
 }
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
+///
+/// It blocks while a login plug-in runs, because no timeout of a request applies here.
 #[doc(hidden)]
 pub fn open_dyn(url: &StoreUrl, clock: Clock) -> Result<Arc<dyn Store>> {
-    Ok(Arc::new(open_with(url, clock)?))
+    let settings = Settings::parse(url)?;
+    settings.log_in_now();
+    Ok(Arc::new(with_settings(settings, clock)))
 }

@@ -184,7 +184,7 @@ impl Acquisition {
                 None => builder,
             }
         });
-        let open = store_timeout::within_wait(plan, *start, plan.wait, open);
+        let open = store_timeout::opening(plan, *start, plan.wait, open);
         let opened = tokio::select! {
             biased;
             signal = signals.next_termination() => return Ok(exit::signalled(signal)),

@@ -108,7 +108,7 @@ async fn open(
     loop {
         let open =
             connect::open_to_lock(config, &plan.store, (program.as_deref(), may_wait), observer, printer);
-        let opened = store_timeout::within_wait(plan, run.start, plan.wait, open).await;
+        let opened = store_timeout::opening(plan, run.start, plan.wait, open).await;
         let left = run.start.after(standby.unwrap_or_default()).since(run.clock.now());
         match opened {
             Err(error) if error.is_retryable() && left > Duration::ZERO => {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{Wait, exact};
-use leasehold::{BootTime, Clock, Op, Result, StoreError, StoreErrorKind};
+use leasehold::{BootTime, Clock, Op, Result, Scheme, StoreError, StoreErrorKind};
 use leasehold_query::format::humanize;
 
 use crate::context::store_activity::{SILENT_AFTER, bounded, last_outage};
@@ -20,7 +20,10 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let timeout = plan.store.timeout.value;
-    if let Some(done) = bounded(start.after(limit).after(MARGIN), SILENT_AFTER.min(timeout), work).await {
+    let silent_after = SILENT_AFTER.min(timeout);
+    // A login program may have used up the limit before the store was asked anything.
+    let deadline = start.after(limit).max(Clock::system().now().after(silent_after));
+    if let Some(done) = bounded(deadline.after(MARGIN), silent_after, work).await {
         return done;
     }
     let (message, help) = if limit == timeout {
@@ -47,4 +50,15 @@ pub(crate) async fn within_wait<T>(
         Some(Wait::For(wait)) => within(plan, start, wait.max(SILENT_AFTER), work).await,
         Some(Wait::Forever) | None => work.await,
     }
+}
+
+/// Like [`within_wait`], for opening the store. Only SQLite is contacted then. Other stores wait for a login program at
+/// most, which has a limit of its own and is never an outage.
+pub(crate) async fn opening<T>(
+    plan: &Plan,
+    start: BootTime,
+    wait: Option<Wait>,
+    open: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    within_wait(plan, start, wait.filter(|_| plan.store.url.scheme == Scheme::Sqlite), open).await
 }

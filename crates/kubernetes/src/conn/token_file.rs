@@ -25,7 +25,6 @@ impl TokenFile {
         let Some(path) = login.token_file.take().filter(|_| !has_other).map(PathBuf::from) else {
             return Ok(None);
         };
-        login.exec = None;
         let header = Mutex::new((read(path.clone()).await?, now));
         Ok(Some(Self { path, header }))
     }

@@ -1,5 +1,7 @@
 //! A Kubernetes API server for tests, with its etcd. Clients are service accounts that have only the shipped Role.
 
+mod plugin;
+
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -8,11 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
-use super::certificates::{Certificates, HOST};
+pub use self::plugin::LoginPlugin;
+use super::certificates::{Certificates, HOST, authority};
 use super::etcd::Etcd;
 use super::{Recipe, Server, StartError, require, until};
 
@@ -34,10 +38,14 @@ pub struct Kubernetes {
     /// The token of the service account in [`NAMESPACE`].
     token: String,
     files: AtomicU64,
+    /// Signs client certificates.
+    client_ca: rcgen::CertifiedIssuer<'static, KeyPair>,
 }
 
 struct ApiServer {
     etcd: SocketAddr,
+    /// The CA certificate for clients, in PEM.
+    client_ca: String,
 }
 
 impl Kubernetes {
@@ -49,8 +57,9 @@ impl Kubernetes {
     pub fn start() -> Result<Self, StartError> {
         require("kube-apiserver")?;
         let etcd = Etcd::default().without_login().start()?;
-        let api = Server::start(ApiServer { etcd: etcd.address() })?;
-        let mut cluster = Self { api, etcd, token: String::new(), files: AtomicU64::new(0) };
+        let client_ca = authority()?;
+        let api = Server::start(ApiServer { etcd: etcd.address(), client_ca: client_ca.pem() })?;
+        let mut cluster = Self { api, etcd, token: String::new(), files: AtomicU64::new(0), client_ca };
         cluster.token = cluster.add_namespace(NAMESPACE)?;
         Ok(cluster)
     }
@@ -88,6 +97,21 @@ impl Kubernetes {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
         let issued = self.admin("POST", &path, r#"{"spec": {"expirationSeconds": 86400}}"#)?;
         Ok(issued["status"]["token"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Issues a client certificate for a service account of [`NAMESPACE`], as the `status` of a login plug-in.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no key can be generated.
+    pub fn certificate_of(&self, account: &str) -> io::Result<Value> {
+        let key = KeyPair::generate().map_err(io::Error::other)?;
+        let mut params = CertificateParams::default();
+        params
+            .distinguished_name
+            .push(DnType::CommonName, format!("system:serviceaccount:{NAMESPACE}:{account}"));
+        let certificate = params.signed_by(&key, &self.client_ca).map_err(io::Error::other)?;
+        Ok(json!({"clientCertificateData": certificate.pem(), "clientKeyData": key.serialize_pem()}))
     }
 
     /// Sends a request as an administrator. The body is JSON or YAML, or for `PATCH` a merge patch.
@@ -188,7 +212,8 @@ impl Recipe for ApiServer {
         if !folder.join("accounts.key").exists() {
             Certificates::of(folder).make()?;
             write_tokens(folder, "")?;
-            let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
+            std::fs::write(folder.join("clients.pem"), &self.client_ca)?;
+            let key = KeyPair::generate().map_err(io::Error::other)?;
             std::fs::write(folder.join("accounts.pub"), key.public_key_pem())?;
             std::fs::write(folder.join("accounts.key"), key.serialize_pem())?;
         }
@@ -201,7 +226,11 @@ impl Recipe for ApiServer {
             "--endpoint-reconciler-type=none",
         ]);
         command.args(["--tls-cert-file=server.pem", "--tls-private-key-file=server.key", "--cert-dir=."]);
-        command.args(["--token-auth-file=tokens.csv", "--authorization-mode=RBAC"]);
+        command.args([
+            "--token-auth-file=tokens.csv",
+            "--client-ca-file=clients.pem",
+            "--authorization-mode=RBAC",
+        ]);
         command
             .args(["--service-account-issuer=https://localhost", "--service-account-key-file=accounts.pub"]);
         command.args([

@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use leasehold::config::Config;
+use leasehold::config::{Config, Wait};
 use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
 use leasehold_query::breaks;
 use leasehold_query::format::{self, sanitize};
@@ -52,11 +52,14 @@ pub(super) async fn run(
     }
     let observer = Arc::new(ClientObserver::new(printer));
     let search = async {
-        let client = connect::open_with(config, &plan.store, &observer, printer, Builder::detached).await?;
-        let found = find(&client, plan, &inherited, printer).await?;
+        let start = Clock::system().now();
+        let timeout = plan.store.timeout.value;
+        let open = connect::open_with(config, &plan.store, &observer, printer, Builder::detached);
+        let client = store_timeout::opening(plan, start, Some(Wait::For(timeout)), open).await?;
+        let found =
+            store_timeout::within(plan, start, timeout, find(&client, plan, &inherited, printer)).await?;
         leasehold::Result::Ok((client, found))
     };
-    let search = store_timeout::within(plan, Clock::system().now(), plan.store.timeout.value, search);
     let searched = tokio::select! {
         biased;
         signal = signals.next_termination() => return Some(Ok(exit::signalled(signal))),
