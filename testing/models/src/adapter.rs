@@ -2,7 +2,7 @@
 //!
 //! A client may decide on an outdated copy, any write may arrive late or lose its reply, and an idle document may be
 //! deleted. Without a store clock, a client ends a lease after watching it for a whole TTL, or if the [coarse
-//! clocks](clocks) agree that it is long over.
+//! clocks](Clocks) agree that it is long over.
 
 mod clocks;
 
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
 
-use self::clocks::Clocks;
+pub use self::clocks::Clocks;
 
 const CLIENTS: usize = 2;
 const TTL: u8 = 2;
@@ -174,7 +174,7 @@ struct Client {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct World {
     now: u8,
-    clocks: Clocks,
+    clocks: Option<Clocks>,
     revision: u8,
     document: Option<Document>,
     clients: [Client; CLIENTS],
@@ -189,6 +189,8 @@ pub struct World {
 /// One step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
+    /// The first step with coarse clocks: some of them are wrong.
+    Skew(Clocks),
     /// Time passes.
     Tick,
     /// A client reads the document.
@@ -240,8 +242,8 @@ impl Adapter {
             return world.now + u8::from(client == 1) >= holder.until;
         }
         let stamp = world.clients[client].copy.map_or(0, |copy| copy.stamp);
-        let is_long_over = self.timing == Timing::CoarseClock
-            && world.clocks.is_long_over(world.now, stamp, holder.until - TTL, self.mutant);
+        let is_long_over =
+            world.clocks.is_some_and(|it| it.is_long_over(world.now, stamp, holder.until - TTL, self.mutant));
         is_long_over || world.has_watched(client)
     }
 
@@ -358,15 +360,17 @@ impl Model for Adapter {
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
-        match self.timing {
-            Timing::CoarseClock => Clocks::all().map(|clocks| World { clocks, ..World::default() }).collect(),
-            Timing::StoreClock | Timing::Observed => vec![World::default()],
-        }
+        vec![World::default()]
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
+        if self.timing == Timing::CoarseClock && world.clocks.is_none() {
+            return events.extend(Clocks::all().map(Event::Skew));
+        }
         // These mutants need a long, calm run, which a random walk would rarely take.
-        let is_calm = self.is(Mutant::RenewalUnnoticed) || self.is(Mutant::RepeatWithoutRenewal);
+        let is_calm = [Mutant::RenewalUnnoticed, Mutant::RepeatWithoutRenewal, Mutant::RemovalIgnored]
+            .into_iter()
+            .any(|mutant| self.is(mutant));
         let is_watched = world.clients.iter().any(|client| client.watch.is_some());
         events.extend((world.now < LAST_TICK && (is_watched || !is_calm)).then_some(Event::Tick));
         events.extend((self.may_delete(world) && !is_calm).then_some(Event::Delete));
@@ -380,7 +384,9 @@ impl Model for Adapter {
                 continue;
             }
             events.extend((client.copy != world.document).then_some(Event::Read(index)));
-            events.extend((client.writes < MAX_WRITES).then_some(Event::Send(index)));
+            // Stateright cannot print a random walk that has tried an event without effect.
+            let may_send = client.writes < MAX_WRITES && self.decide(&mut world.clone(), index).is_some();
+            events.extend(may_send.then_some(Event::Send(index)));
             events.extend(
                 (client.writes > 0 && !is_calm && client.phase != Phase::Releasing)
                     .then_some(Event::Abandon(index)),
@@ -391,6 +397,7 @@ impl Model for Adapter {
     fn next_state(&self, world: &World, event: Event) -> Option<World> {
         let mut world = world.clone();
         match event {
+            Event::Skew(clocks) => world.clocks = Some(clocks),
             Event::Tick => world.now += 1,
             Event::Read(client) => self.see(&mut world, client),
             Event::Send(client) => {

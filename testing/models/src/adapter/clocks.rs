@@ -8,16 +8,15 @@ use super::{Mutant, TTL};
 const MARGIN: u8 = 1;
 
 /// The wrong times of one run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub(super) struct Clocks {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Clocks {
     past: Wrong,
     present: Wrong,
 }
 
 /// Which time of a pair is wrong.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Wrong {
-    #[default]
     Neither,
     /// A stamp that never changes, or the date of a proxy.
     Store,
