@@ -1,5 +1,7 @@
 //! Kubernetes through the real command, with only the shipped Role.
 
+mod expiry;
+
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -59,7 +61,7 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
         }
     });
     assert!(!host.run("leasehold --json history plain").1.contains("running"));
-    host.expect("leasehold status plain", 1, &["EXPIRED"]);
+    host.expect("leasehold status plain", 0, &["EXPIRED"]);
     host.expect("leasehold run plain --dry-run -- true", 0, &["after waiting up to one TTL"]);
     let status: Value = serde_json::from_str(&host.run("leasehold --json status plain").1).unwrap();
     let seconds = |field: &str| status["holders"][0][field].as_str().unwrap()[17..23].parse::<f64>().unwrap();
