@@ -11,6 +11,7 @@ mod failure;
 mod foreign;
 mod listings;
 mod names;
+mod patience;
 pub mod retention;
 pub mod row_limits;
 pub mod shell;
@@ -32,6 +33,7 @@ pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};
 pub use listings::Listings;
 pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};
+pub use patience::{Patience, within};
 #[cfg(feature = "tls")]
 pub use tls::{Loaded, TlsClient, explain_tls, speaks_tls};
 pub use tls::{TlsOptions, Verify, client_identity};

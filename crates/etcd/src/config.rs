@@ -1,8 +1,9 @@
 //! Parses a store URL into settings.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{TlsClient, TlsOptions};
+use leasehold_core::store_support::{Patience, TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
@@ -19,8 +20,9 @@ pub(crate) struct Settings {
     pub(crate) login: Option<(String, Secret)>,
     /// The prefix of all keys. It ends with a slash.
     pub(crate) prefix: String,
-    /// The timeout for one request.
+    /// The timeout for one request on a fast link.
     pub(crate) timeout: Duration,
+    pub(crate) patience: Arc<Patience>,
     /// The name of the store in error messages.
     pub(crate) label: String,
 }
@@ -57,7 +59,8 @@ impl Settings {
         let prefix = prefix(path)?;
         let suffix = if prefix == DEFAULT_PREFIX { String::new() } else { format!("/{path}") };
         let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
-        Ok(Self { addresses, tls, login, prefix, timeout, label })
+        let patience = Arc::new(Patience::of(url)?);
+        Ok(Self { addresses, tls, login, prefix, timeout, patience, label })
     }
 }
 

@@ -13,11 +13,16 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
+use tokio::time::Instant;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -57,6 +62,23 @@ pub(crate) struct Route {
     generation: usize,
 }
 
+/// What a member without a leader does with a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Leaderless {
+    /// It refuses at once, which is best if it is cut off from the others.
+    Refuse,
+    /// It waits for a leader, which is best during an election.
+    Wait,
+}
+
+impl Leaderless {
+    pub(crate) fn apply(self, metadata: &mut MetadataMap) {
+        if self == Self::Refuse {
+            metadata.insert("hasleader", MetadataValue::from_static("true"));
+        }
+    }
+}
+
 /// How a streaming call was sent.
 pub(crate) struct Stream {
     pub(crate) route: Route,
@@ -90,15 +112,25 @@ impl Connection {
             login: settings
                 .login
                 .clone()
-                .map(|(user, password)| Login::new(user, password, settings.timeout)),
+                .map(|(user, password)| Login::new(user, password, settings.patience.clone())),
             seen: Mutex::default(),
             loss: Mutex::default(),
             loss_notify: Notify::new(),
         })
     }
 
+    /// Returns how long one request may take now.
     pub(crate) fn timeout(&self) -> Duration {
-        self.settings.timeout
+        self.patience().request()
+    }
+
+    pub(crate) fn patience(&self) -> &Arc<Patience> {
+        &self.settings.patience
+    }
+
+    /// Awaits connecting and logging in, with a timeout.
+    async fn preparing<T>(&self, steps: impl Future<Output = T>) -> Option<T> {
+        within(|| self.timeout() + self.patience().extra_time(), steps).await
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
@@ -107,7 +139,7 @@ impl Connection {
 
     /// Sends a request to the current member, and fails over to the next if it is unavailable. The request
     /// must be idempotent.
-    pub(crate) async fn call<M: Clone, T>(
+    pub(crate) async fn call<M: Clone, T: 'static>(
         &self,
         message: M,
         send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
@@ -116,7 +148,7 @@ impl Connection {
     }
 
     /// Like [`call`](Self::call), but also returns whether an earlier attempt may have been executed.
-    pub(crate) async fn call_reporting_retry<M: Clone, T>(
+    pub(crate) async fn call_reporting_retry<M: Clone, T: 'static>(
         &self,
         message: M,
         send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
@@ -124,9 +156,12 @@ impl Connection {
         let mut unknown = false;
         let mut attempts = self.hosts.len().max(2);
         let mut logged_in = false;
+        // Once each member could have refused, the cluster as a whole is electing a leader.
+        let mut refusals = self.hosts.len();
         loop {
             let route = self.route();
-            let failure = match self.call_member(route.index, message.clone(), &send).await {
+            let leaderless = if refusals > 0 { Leaderless::Refuse } else { Leaderless::Wait };
+            let failure = match self.call_member(route.index, leaderless, message.clone(), &send).await {
                 Ok(response) => {
                     self.answered.store(true, Ordering::Relaxed);
                     return Ok((response, unknown));
@@ -140,7 +175,12 @@ impl Connection {
                     logged_in = true;
                     attempts += 1;
                 }
-                Category::Unavailable | Category::NotConnected => {
+                Category::NoLeader if refusals > 0 => {
+                    refusals -= 1;
+                    attempts += 1;
+                    self.fail_over(route);
+                }
+                _ if failure.needs_another_member() => {
                     self.fail_over(route);
                     if attempts == 0 {
                         let failure = match self.misconfiguration(&failure).await {
@@ -170,9 +210,10 @@ impl Connection {
     }
 
     /// Sends a request to one member, without retrying.
-    pub(crate) async fn call_member<M, T>(
+    pub(crate) async fn call_member<M, T: 'static>(
         &self,
         index: usize,
+        leaderless: Leaderless,
         message: M,
         send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
     ) -> Result<T> {
@@ -182,26 +223,26 @@ impl Connection {
         let (generation, mut token) = (host.generation(), None);
         let prepared = async {
             let channel = host.channel(&self.settings).await?;
-            let request = self.authenticated(&channel, &host.address, message).await?;
+            let request = self.authenticated(&channel, &host.address, leaderless, message).await?;
             Ok::<_, Failure>((channel, request))
         };
         // A slow login must not use up the time of the request itself.
-        let response = match tokio::time::timeout(self.settings.timeout, prepared).await {
-            Ok(Ok((channel, request))) => {
+        let response = match self.preparing(prepared).await {
+            Some(Ok((channel, request))) => {
                 token = request.metadata().get(TOKEN_HEADER).cloned();
-                let response = tokio::time::timeout(self.settings.timeout, send(channel, request)).await;
+                let response = timed(self.patience(), send(channel, request), is_response).await;
                 response
                     .map(|response| response.map_err(|status| Failure::from_status(&status, &host.address)))
             }
-            Ok(Err(failure)) => Ok(Err(failure)),
-            Err(elapsed) => Err(elapsed),
+            Some(Err(failure)) => Some(Err(failure)),
+            None => None,
         };
         match response {
-            Ok(Ok(response)) => {
+            Some(Ok(response)) => {
                 self.timeouts.store(0, Ordering::Relaxed);
                 Ok(response.into_inner())
             }
-            Ok(Err(failure)) => {
+            Some(Err(failure)) => {
                 // The channel would reconnect by itself, but with the old certificates.
                 if failure.is_transport() {
                     host.disconnect(generation);
@@ -209,7 +250,7 @@ impl Connection {
                 self.discard_refused_token(&failure, token.as_ref());
                 Err(failure)
             }
-            Err(_) => {
+            None => {
                 // A silent connection would time out again, so close it.
                 if host.disconnect(generation)
                     && let Some((login, token)) = self.login.as_ref().zip(token.as_ref())
@@ -227,7 +268,8 @@ impl Connection {
         Route { index, generation: self.hosts.get(index).map_or(0, Host::generation) }
     }
 
-    /// Prepares a streaming call. Returns the current member's channel and the authenticated request.
+    /// Prepares a streaming call. Returns the current member's channel and the authenticated request. A member
+    /// that loses its leader closes the stream, instead of going silent.
     pub(crate) async fn prepare_stream<M>(&self, message: M) -> Result<(Channel, Request<M>, Stream)> {
         let route = self.route();
         let Some(host) = self.hosts.get(route.index) else {
@@ -235,18 +277,16 @@ impl Connection {
         };
         let prepared = async {
             let channel = host.channel(&self.settings).await?;
-            let request = self.authenticated(&channel, &host.address, message).await?;
+            let request = self.authenticated(&channel, &host.address, Leaderless::Refuse, message).await?;
             let token = request.metadata().get(TOKEN_HEADER).cloned();
             Ok((channel, request, Stream { route, token }))
         };
-        let prepared = tokio::time::timeout(self.settings.timeout, prepared).await;
-        prepared.unwrap_or_else(|_| Err(Failure::timed_out(&host.address))).inspect_err(
-            |failure: &Failure| {
-                if matches!(failure.category(), Category::Unavailable | Category::NotConnected) {
-                    self.fail_over(route);
-                }
-            },
-        )
+        let prepared = self.preparing(prepared).await;
+        prepared.unwrap_or_else(|| Err(Failure::timed_out(&host.address))).inspect_err(|failure: &Failure| {
+            if failure.needs_another_member() {
+                self.fail_over(route);
+            }
+        })
     }
 
     /// Converts the status that ended a stream to an error. `None` means that the member went silent.
@@ -283,10 +323,17 @@ impl Connection {
         self.login.iter().for_each(Login::close);
     }
 
-    async fn authenticated<M>(&self, channel: &Channel, address: &str, message: M) -> Result<Request<M>> {
+    async fn authenticated<M>(
+        &self,
+        channel: &Channel,
+        address: &str,
+        leaderless: Leaderless,
+        message: M,
+    ) -> Result<Request<M>> {
         let mut request = Request::new(message);
+        leaderless.apply(request.metadata_mut());
         if let Some(login) = &self.login {
-            request.metadata_mut().insert(TOKEN_HEADER, login.token(channel, address).await?);
+            request.metadata_mut().insert(TOKEN_HEADER, login.token(channel, address, leaderless).await?);
         }
         Ok(request)
     }
@@ -346,6 +393,31 @@ impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").field("store", &self.settings.label).finish_non_exhaustive()
     }
+}
+
+/// Awaits a response with a timeout, and records how long it takes, even if that is longer.
+async fn timed<T: 'static>(
+    patience: &Arc<Patience>,
+    mut response: BoxFuture<'static, T>,
+    is_response: fn(&T) -> bool,
+) -> Option<T> {
+    let sent = Instant::now();
+    let result = within(|| patience.request(), &mut response).await;
+    match &result {
+        Some(result) if is_response(result) => patience.record(sent.elapsed()),
+        Some(_) => {}
+        None => {
+            let patience = patience.clone();
+            let answered = response.map(move |result| is_response(&result));
+            tokio::spawn(async move { patience.record_late(sent, answered).await });
+        }
+    }
+    result
+}
+
+/// Returns whether a result comes from the server, and not from the transport.
+fn is_response<T>(result: &Result<T, Status>) -> bool {
+    result.as_ref().err().is_none_or(|status| status.message().starts_with("etcdserver:"))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

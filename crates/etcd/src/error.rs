@@ -25,6 +25,8 @@ pub(crate) enum Category {
     Other,
     /// The member is unavailable, but another may respond.
     Unavailable,
+    /// The member has no leader, but another may.
+    NoLeader,
     /// No connection was made, so nothing was sent.
     NotConnected,
     /// The authentication token is missing or has expired.
@@ -74,7 +76,7 @@ const KNOWN_ERRORS: &[KnownError] = &[
     KnownError {
         pattern: "no leader",
         kind: StoreErrorKind::Unavailable,
-        category: Category::Unavailable,
+        category: Category::NoLeader,
         effect: UNKNOWN,
         message: "this member has no leader",
         help: "a majority of members must be up and connected: `etcdctl endpoint status --cluster`",
@@ -250,6 +252,11 @@ impl Failure {
 
     pub(crate) fn category(&self) -> Category {
         self.category
+    }
+
+    /// Whether this member cannot serve now, so that the next one should be tried.
+    pub(crate) fn needs_another_member(&self) -> bool {
+        matches!(self.category, Category::Unavailable | Category::NoLeader | Category::NotConnected)
     }
 
     /// Whether the connection failed, as opposed to a timeout or an answer from the server.

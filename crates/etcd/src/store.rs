@@ -139,6 +139,10 @@ impl Store for EtcdStore {
         Ok(None)
     }
 
+    fn extra_time(&self) -> Duration {
+        self.0.conn.patience().extra_time()
+    }
+
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
         self.0.cannot_have_written(op).then(|| never_connected(op, name, &self.0.settings.label))
     }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{TlsClient, TlsOptions, check_unix_socket};
+use leasehold_core::store_support::{Patience, TlsClient, TlsOptions, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The maximum TTL of a lease.
@@ -25,8 +26,11 @@ pub(crate) struct Settings {
     pub(crate) layout: Layout,
     /// The key prefix, prepended to every lock name.
     pub(crate) prefix: String,
-    /// The timeout for one request.
+    /// The timeout for one request on a fast link.
     pub(crate) timeout: Duration,
+    pub(crate) patience: Arc<Patience>,
+    /// Where a Redlock node records its response times. Its own timeout is fixed, but that of the quorum follows them.
+    pub(crate) meter: Option<Arc<Patience>>,
     /// How many replicas must confirm a lease before it is valid.
     pub(crate) min_replicas: u32,
     /// How long after a server starts the client makes no claims on it, because the server may have lost
@@ -245,6 +249,8 @@ impl Settings {
             layout,
             prefix,
             timeout,
+            patience: Arc::new(Patience::of(url)?),
+            meter: None,
             min_replicas,
             restart_delay,
             always_tombstones,

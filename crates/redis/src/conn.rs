@@ -15,3 +15,4 @@ pub(crate) mod proxy;
 pub(crate) mod quorum;
 pub(crate) mod router;
 pub(crate) mod sentinel;
+mod timed_wire;

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::try_join_all;
 use leasehold_core::{Check, Code, Health, LockName, Op, Result, ServerTime, StoreErrorKind};
 
 use crate::config::{ServerAddr, Topology};
@@ -30,12 +31,9 @@ const NOT_REPORTED: &str = "cannot check: INFO or CONFIG is disabled, restricted
 impl Context {
     pub(crate) async fn greet(&self) -> Result<String> {
         let nodes = self.router.all().await.map_err(self.error_for(Op::Check, None))?;
-        let (mut roles, mut addrs) = (Vec::new(), Vec::new());
-        for node in &nodes {
-            let (role, addr) = probe_role(node).await.map_err(self.error_for(Op::Check, None))?;
-            roles.push(role);
-            addrs.push(addr);
-        }
+        let probes = try_join_all(nodes.iter().map(|node| probe_role(node))).await;
+        let (roles, addrs): (Vec<_>, Vec<_>) =
+            probes.map_err(self.error_for(Op::Check, None))?.into_iter().unzip();
         let server = match nodes.first() {
             Some(node) => info(node, "server").await.unwrap_or_default(),
             None => HashMap::new(),

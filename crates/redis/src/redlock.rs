@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_core::store_support::Patience;
 use leasehold_core::{Clock, Result, Scheme, StoreUrl, UrlError};
 
 use crate::config::{DEFAULT_PORT, MAX_TTL, Settings};
@@ -85,14 +87,26 @@ impl RedisNodes {
         let mut open = |host: &leasehold_core::Endpoint| {
             let (user, password, path) = (user.clone(), password.clone(), path.clone());
             let (hosts, options) = (vec![host.clone()], node_options.clone());
-            let settings =
+            let mut settings =
                 Settings::parse(&StoreUrl { scheme: node_scheme, user, password, hosts, path, options })?;
+            settings.meter = Some(Arc::new(Patience::of(url)?));
             let quorum = quorum.get_or_insert_with(|| Quorum::new(&url.hosts, &settings.prefix, epoch));
             RedisStore::new(settings, &Dialer::default(), Some(quorum.clone()), clock.clone())
         };
         let stores = hosts.iter().map(&mut open).collect::<Result<Vec<_>>>()?;
         let plain = StoreUrl { user: None, password: None, options: BTreeMap::new(), ..url.clone() };
         Ok(Self { stores, node_timeout, longest_ttl, label: plain.to_string() })
+    }
+
+    /// Returns a function that says how much longer a call may take, because a majority of the nodes is slow but responds.
+    #[doc(hidden)]
+    pub fn extra_time(&self) -> impl Fn() -> Duration + Send + Sync + use<> {
+        let stores = self.stores.clone();
+        move || {
+            let mut times: Vec<_> = stores.iter().map(|store| store.0.router.extra_time()).collect();
+            times.sort_unstable();
+            times.get(times.len() / 2).copied().unwrap_or_default()
+        }
     }
 }
 

@@ -156,7 +156,7 @@ impl Store for RedisStore {
     fn extra_time(&self) -> Duration {
         match &self.0.router {
             Router::Single(node) if self.0.quorum.is_some() => node.link.extra_time.get(),
-            Router::Single(_) | Router::Cluster(_) => Duration::ZERO,
+            Router::Single(_) | Router::Cluster(_) => self.0.router.extra_time(),
         }
     }
 

@@ -1,9 +1,10 @@
 //! Parses a store URL into settings.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{TlsClient, TlsOptions};
+use leasehold_core::store_support::{Patience, TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// ZooKeeper's default `tickTime`.
@@ -27,8 +28,9 @@ pub(crate) struct Settings {
     pub(crate) inherits_acl: bool,
     /// Whether each claim has its own session.
     pub(crate) dedicated: bool,
-    /// The timeout for one request.
+    /// The timeout for one request on a fast link.
     pub(crate) timeout: Duration,
+    pub(crate) patience: Arc<Patience>,
     /// The servers' `tickTime`, which clients cannot query.
     pub(crate) tick: Duration,
     /// The name of the store in error messages.
@@ -83,7 +85,8 @@ impl Settings {
         let root = root(path)?;
         let suffix = if root == format!("/{DEFAULT_ROOT}") { String::new() } else { root.clone() };
         let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
-        Ok(Self { servers, root, login, tls, inherits_acl, dedicated, timeout, tick, label })
+        let patience = Arc::new(Patience::of(url)?);
+        Ok(Self { servers, root, login, tls, inherits_acl, dedicated, timeout, patience, tick, label })
     }
 }
 

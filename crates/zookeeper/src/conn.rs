@@ -6,6 +6,7 @@ pub(crate) mod connector;
 mod expired;
 mod heartbeat;
 pub(crate) mod multi_read;
+mod pace;
 pub(crate) mod pool;
 pub(crate) mod protocol;
 mod purpose;
@@ -18,10 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, Clock, RoundTrip};
+use leasehold_core::{BootTime, Claim, Clock};
 use tokio::sync::watch;
 
 use crate::conn::heartbeat::Heartbeats;
+use crate::conn::pace::Pace;
 use crate::conn::protocol::{Acl, Client, Error, SessionState, Stat};
 use crate::error::{Failure, Result};
 use crate::schema::value::ClaimValue;
@@ -35,8 +37,7 @@ pub(crate) struct Session {
     is_stretched: bool,
     /// Whether this is the waiter session, which has only queue entries and short grants.
     pub(crate) waiters_only: bool,
-    timeout: Duration,
-    round_trip: Arc<RoundTrip>,
+    pace: Arc<Pace>,
     clock: Clock,
     heartbeats: Mutex<Heartbeats>,
     ended: AtomicBool,
@@ -57,12 +58,10 @@ impl Session {
         &self,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>> {
-        self.clock.within(self.timeout + self.round_trip.extra_time(), request).await.ok_or_else(
-            || match self.client.state() {
-                SessionState::Disconnected(Error::AuthFailed) => Failure::login_refused_meanwhile(),
-                _ => Failure::timed_out(),
-            },
-        )
+        self.clock.within(self.pace.request(), request).await.ok_or_else(|| match self.client.state() {
+            SessionState::Disconnected(Error::AuthFailed) => Failure::login_refused_meanwhile(),
+            _ => Failure::timed_out(),
+        })
     }
 
     /// Returns the client. It sends requests in call order, regardless of when their futures are awaited.

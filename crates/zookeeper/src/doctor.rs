@@ -115,7 +115,8 @@ pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'s
 async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
     let connector = &cx.sessions.connector;
     let queries = connector.endpoints().map(|server| async move {
-        let response = cx.clock.within(connector.timeout, send_srvr(server, connector.tls.as_ref())).await;
+        let response =
+            cx.clock.within(connector.pace.request(), send_srvr(server, connector.tls.as_ref())).await;
         (server.to_string(), response.flatten().and_then(|response| ServerInfo::parse(&response)))
     });
     futures_util::future::join_all(queries).await

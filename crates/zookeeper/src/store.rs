@@ -129,7 +129,7 @@ impl Store for ZooKeeperStore {
     }
 
     fn extra_time(&self) -> Duration {
-        self.0.sessions.connector.round_trip.extra_time()
+        self.0.sessions.connector.pace.extra_time()
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {

@@ -13,7 +13,7 @@ use leasehold::{BootTime, Clock, Error};
 use crate::context::connect::is_down;
 use crate::sys::os;
 
-/// A store that sends nothing for this long counts as silent. Twice the slowest supported round trip.
+/// A store that sends nothing for this long counts as silent, unless it is known to be slow.
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Requests are further apart on a slow link, so the threshold grows with their duration, up to this.
 const MAX_SILENT_AFTER: Duration = Duration::from_secs(5);
@@ -24,8 +24,10 @@ pub(crate) const MAX_OVERRUN: Duration = Duration::from_secs(30);
 const OVERSLEPT: Duration = Duration::from_millis(500);
 
 struct Activity {
-    /// When the last successful request ended, and how long it took.
-    last_response: Option<(BootTime, Duration)>,
+    /// When the last successful request ended.
+    last_response: Option<BootTime>,
+    /// When the slowest of the recent ones ended, and how long it took. Others may not have needed the network.
+    slowest: Option<(BootTime, Duration)>,
     /// The last outage error since then.
     error: Option<Error>,
     /// Whether a request was abandoned since then.
@@ -34,7 +36,7 @@ struct Activity {
 
 fn activity() -> MutexGuard<'static, Activity> {
     static ACTIVITY: Mutex<Activity> =
-        Mutex::new(Activity { last_response: None, error: None, abandoned: false });
+        Mutex::new(Activity { last_response: None, slowest: None, error: None, abandoned: false });
     ACTIVITY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -42,8 +44,13 @@ fn activity() -> MutexGuard<'static, Activity> {
 pub(crate) fn observe(took: Duration, error: Option<&Error>) {
     match error {
         None => {
-            *activity() = Activity {
-                last_response: Some((Clock::system().now(), took)),
+            let now = Clock::system().now();
+            let mut activity = activity();
+            let slower =
+                activity.slowest.filter(|(at, slowest)| *slowest > took && now.since(*at) < *slowest);
+            *activity = Activity {
+                last_response: Some(now),
+                slowest: slower.or(Some((now, took))),
                 error: None,
                 abandoned: false,
             };
@@ -71,7 +78,7 @@ pub(crate) fn last_outage() -> Option<Error> {
 
 /// A generous estimate of the time that a request takes on this link.
 pub(crate) fn slow_request() -> Duration {
-    activity().last_response.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(4).min(MAX_SILENT_AFTER))
+    activity().slowest.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(4).min(MAX_SILENT_AFTER))
 }
 
 /// Whether data was ever seen on a connection, which may be closed by now.
@@ -90,10 +97,17 @@ pub(crate) fn was_never_reached() -> bool {
 }
 
 /// When the store will count as silent, unless it sends something before.
-fn silent_at(now: BootTime, silent_after: Duration) -> Option<BootTime> {
-    let responded = activity().last_response.map(|(at, _)| at);
-    let last = since_last_data().map(|idle| now.before(idle)).max(responded);
-    last.map(|last| last.after(silent_after.max(slow_request())))
+fn silent_at(now: BootTime, started: BootTime, silent_after: Duration) -> Option<BootTime> {
+    let responded = activity().last_response;
+    let last = since_last_data().map(|idle| now.before(idle)).max(responded)?;
+    // Before any request has ended, the time that connecting has taken so far is the only measure of the link.
+    let is_connecting = responded.is_none() && silent_after >= SILENT_AFTER;
+    let slow = if is_connecting {
+        last.since(started).saturating_mul(2).min(MAX_SILENT_AFTER)
+    } else {
+        slow_request()
+    };
+    Some(last.after(silent_after.max(slow)))
 }
 
 /// Runs `work`, and abandons it once `deadline` has passed and the store has sent nothing for `silent_after`.
@@ -105,7 +119,8 @@ pub(crate) async fn bounded<T>(
 ) -> Option<T> {
     let silence = async {
         let clock = Clock::system();
-        let mut due = deadline.max(clock.now());
+        let started = clock.now();
+        let mut due = deadline.max(started);
         let mut limit = due.after(MAX_OVERRUN);
         loop {
             tokio::time::sleep(due.since(clock.now())).await;
@@ -115,7 +130,7 @@ pub(crate) async fn bounded<T>(
                 limit = limit.max(due);
                 continue;
             }
-            match silent_at(now, silent_after).map(|at| at.min(limit)) {
+            match silent_at(now, started, silent_after).map(|at| at.min(limit)) {
                 Some(at) if at > now => due = at,
                 _ => return,
             }

@@ -1,15 +1,16 @@
 //! Wrappers for etcd's lease, key-value and status calls.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use leasehold_core::StoreErrorKind;
+use leasehold_core::store_support::Patience;
 use tokio::sync::oneshot;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
-use crate::conn::Connection;
 use crate::conn::proto::cluster_client::ClusterClient;
 use crate::conn::proto::kv_client::KvClient;
 use crate::conn::proto::lease_client::LeaseClient;
@@ -20,6 +21,7 @@ use crate::conn::proto::{
     LeaseTimeToLiveRequest, Member, MemberListRequest, RangeRequest, RangeResponse, ResponseOp,
     StatusRequest, StatusResponse, TxnRequest,
 };
+use crate::conn::{Connection, Leaderless, timed};
 use crate::error::{Category, Failure, MAX_RESPONSE_BYTES, Result};
 
 /// The maximum number of concurrent lease TTL requests.
@@ -124,7 +126,7 @@ impl Connection {
         let response = self.call(id, |channel, request| {
             Box::pin(async move {
                 let (mut metadata, extensions, id) = request.into_parts();
-                metadata.insert("hasleader", tonic::metadata::MetadataValue::from_static("true"));
+                Leaderless::Refuse.apply(&mut metadata);
                 let (message, _open) = single_request(LeaseKeepAliveRequest { id });
                 let request = tonic::Request::from_parts(metadata, extensions, message);
                 let mut stream = LeaseClient::new(channel).lease_keep_alive(request).await?.into_inner();
@@ -223,7 +225,7 @@ impl Connection {
 
     /// Returns the status of one of the members in the URL.
     pub(crate) async fn status(&self, member: usize) -> Result<StatusResponse> {
-        let call = self.call_member(member, StatusRequest {}, |channel, request| {
+        let call = self.call_member(member, Leaderless::Wait, StatusRequest {}, |channel, request| {
             Box::pin(async move { MaintenanceClient::new(channel).status(request).await })
         });
         call.await
@@ -246,11 +248,11 @@ pub(crate) fn single_request<M>(message: M) -> (impl Stream<Item = M>, oneshot::
     (futures_util::stream::iter([message]).chain(end), open)
 }
 
-/// Checks the channel after each `pause`, and returns once it has not answered within `timeout`.
-pub(crate) async fn until_silent(channel: Channel, pause: Duration, timeout: Duration) {
+/// Checks the channel after each `pause`, and returns once it has not answered in time.
+pub(crate) async fn until_silent(channel: Channel, pause: Duration, patience: Arc<Patience>) {
     loop {
         tokio::time::sleep(pause).await;
-        if tokio::time::timeout(timeout, responds(channel.clone())).await != Ok(true) {
+        if timed(&patience, Box::pin(responds(channel.clone())), |responds| *responds).await != Some(true) {
             return;
         }
     }

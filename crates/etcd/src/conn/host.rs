@@ -52,7 +52,7 @@ impl Host {
             target = in_turn(addresses.collect(), generation);
         }
         let endpoint = endpoint(&self.address, target, settings)?;
-        let connect = || endpoint.connect_with_connector_lazy(Dialer::new(settings.timeout));
+        let connect = || endpoint.connect_with_connector_lazy(Dialer::new(settings.patience.longest()));
         Ok(lock(&self.state).channel.get_or_insert_with(connect).clone())
     }
 
@@ -91,7 +91,8 @@ fn endpoint(address: &str, target: Option<SocketAddr>, settings: &Settings) -> R
         Some(target) => at(&target.to_string())?.origin(at(address)?.uri().clone()),
         None => at(address)?,
     };
-    let endpoint = endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(settings.timeout);
+    let endpoint =
+        endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(settings.patience.longest());
     let Some(tls) = &settings.tls else { return Ok(endpoint) };
     let (loaded, mut config) = (tls.current(), ClientTlsConfig::new());
     if let Some((cert, key)) = &loaded.identity {

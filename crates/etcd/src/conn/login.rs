@@ -2,18 +2,20 @@
 //! they time out.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold_core::Secret;
+use leasehold_core::store_support::Patience;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
 use super::client::until_silent;
-use super::lock;
 use super::proto::AuthenticateRequest;
 use super::proto::auth_client::AuthClient;
+use super::{Leaderless, is_response, lock};
 use crate::error::{Failure, Result};
 
 /// How long a login may take, unless the timeout of a request is longer.
@@ -27,20 +29,24 @@ type Pending = watch::Receiver<Option<Result<Token>>>;
 pub(super) struct Login {
     user: String,
     password: Secret,
-    /// The timeout of a request.
-    timeout: Duration,
+    patience: Arc<Patience>,
     token: watch::Sender<Option<Token>>,
     /// By address, so that a member that hangs does not hold up the login to another.
     pending: Mutex<HashMap<String, Pending>>,
 }
 
 impl Login {
-    pub(super) fn new(user: String, password: Secret, timeout: Duration) -> Self {
-        Self { user, password, timeout, token: watch::Sender::new(None), pending: Mutex::default() }
+    pub(super) fn new(user: String, password: Secret, patience: Arc<Patience>) -> Self {
+        Self { user, password, patience, token: watch::Sender::new(None), pending: Mutex::default() }
     }
 
     /// Returns the current token, or logs in to this member. A login to another member may finish first.
-    pub(super) async fn token(&self, channel: &Channel, address: &str) -> Result<Token> {
+    pub(super) async fn token(
+        &self,
+        channel: &Channel,
+        address: &str,
+        leaderless: Leaderless,
+    ) -> Result<Token> {
         let mut pending = {
             // The token stays locked, so that a login cannot end between the two checks.
             let (token, mut all) = (self.token.borrow(), lock(&self.pending));
@@ -48,7 +54,7 @@ impl Login {
                 return Ok(token.clone());
             }
             all.retain(|_, pending| pending.has_changed().is_ok() && pending.borrow().is_none());
-            all.entry(address.to_owned()).or_insert_with(|| self.start(channel, address)).clone()
+            all.entry(address.to_owned()).or_insert_with(|| self.start(channel, address, leaderless)).clone()
         };
         let mut tokens = self.token.subscribe();
         let result = tokio::select! {
@@ -68,13 +74,20 @@ impl Login {
         lock(&self.pending).clear();
     }
 
-    fn start(&self, channel: &Channel, address: &str) -> Pending {
+    fn start(&self, channel: &Channel, address: &str, leaderless: Leaderless) -> Pending {
         let (sender, receiver) = watch::channel(None);
-        let (token, timeout) = (self.token.clone(), self.timeout);
-        let login =
-            log_in(channel.clone(), address.to_owned(), self.user.clone(), self.password.clone(), timeout);
+        let token = self.token.clone();
+        let timeout = self.patience.timeout();
+        let login = log_in(
+            channel.clone(),
+            address.to_owned(),
+            self.user.clone(),
+            self.password.clone(),
+            self.patience.clone(),
+            leaderless,
+        );
         // A slow login goes on, but one on a dead connection must not hold up the login on the next.
-        let silent = until_silent(channel.clone(), timeout / 2, timeout);
+        let silent = until_silent(channel.clone(), timeout / 2, self.patience.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = Box::pin(silent) => {}
@@ -97,11 +110,19 @@ async fn log_in(
     address: String,
     name: String,
     password: Secret,
-    timeout: Duration,
+    patience: Arc<Patience>,
+    leaderless: Leaderless,
 ) -> Result<Token> {
+    let timeout = patience.timeout();
     let authenticate = |password: Option<Secret>| async move {
         let password = password.as_ref().map_or("", Secret::expose).to_owned();
-        let response = AuthClient::new(channel).authenticate(AuthenticateRequest { name, password }).await;
+        let mut request = tonic::Request::new(AuthenticateRequest { name, password });
+        leaderless.apply(request.metadata_mut());
+        let sent = Instant::now();
+        let response = AuthClient::new(channel).authenticate(request).await;
+        if is_response(&response) {
+            patience.record(sent.elapsed());
+        }
         response.map_err(|status| Failure::from_status(&status, &address))
     };
     let response = Failure::log_in(Some(&password), timeout, authenticate).await?.into_inner();

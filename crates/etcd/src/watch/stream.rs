@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use leasehold_core::{Backoff, StoreErrorKind, SuspectedLoss};
 use tokio::sync::oneshot;
-use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -136,9 +135,7 @@ impl<'a> WatchStream<'a> {
     pub(super) async fn open(conn: &'a Connection, create: WatchCreateRequest) -> Result<Self> {
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let (requests, _open) = single_request(create);
-        let (channel, mut request, sent) = conn.prepare_stream(requests).await?;
-        // With this header, a member that loses its leader closes the stream instead of going silent.
-        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        let (channel, request, sent) = conn.prepare_stream(requests).await?;
         let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         match tokio::time::timeout(conn.timeout(), client.watch(request)).await {
             Ok(Ok(response)) => Ok(Self { conn, channel, sent, responses: response.into_inner(), _open }),
@@ -150,7 +147,7 @@ impl<'a> WatchStream<'a> {
     /// Waits for the next response. Fails if the stream ends, or its connection goes silent.
     async fn next(&mut self) -> Result<WatchResponse> {
         let Self { conn, channel, sent, responses, .. } = self;
-        let silent = until_silent(channel.clone(), IDLE_TIMEOUT, conn.timeout());
+        let silent = until_silent(channel.clone(), IDLE_TIMEOUT, conn.patience().clone());
         tokio::select! {
             message = responses.message() => match message {
                 Ok(Some(message)) => {

@@ -1,12 +1,14 @@
 //! Tokens that the cluster no longer accepts, silent connections, and a database that fills up.
 
+use std::io::Write as _;
+
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, granted, soon};
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, Members, put_all, url, url_at};
-use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::{Server, or_skip, until};
 
 fn open(url: &str) -> EtcdStore {
     EtcdStore::open(&url.parse().unwrap()).unwrap()
@@ -69,4 +71,31 @@ async fn doctor_warns_without_compaction_and_near_the_quota() {
     }
     one.compact(0).unwrap();
     assert_eq!([health("compaction").await, health("quota").await], [Health::Ok, Health::Warning]);
+}
+
+/// Counts the reads that have waited for a leader in vain.
+fn stalled_reads(server: &Server) -> u64 {
+    let mut stream = std::net::TcpStream::connect(server.address()).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let metrics = std::io::read_to_string(stream).unwrap();
+    let count =
+        |name: &str| metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok()).unwrap();
+    count("etcd_server_slow_read_indexes_total ") + count("etcd_server_read_indexes_failed_total ")
+}
+
+#[tokio::test]
+async fn member_without_a_leader_is_left_without_waiting_for_one() {
+    let config = Etcd::default().without_login();
+    let Some(mut three) = or_skip(Members::start(3, &config)) else { return };
+    let Some(healthy) = or_skip(config.start()) else { return };
+    three.servers[1..].iter_mut().for_each(Server::kill);
+    let has_no_leader = || Ok(three.query(0, "/v3/maintenance/status", "{}")?["leader"].is_null());
+    until("the member has no leader", has_no_leader).unwrap();
+
+    let before = stalled_reads(&three.servers[0]);
+    let url = format!("etcd://{},{}?timeout=60s", three.servers[0].address(), healthy.address());
+    // Each client starts at a random member.
+    let inspect = async |_| open(&url).inspect(&LockName::parse("a").unwrap()).await.unwrap();
+    join_all((0..30).map(inspect)).await;
+    assert_eq!(stalled_reads(&three.servers[0]), before);
 }

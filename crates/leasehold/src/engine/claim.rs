@@ -379,7 +379,8 @@ impl Machine {
         let silent_since = outage.map(|outage| outage.sent).or(self.abandoned).unwrap_or(now);
         let wait_ends = policy.deadline.map(|deadline| timing.wait_ends(deadline, silent_since));
         let times_out = match outage {
-            Some(outage) => policy.gives_up_at(outage, timing.timeout),
+            // On a slow link, the timeout may not even cover the first attempt.
+            Some(outage) => policy.gives_up_at(outage, timing.timeout.saturating_add(timing.extra)),
             None => Some(silent_since.after(timing.timeout)),
         };
         wait_ends.into_iter().chain(times_out).min()

@@ -176,6 +176,11 @@ pub(crate) fn renewal_timeout(ttl: Duration, timeout: Duration) -> Duration {
     (ttl / 4).max(Duration::from_millis(25)).min(timeout)
 }
 
+/// Returns how long one renewal may take on a slow link: all that is left of the lease when it is due.
+pub(crate) fn longest_renewal(ttl: Duration) -> Duration {
+    ttl.saturating_sub(renew_after(ttl))
+}
+
 /// Scales a duration by a random factor from 0.8 to 1.2, so that clients that failed together do not retry
 /// together.
 pub(crate) fn jitter(duration: Duration) -> Duration {

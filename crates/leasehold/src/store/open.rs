@@ -88,8 +88,10 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool, few_connections
         #[cfg(feature = "redis")]
         Scheme::RedlockRedis | Scheme::RedlockRediss => {
             let nodes = leasehold_redis::RedisNodes::open_with(url, &clock)?;
+            let extra_time = nodes.extra_time();
             let stores = nodes.stores.into_iter().map(|store| Arc::new(store) as Arc<dyn Store>).collect();
             let quorum = Quorum::builder(stores).clock(clock).label(nodes.label).nodes_keep_tombstones();
+            let quorum = quorum.extra_time(extra_time);
             let quorum = quorum.node_timeout(nodes.node_timeout).longest_ttl(nodes.longest_ttl).build()?;
             Ok(Opened { store: Arc::new(quorum), created: None })
         }

@@ -83,6 +83,7 @@ struct Inner {
     nodes: Vec<Arc<Node>>,
     clock: Clock,
     node_timeout: Duration,
+    extra_time: Option<ExtraTime>,
     label: String,
     capabilities: Capabilities,
     cache: Mutex<HashMap<LockName, LockCache>>,
@@ -105,6 +106,17 @@ pub struct QuorumBuilder {
     longest_ttl: Duration,
     label: Option<String>,
     nodes_keep_tombstones: bool,
+    extra_time: Option<ExtraTime>,
+}
+
+/// Says how slow the nodes are. Their own [`extra_time`](Store::extra_time) also covers connecting to a hung one.
+#[derive(Clone)]
+struct ExtraTime(Arc<dyn Fn() -> Duration + Send + Sync>);
+
+impl fmt::Debug for ExtraTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ExtraTime")
+    }
 }
 
 impl QuorumBuilder {
@@ -139,6 +151,12 @@ impl QuorumBuilder {
         Self { nodes_keep_tombstones: true, ..self }
     }
 
+    /// Sets the source of the quorum's own [`extra_time`](Store::extra_time).
+    #[cfg(feature = "redis")]
+    pub(super) fn extra_time(self, extra_time: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        Self { extra_time: Some(ExtraTime(Arc::new(extra_time))), ..self }
+    }
+
     /// Builds the quorum.
     ///
     /// # Errors
@@ -146,7 +164,7 @@ impl QuorumBuilder {
     /// Returns an error if the number of nodes is even or less than three, or if a node does not accept
     /// proposed tokens.
     pub fn build(self) -> Result<Quorum> {
-        let Self { nodes, clock, node_timeout, longest_ttl, label, nodes_keep_tombstones } = self;
+        let Self { nodes, clock, node_timeout, longest_ttl, label, nodes_keep_tombstones, extra_time } = self;
         if nodes.len() < 3 || nodes.len().is_multiple_of(2) {
             let message = format!("cannot form a quorum of {} nodes", nodes.len());
             let help =
@@ -163,6 +181,7 @@ impl QuorumBuilder {
             nodes,
             clock,
             node_timeout,
+            extra_time,
             label,
             capabilities,
             cache: Mutex::default(),
@@ -238,6 +257,7 @@ impl Quorum {
             longest_ttl: LONGEST_TTL,
             label: None,
             nodes_keep_tombstones: false,
+            extra_time: None,
         }
     }
 
@@ -371,8 +391,7 @@ impl Store for Quorum {
     }
 
     fn extra_time(&self) -> Duration {
-        // Each node has its own timeout.
-        Duration::ZERO
+        self.0.extra_time.as_ref().map_or(Duration::ZERO, |ExtraTime(extra_time)| extra_time())
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {

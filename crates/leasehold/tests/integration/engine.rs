@@ -26,6 +26,7 @@ mod rwlock;
 mod semaphore;
 mod short_waits;
 mod shutdown;
+mod slow_store;
 mod transfer;
 mod user_code;
 mod waits;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use leasehold_core::store_support::Patience;
 use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss, fault};
 
 use crate::config::{ServerAddr, Settings, Tls, Topology};
@@ -47,6 +48,8 @@ pub(crate) struct Cluster {
     dialer: Dialer,
     observer: Arc<dyn NodeObserver>,
     view: Mutex<View>,
+    /// It outlives the links, because the slot map is fetched over temporary ones.
+    patience: Mutex<HashMap<Address, Arc<Patience>>>,
     refresh_lock: tokio::sync::Mutex<()>,
     attempts: AtomicU64,
     refreshing: AtomicBool,
@@ -82,6 +85,7 @@ impl Cluster {
             dialer: dialer.clone(),
             observer,
             view: Mutex::new(View { slots: Slots::empty(), nodes: HashMap::new(), failed: None }),
+            patience: Mutex::default(),
             refresh_lock: tokio::sync::Mutex::default(),
             attempts: AtomicU64::new(0),
             refreshing: AtomicBool::new(false),
@@ -92,7 +96,16 @@ impl Cluster {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the timeout for one request.
+    fn patience(&self) -> MutexGuard<'_, HashMap<Address, Arc<Patience>>> {
+        self.patience.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns how much longer a call may take because a node is slow.
+    pub(crate) fn extra_time(&self) -> Duration {
+        self.patience().values().map(|patience| patience.extra_time()).max().unwrap_or_default()
+    }
+
+    /// Returns the timeout for one request on a fast link.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.settings.timeout
     }
@@ -109,7 +122,9 @@ impl Cluster {
     fn link(&self, address: &Address) -> Result<Link> {
         let Address { host, port } = address.clone();
         let topology = Topology::Fixed(ServerAddr::Tcp { host, port, tls: self.tls.clone() });
-        let settings = Settings { label: address.to_string(), topology, ..self.settings.clone() };
+        let unknown = || Arc::new(self.settings.patience.for_another_server());
+        let patience = self.patience().entry(address.clone()).or_insert_with(unknown).clone();
+        let settings = Settings { label: address.to_string(), topology, patience, ..self.settings.clone() };
         Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?
             .in_cluster(&self.loss_signals, &self.has_connected))
     }
@@ -210,6 +225,7 @@ impl Cluster {
         view.nodes.retain(|address, _| masters.contains(address));
         (view.slots, view.failed) = (slots, None);
         drop(view);
+        self.patience().retain(|address, _| masters.contains(address) || self.seeds.contains(address));
         for node in removed {
             self.observer.node_removed(node);
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::store_support::{TlsClient, speaks_tls};
+use leasehold_core::store_support::{Patience, TlsClient, speaks_tls, within};
 use leasehold_core::{Secret, StoreErrorKind};
 use redis::aio::{MultiplexedConnection, PubSub, PubSubSink, PubSubStream};
 use redis::{AsyncConnectionConfig, Cmd, ProtocolVersion, PushInfo, RedisConnectionInfo, Value};
@@ -25,6 +25,7 @@ use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
 use crate::conn::dial::{Dialer, Transport};
 use crate::conn::proxy::detect_command_filter;
+use crate::conn::timed_wire::TimedWire;
 use crate::error::{Failure, Result};
 use crate::sys;
 
@@ -62,8 +63,9 @@ pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectOptions {
     pub(crate) login: Login,
-    /// The timeout for one request.
-    pub(crate) request_timeout: Duration,
+    pub(crate) patience: Arc<Patience>,
+    /// Where response times are recorded. It is `patience`, except for a Redlock node.
+    pub(crate) meter: Arc<Patience>,
     pub(crate) dialer: Dialer,
 }
 
@@ -71,7 +73,10 @@ pub(crate) struct ConnectOptions {
 pub(crate) struct Connector {
     login: Login,
     addr: ServerAddr,
+    /// The timeout for one request on a fast link.
     request_timeout: Duration,
+    patience: Arc<Patience>,
+    meter: Arc<Patience>,
     dialer: Dialer,
     /// Whether the server has ever replied, which shows that the URL's scheme is right.
     reached: AtomicBool,
@@ -79,15 +84,29 @@ pub(crate) struct Connector {
 
 impl Connector {
     pub(crate) fn new(addr: &ServerAddr, options: &ConnectOptions) -> Self {
-        let ConnectOptions { login, request_timeout, dialer } = options.clone();
+        let ConnectOptions { login, patience, meter, dialer } = options.clone();
+        let request_timeout = patience.timeout();
         let is_encrypted = matches!(addr, ServerAddr::Tcp { tls: Some(_), .. });
         let dialer = if is_encrypted { Dialer::default() } else { dialer };
-        Self { login, addr: addr.clone(), request_timeout, dialer, reached: AtomicBool::new(false) }
+        Self {
+            login,
+            addr: addr.clone(),
+            request_timeout,
+            patience,
+            meter,
+            dialer,
+            reached: AtomicBool::new(false),
+        }
     }
 
     /// Returns the server's address.
     pub(crate) fn addr(&self) -> &ServerAddr {
         &self.addr
+    }
+
+    /// Awaits the first steps on a new connection, with a timeout.
+    pub(crate) async fn opening<T>(&self, steps: impl Future<Output = Result<T>>) -> Result<T> {
+        within(|| self.patience.opening(), steps).await.unwrap_or_else(|| Err(self.timeout_error()))
     }
 
     /// Marks a failure during connection setup as having had no effect, and adds help text if it has none.
@@ -188,8 +207,10 @@ impl Connector {
     ) -> Result<T> {
         let attempt = |password: Option<Secret>| async move {
             let info = self.login.with_password(password);
-            let opened = timeout(self.request_timeout, self.open_stream(dialer)).await;
-            let wire = opened.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+            let opened =
+                within(|| self.patience.request() + self.patience.extra_time(), self.open_stream(dialer))
+                    .await;
+            let wire = opened.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
             Ok(start(info, wire).await?)
         };
         Box::pin(Failure::log_in(self.login.password.as_ref(), self.request_timeout, attempt)).await
@@ -197,11 +218,13 @@ impl Connector {
 
     /// Opens the byte stream for a connection.
     async fn open_stream(&self, dialer: &Dialer) -> Result<Box<dyn Transport>> {
+        let timed = |wire: Box<dyn Transport>| TimedWire::new(wire, self.meter.clone());
         match &self.addr {
-            ServerAddr::Unix(path) => Ok(Box::new(sys::connect_unix(path).await?)),
-            ServerAddr::Tcp { host, port, tls: None } => Ok(dialer.dial(host, *port).await?),
+            ServerAddr::Unix(path) => Ok(Box::new(timed(Box::new(sys::connect_unix(path).await?)))),
+            ServerAddr::Tcp { host, port, tls: None } => Ok(Box::new(timed(dialer.dial(host, *port).await?))),
             ServerAddr::Tcp { host, port, tls: Some(tls) } => {
-                Ok(Box::new(tls_handshake(tls, host, dialer.dial(host, *port)).await?))
+                let dial = async { dialer.dial(host, *port).await.map(timed) };
+                Ok(Box::new(tls_handshake(tls, host, dial).await?))
             }
         }
     }
@@ -213,10 +236,7 @@ impl Connector {
             let _driver = AbortOnDrop(driver);
             Ok(connection.send_packed_command(command).await?.extract_error()?)
         };
-        let result = match timeout(self.request_timeout, request).await {
-            Ok(result) => result.map_err(|failure| self.setup_error(failure)),
-            Err(_) => Err(self.timeout_error()),
-        };
+        let result = self.opening(request).await.map_err(|failure| self.setup_error(failure));
         self.diagnose(result).await
     }
 
@@ -228,8 +248,7 @@ impl Connector {
         let start = |login: RedisConnectionInfo, wire| {
             multiplex(login.set_protocol(ProtocolVersion::RESP3), wire, config)
         };
-        let opened = timeout(self.request_timeout, self.log_in(&Dialer::default(), start)).await;
-        let (connection, run_driver) = opened.map_err(|_| self.timeout_error())??;
+        let (connection, run_driver) = self.opening(self.log_in(&Dialer::default(), start)).await?;
         tokio::spawn(async move {
             tokio::select! {
                 () = run_driver => {}
@@ -248,7 +267,7 @@ impl Connector {
             pubsub.subscribe(channel).await?;
             Ok(pubsub.split())
         };
-        timeout(self.request_timeout, subscribing).await.map_err(|_| self.timeout_error())?
+        self.opening(subscribing).await
     }
 }
 

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss};
 use redis::aio::{MultiplexedConnection, PubSubSink};
 use redis::{Cmd, Msg, PushInfo, RedisResult, Value};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use self::connection::InFlight;
 pub(crate) use self::connection::{Connection, LossSignals};
@@ -44,7 +44,11 @@ pub(crate) const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(20);
 /// The connection manager for one server. It keeps at most one request connection at a time.
 pub(crate) struct Link {
     discovery: Discovery,
+    /// The timeout for one request on a fast link.
     request_timeout: Duration,
+    patience: Arc<Patience>,
+    /// See [`ConnectOptions::meter`].
+    meter: Arc<Patience>,
     restart_delay: Duration,
     label: String,
     quorum: Option<Quorum>,
@@ -82,11 +86,16 @@ impl Link {
         quorum: Option<Quorum>,
         clock: Clock,
     ) -> Result<Self> {
-        let Settings { user, password, database, timeout: request_timeout, .. } = settings;
+        let Settings { user, password, database, timeout: request_timeout, patience, .. } = settings;
         let login = login(user.as_deref(), password.as_ref(), *database);
-        let trips = if quorum.is_some() && settings.topology.is_encrypted() { OPEN_ROUND_TRIPS } else { 1 };
+        let opening = if quorum.is_some() && settings.topology.is_encrypted() {
+            Arc::new(Patience::fixed(OPEN_ROUND_TRIPS * *request_timeout))
+        } else {
+            patience.clone()
+        };
+        let meter = settings.meter.as_ref().unwrap_or(patience);
         let options =
-            ConnectOptions { login, request_timeout: trips * *request_timeout, dialer: dialer.clone() };
+            ConnectOptions { login, patience: opening, meter: meter.clone(), dialer: dialer.clone() };
         let discovery = match &settings.topology {
             Topology::Fixed(addr) => Discovery::Fixed(Arc::new(Connector::new(addr, &options))),
             // `Cluster` creates a separate link for each node.
@@ -100,6 +109,8 @@ impl Link {
         Ok(Self {
             discovery,
             request_timeout: *request_timeout,
+            patience: patience.clone(),
+            meter: meter.clone(),
             restart_delay: settings.restart_delay,
             label: settings.label.clone(),
             quorum,
@@ -125,9 +136,17 @@ impl Link {
         self
     }
 
-    /// Returns the timeout for one request.
+    /// Returns how long one request may take now.
     pub(crate) fn request_timeout(&self) -> Duration {
-        self.request_timeout
+        self.patience.request()
+    }
+
+    /// Returns how much longer a call may take because the server or its sentinels are slow.
+    pub(crate) fn time_for_slowness(&self) -> Duration {
+        let sentinels = self.sentinel_client().map_or(Duration::ZERO, SentinelClient::extra_time);
+        // Waiting does not help a Redlock node that is slower than its timeout.
+        let is_in_time = self.quorum.is_none() || self.meter.response_time() < self.request_timeout;
+        if is_in_time { self.meter.extra_time().max(sentinels) } else { Duration::ZERO }
     }
 
     /// Sends one request.
@@ -192,13 +211,15 @@ impl Link {
             conn,
             clock: &self.clock,
             since: self.clock.now(),
-            min_wait: Some(self.request_timeout / 16),
+            // A caller that gives up before a slow server can respond says nothing about the connection.
+            min_wait: Some(self.request_timeout / 16 + self.meter.response_time()),
         };
+        let limit = || if conn.has_replied() { self.patience.request() } else { self.patience.opening() };
         let reply = tokio::select! {
             biased;
             // After a failover, a response from the old master proves nothing.
             () = conn.target.superseded() => None,
-            reply = timeout(self.request_timeout, reply) => Some(reply),
+            reply = within(limit, reply) => Some(reply),
         };
         in_flight.min_wait = None;
         let sent = in_flight.since;
@@ -208,13 +229,13 @@ impl Link {
                 let message = "the sentinels report a new master, so the old master's response was discarded";
                 Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again").unknown())
             }
-            Some(Err(_)) => {
+            Some(None) => {
                 conn.mark_dead();
-                let message = format!("the server did not respond within {:?}", self.request_timeout);
+                let message = format!("the server did not respond within {:?}", whole_millis(limit()));
                 let help = "check for a slow script or a fork: `redis-cli --latency`";
                 Err(Failure::new(StoreErrorKind::Unavailable, message).help(help).unknown())
             }
-            Some(Ok(reply)) => {
+            Some(Some(reply)) => {
                 let reply = reply.and_then(Value::extract_error).map_err(Failure::from);
                 match &reply {
                     // Disconnect from a replica, because the master may have moved.
@@ -223,7 +244,10 @@ impl Link {
                         self.loss_signals.replaced.notify_one();
                     }
                     Err(failure) if failure.is_unknown() => conn.mark_dead(),
-                    _ => conn.record_reply(sent),
+                    _ => {
+                        conn.record_reply(sent);
+                        self.meter.record(self.clock.now().since(sent));
+                    }
                 }
                 reply
             }
@@ -278,10 +302,8 @@ impl Link {
         let limit = self.request_timeout * if self.quorum.is_some() { CONNECT_ROUND_TRIPS } else { 2 };
         let started = self.clock.now();
         self.extra_time.connecting(limit);
-        let connected = match timeout(limit, Box::pin(self.connect())).await {
-            Ok(connected) => connected,
-            Err(_) => Err(self.timeout_error()),
-        };
+        let connected = within(|| limit + self.time_for_slowness(), Box::pin(self.connect())).await;
+        let connected = connected.unwrap_or_else(|| Err(self.timeout_error()));
         self.attempts.fetch_add(1, Ordering::SeqCst);
         match connected {
             Ok(conn) => {
@@ -449,6 +471,10 @@ impl Link {
         *self.listeners.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
         self.state.lock().await.conn = None;
     }
+}
+
+fn whole_millis(duration: Duration) -> Duration {
+    Duration::new(duration.as_secs(), duration.subsec_millis() * 1_000_000)
 }
 
 impl std::fmt::Debug for Link {

@@ -245,6 +245,14 @@ impl Router {
         }
     }
 
+    /// Returns how much longer a call may take because a server is slow.
+    pub(crate) fn extra_time(&self) -> std::time::Duration {
+        match self {
+            Self::Single(node) => node.link.time_for_slowness(),
+            Self::Cluster(cluster) => cluster.extra_time(),
+        }
+    }
+
     /// Returns whether the store is a cluster.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self, Self::Cluster(_))

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Backoff, StoreErrorKind, fault};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value};
@@ -102,6 +103,8 @@ pub(crate) struct SentinelClient {
     /// The TLS settings for connections to the master.
     tls: Tls,
     options: ConnectOptions,
+    /// The patience with the sentinels. That with the master is in `options`.
+    patience: Arc<Patience>,
     view: watch::Sender<MasterView>,
 }
 
@@ -150,15 +153,25 @@ impl SentinelClient {
     /// Creates a Sentinel client that connects to the master with `options`.
     pub(crate) fn new(item: &Sentinels, options: ConnectOptions) -> Self {
         let Sentinels { addrs, master, user, password } = item;
-        let sentinel_options =
-            ConnectOptions { login: login(user.as_deref(), password.as_ref(), 0), ..options.clone() };
+        let patience = Arc::new(options.patience.for_another_server());
+        let sentinel_options = ConnectOptions {
+            login: login(user.as_deref(), password.as_ref(), 0),
+            patience: patience.clone(),
+            meter: patience.clone(),
+            dialer: options.dialer.clone(),
+        };
         let sentinels = addrs.iter().map(|addr| Connector::new(addr, &sentinel_options)).collect();
         let tls = addrs.iter().find_map(|addr| match addr {
             ServerAddr::Tcp { tls, .. } => tls.clone(),
             ServerAddr::Unix(_) => None,
         });
         let (master, view) = (master.clone(), watch::Sender::default());
-        Self { sentinels, master, tls, options, view }
+        Self { sentinels, master, tls, options, patience, view }
+    }
+
+    /// Returns how much longer a call may take because the sentinels are slow.
+    pub(crate) fn extra_time(&self) -> Duration {
+        self.patience.extra_time()
     }
 
     /// Queries all sentinels and returns the master with the highest epoch among a majority, or among those
@@ -192,7 +205,7 @@ impl SentinelClient {
                 }
             }
         };
-        drop(timeout(self.options.request_timeout / 8, others).await);
+        drop(timeout(self.patience.request() / 8, others).await);
         let evidence = if reports.len() >= majority { Evidence::Majority } else { Evidence::Minority };
         if let Some(newest) = reports.into_iter().max_by_key(|master_info| master_info.epoch) {
             self.update_view(newest, evidence);
@@ -283,21 +296,26 @@ impl SentinelClient {
             let (connection, _) = connector.open(|| ()).await?;
             self.query_on(connection).await
         };
-        let response = timeout(self.options.request_timeout, request)
-            .await
-            .unwrap_or_else(|_| Err(connector.timeout_error()));
+        let response = connector.opening(request).await;
         connector.diagnose(response).await.unwrap_or_else(Response::Failed)
     }
 
-    async fn query_on(&self, mut connection: MultiplexedConnection) -> Result<Response> {
+    async fn query_on(&self, connection: MultiplexedConnection) -> Result<Response> {
         // Read the epoch first. If a failover happens in between, the old address must not be paired with the
         // new epoch.
-        let mut send = async |what: &str, name: Option<&str>| {
+        let send = |what: &str, name: Option<&str>| {
             let mut command = redis::cmd("SENTINEL");
             command.arg(what).arg(name);
-            call(&mut connection, &command).await
+            let mut connection = connection.clone();
+            async move { call(&mut connection, &command).await }
         };
-        let epoch = match send("MASTER", Some(&self.master)).await {
+        // One connection keeps their order.
+        let (master, address) = tokio::join!(
+            biased;
+            send("MASTER", Some(&self.master)),
+            send("GET-MASTER-ADDR-BY-NAME", Some(&self.master))
+        );
+        let epoch = match master {
             Ok(value) => pairs(value)?.find(|(key, _)| key == "config-epoch").map(|(_, value)| value),
             Err(failure) if failure.is("NOPERM") => None,
             // The master is unknown. The next query detects that too and gives a better error.
@@ -308,7 +326,7 @@ impl SentinelClient {
             }
             Err(failure) => return Err(failure),
         };
-        let address = send("GET-MASTER-ADDR-BY-NAME", Some(&self.master)).await?;
+        let address = address?;
         if address == Value::Nil {
             let all = send("MASTERS", None).await.unwrap_or(Value::Array(Vec::new()));
             let name = |item| pairs(item).ok()?.find(|(key, _)| key == "name").map(|(_, name)| name);
@@ -344,7 +362,7 @@ impl SentinelClient {
         let Ok((mut sink, mut stream)) = connector.subscribe(SWITCHED).await else { return false };
         if !fault!("sentinel_waits_for_all") {
             // Ignore failure, because the user may only have permission for the other channel.
-            drop(timeout(self.options.request_timeout, sink.subscribe(PROMOTED)).await);
+            drop(within(|| self.patience.request(), sink.subscribe(PROMOTED)).await);
         }
         // Announcements are not replayed, so ask for the current master.
         if let Response::Master(master_info) = self.query(connector).await {
@@ -366,8 +384,8 @@ impl SentinelClient {
                     self.on_report(new, Evidence::Switch);
                 }
                 _ = pings.tick() => {
-                    let reply = timeout(self.options.request_timeout, sink.ping::<Value>()).await;
-                    if !matches!(reply, Ok(Ok(_))) {
+                    let reply = within(|| self.patience.request(), sink.ping::<Value>()).await;
+                    if !matches!(reply, Some(Ok(_))) {
                         return true;
                     }
                 }

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use leasehold_core::store_support::within;
 use leasehold_core::{Op, Renew, Renewal, Result, ServerTime, StoreErrorKind, Tenure, fault};
 use redis::{Cmd, RedisWrite as _, Value};
-use tokio::time::timeout;
 
 use super::Context;
 use crate::config::MAX_TTL;
@@ -25,6 +25,8 @@ const MAX_PER_SCRIPT: usize = 100;
 /// that is shorter. The results of all nodes are returned together, so one unresponsive node must not make
 /// leases on the others expire.
 const TIMEOUT_DIVISOR: u32 = 5;
+/// While a node is slow, that time is extended by the shortest TTL divided by this, which allows for reconnecting.
+const SLOW_DIVISOR: u32 = 3;
 
 /// Only one in this many renewals extends a plain lease's tombstone, by enough to outlast the next extension.
 /// Must match renew.lua.
@@ -103,7 +105,9 @@ impl Context {
                     None => renewed.await,
                     Some(limit) => {
                         let late = || vec![Err(node_timeout(limit)); indices.len()];
-                        timeout(limit, renewed).await.unwrap_or_else(|_| late())
+                        within(|| self.group_timeout(batch).unwrap_or(limit), renewed)
+                            .await
+                            .unwrap_or_else(late)
                     }
                 }
             }
@@ -126,7 +130,8 @@ impl Context {
     /// Returns how long one group of renewals may delay the others. Only clusters have such a limit.
     fn group_timeout(&self, batch: &[Renew]) -> Option<Duration> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min()?;
-        let limit = (shortest / TIMEOUT_DIVISOR).min(self.settings.timeout);
+        let slowness = self.router.extra_time().min(shortest / SLOW_DIVISOR);
+        let limit = (shortest / TIMEOUT_DIVISOR).min(self.settings.timeout) + slowness;
         (self.router.is_cluster() && !fault!("cluster_waits_for_all")).then_some(limit)
     }
 

@@ -1,17 +1,19 @@
 //! Connects a client: the choice of server, TLS and the login.
 
 use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::store_support::{TlsClient, speaks_tls};
-use leasehold_core::{BootTime, Clock, Endpoint, RoundTrip, Secret, StoreErrorKind};
+use leasehold_core::{BootTime, Clock, Endpoint, Secret, StoreErrorKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 
 use crate::config::{Login, Settings};
+use crate::conn::pace::Pace;
 use crate::conn::protocol::{Client, Dialer, Server, SessionOptions};
 use crate::error::{Failure, Result};
 
@@ -28,7 +30,7 @@ pub(crate) struct Connector {
     pub(crate) login: Option<Login>,
     pub(crate) tls: Option<TlsClient>,
     pub(crate) timeout: Duration,
-    pub(crate) round_trip: Arc<RoundTrip>,
+    pub(crate) pace: Arc<Pace>,
     /// Whether a session has ever been opened.
     reached: AtomicBool,
     /// When a server was last found to be full, and the error for that.
@@ -43,7 +45,7 @@ impl Connector {
             login: settings.login.clone(),
             tls: settings.tls.clone(),
             timeout: settings.timeout,
-            round_trip: Arc::default(),
+            pace: Arc::new(Pace::new(settings.patience.clone())),
             reached: AtomicBool::new(false),
             full: Mutex::default(),
             clock: clock.clone(),
@@ -84,20 +86,29 @@ impl Connector {
             Some(Login::Sasl { user: _, password }) => Some(password.clone()),
             Some(Login::Digest(_)) | None => None,
         };
-        let (servers, tls, round_trip) = (self.servers.clone(), self.tls.clone(), self.round_trip.clone());
-        let dialer = Dialer { servers, tls, login, password, timeout: self.timeout, round_trip };
+        let dialer = Dialer {
+            servers: self.servers.clone(),
+            tls: self.tls.clone(),
+            login,
+            password,
+            timeout: self.timeout,
+            pace: self.pace.clone(),
+        };
         let mut first = Box::pin(self.attempt(dialer.clone(), options));
         let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
         if connected.is_none() {
             // The server may be silent, or the link slow: try again, and keep the first attempt going
             // meanwhile.
-            let either = async {
+            let mut either = pin!(async {
                 tokio::select! {
                     connected = first => connected,
                     connected = Box::pin(self.attempt(dialer, options)) => connected,
                 }
-            };
-            connected = self.clock.within(self.timeout, either).await;
+            });
+            connected = self.clock.within(self.timeout, either.as_mut()).await;
+            if connected.is_none() {
+                connected = self.clock.within(self.pace.patience.extra_time(), either).await;
+            }
         }
         connected.unwrap_or_else(|| Err(Failure::timed_out()))
     }
@@ -107,7 +118,7 @@ impl Connector {
         match Client::connect(dialer, options).await {
             Ok(client) => {
                 self.reached.store(true, Ordering::Relaxed);
-                self.round_trip.record(self.clock.now().since(started) / exchanges);
+                self.pace.record(self.clock.now().since(started) / exchanges);
                 Ok(client)
             }
             Err(failure) if failure.kind() == StoreErrorKind::Unavailable => {

@@ -211,8 +211,7 @@ impl SessionPool {
             lifetime,
             is_stretched: lifetime > wanted || purpose == Purpose::Waiting,
             waiters_only: purpose == Purpose::Waiting,
-            timeout: self.connector.timeout,
-            round_trip: self.connector.round_trip.clone(),
+            pace: self.connector.pace.clone(),
             clock: self.clock.clone(),
             heartbeats: Mutex::new(Heartbeats::new(started, lag)),
             ended: AtomicBool::new(false),
@@ -257,9 +256,12 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
     let heartbeating = async {
         loop {
             let sent = session.clock.now();
+            let was_connected = session.client.state() == SessionState::Connected;
             if session.client.check_stat(&root).await.is_ok() {
                 let answered = session.clock.now();
-                session.round_trip.record(answered.since(sent));
+                if was_connected {
+                    session.pace.record(answered.since(sent));
+                }
                 session.heartbeats().answered(sent, answered);
             }
             session.clock.sleep_until(sent.after(interval)).await;

@@ -77,7 +77,8 @@ pub(crate) async fn move_to_waiter_session(cx: &Context, id: ClaimId) -> Result<
 /// Returns the waiter session, or `None` if a waiter should stay in `current`.
 async fn shorter_session(cx: &Context, current: &Session) -> Option<Arc<Session>> {
     // A short session would time out between two round trips of a slow link.
-    let slow = cx.slow_link.load(Ordering::Relaxed);
+    let is_server_slow = cx.sessions.connector.pace.patience.response_time() >= WAITER_TTL / 2;
+    let slow = is_server_slow || cx.slow_link.load(Ordering::Relaxed);
     if slow || current.lifetime <= WAITER_TTL || fault!("zookeeper_waits_by_its_lease") {
         return None;
     }

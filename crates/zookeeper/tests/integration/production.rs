@@ -1,5 +1,6 @@
 //! The limit on connections, hung servers, and an ensemble that is rebuilt.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,8 +9,10 @@ use leasehold_core::StoreErrorKind::Protocol;
 use leasehold_core::{Claim, Renewal, State, Store as _};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url, url_at};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Port, Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
 
 use crate::support::{assert_error, name, open, use_lock};
 
@@ -113,4 +116,33 @@ async fn rebuilt_ensemble_is_named() {
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost));
     let error = store.claim(&Claim { seen: Some(token), ..claim("other") }).await.unwrap_err();
     assert_error(&error, Protocol, "restart this program");
+}
+
+/// Only a server that is merely slow keeps its connection while the client tries another.
+#[tokio::test]
+async fn silent_connection_to_a_starting_server_is_given_up() {
+    let port = Port::reserve().unwrap();
+    let store = with_default_timeout(&format!("zookeeper://127.0.0.1:{}", port.number()));
+    store.inspect(&name("a")).await.unwrap_err();
+
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.number())).await.unwrap();
+    let client = async {
+        loop {
+            store.inspect(&name("a")).await.unwrap_err();
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let server = async {
+        let (mut first, _) = listener.accept().await.unwrap();
+        let mut received = Vec::new();
+        tokio::select! {
+            biased;
+            closed = first.read_to_end(&mut received) => assert!(closed.unwrap() > 0),
+            _ = listener.accept() => panic!("the silent connection is still open"),
+        }
+    };
+    tokio::select! {
+        () = client => {}
+        () = server => {}
+    }
 }

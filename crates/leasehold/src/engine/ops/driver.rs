@@ -157,7 +157,7 @@ impl Driver {
                 store.persist(claim).await?;
                 *held = None;
             }
-            claims.iter_mut().for_each(|claim| claim.not_after = engine.shared.claims.not_after());
+            claims.iter_mut().for_each(|claim| claim.not_after = engine.not_after());
             let standing = match (&claims[..], allowance) {
                 ([claim], Some(allowance)) => store.claim_with_allowance(claim, allowance).await?,
                 ([claim], None) => store.claim(claim).await?,

@@ -57,7 +57,7 @@ async fn sleep_until(engine: &Engine, time: Option<BootTime>) {
 
 /// Sends one batch of first attempts.
 pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
-    let (not_after, is_closing) = (engine.shared.claims.not_after(), engine.closing.is_cancelled());
+    let (not_after, is_closing) = (engine.not_after(), engine.closing.is_cancelled());
     let (mut members, mut claims) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
     for waiter in batch {
         match acquire::new_claim(&engine, waiter.options()) {

@@ -214,7 +214,17 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
     // Use the granted TTL: the store may give much less than was requested.
     let timeout = options::renewal_timeout(shortest, engine.shared.timeout);
     let call = engine.guarded(Op::Renew, None, async { Ok(send(&engine, &renews).await) });
-    let responses = engine.clock.within(timeout, call).await;
+    let mut call = Box::pin(call);
+    let mut responses = engine.clock.within(timeout, call.as_mut()).await;
+    // A slow store keeps its renewal for as long as that can save the lease. Another would be just as slow.
+    let ends = || {
+        sent.after(timeout.saturating_add(engine.store.extra_time()).min(options::longest_renewal(shortest)))
+    };
+    while responses.is_none() && engine.clock.now() < ends() {
+        keys.iter().for_each(|key| on_overdue(&engine, *key));
+        responses = engine.clock.within(timeout.min(ends().since(engine.clock.now())), call.as_mut()).await;
+    }
+    drop(call);
     let responses =
         responses.map(|responses| responses.unwrap_or_else(|error| vec![Err(error); renews.len()]));
     // Validity counts from before the request was sent, however late the response is.
@@ -294,6 +304,16 @@ fn on_renewed(engine: &Engine, key: Key, validity: Validity) {
             &Event::Renewed { name: lease.name.clone(), token: lease.token(), left, remaining },
         );
     }
+}
+
+/// Counts a renewal that is still in flight as failing, so that its holder is warned in time.
+fn on_overdue(engine: &Engine, key: Key) {
+    let now = engine.clock.now();
+    if let Some((entry, schedule)) = engine.watchdog.inner.borrow_mut().entry(key) {
+        entry.renewal.failures = entry.renewal.failures.max(1);
+        schedule.plan(entry, Some(now));
+    }
+    engine.watchdog.wake_for(now);
 }
 
 fn on_failed(engine: &Engine, key: Key, error: Error) {

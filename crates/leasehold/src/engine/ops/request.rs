@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BootTime, Claim, Cursor, Error, LockName, OnResult, Op, Result, Snapshot, StoreError, StoreErrorKind,
+    BootTime, Claim, Cursor, Error, LockName, OnResult, Op, Result, ServerTime, Snapshot, StoreError,
+    StoreErrorKind,
 };
 use smallvec::SmallVec;
 
@@ -19,8 +20,15 @@ use crate::engine::options::STORE_BACKOFF;
 
 /// How long claims are in flight before they may count as stuck.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
+/// How much longer a claim may be in flight on a slow link. It must still arrive within the tombstone of its release.
+const MAX_EXTRA_IN_FLIGHT: Duration = Duration::from_secs(4);
 
 impl Engine {
+    /// Returns the deadline, by the store's clock, for executing a claim that is sent now.
+    pub(super) fn not_after(&self) -> Option<ServerTime> {
+        Some(self.shared.claims.not_after()?.after(self.store.extra_time().min(MAX_EXTRA_IN_FLIGHT)))
+    }
+
     /// Sends this many claims once there is room for them. Claims that later requests have overtaken, as on one hung node
     /// of a cluster, are no backlog, and give up their room.
     pub(super) async fn with_room_for<T>(&self, claims: usize, send: impl Future<Output = T>) -> T {

@@ -104,9 +104,11 @@ impl<'a> Trial<'a> {
         result
     }
 
-    /// Waits for at most the client's timeout.
+    /// Waits for at most the client's timeout, or longer on a slow link.
     fn policy(&self) -> Policy {
-        let deadline = Some(self.engine.clock.now().after(self.engine.shared.timeout));
+        let deadline = Some(
+            self.engine.clock.now().after(self.engine.shared.timeout).after(self.engine.store.extra_time()),
+        );
         Policy { deadline, ..Policy::new(Kind::Single, OnBusy::Wait) }
     }
 

@@ -1,6 +1,7 @@
 //! Health checks for a quorum. Each check reports the worst result of any node.
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use leasehold_core::{Check, Code, Doctor, Error, LockName, Op, Result, ServerTime, StoreErrorKind};
 
 use super::Quorum;
@@ -47,8 +48,7 @@ impl Doctor for Quorum {
     }
 
     async fn checkup(&self) -> Vec<Check> {
-        let mut checks: Vec<(String, Check)> = Vec::new();
-        for node in &self.0.nodes {
+        let of_nodes = self.0.nodes.iter().map(|node| async move {
             let own = async {
                 let Some(doctor) = node.store.doctor() else { return Ok(Vec::new()) };
                 Ok(match doctor.ping().await {
@@ -62,7 +62,10 @@ impl Doctor for Quorum {
             // A checkup makes many requests, each with its own timeout.
             let node_checks =
                 node.request(Op::Check, None, self.0.node_timeout * CHECKUP_TIMEOUTS, own).await;
-            let node_checks = node_checks.unwrap_or_else(|error| vec![Check::failed_by("nodes", &error)]);
+            (node, node_checks.unwrap_or_else(|error| vec![Check::failed_by("nodes", &error)]))
+        });
+        let mut checks: Vec<(String, Check)> = Vec::new();
+        for (node, node_checks) in join_all(of_nodes).await {
             for check in node_checks {
                 match checks.iter_mut().find(|(_, other)| other.name == check.name) {
                     Some((_, other)) if other.health >= check.health => {}
@@ -85,4 +88,4 @@ impl Doctor for Quorum {
 }
 
 /// The time allowed for one node's checkup, in node timeouts.
-const CHECKUP_TIMEOUTS: u32 = 20;
+const CHECKUP_TIMEOUTS: u32 = 60;

@@ -166,7 +166,7 @@ impl<'a> ClusterRoute<'a> {
     /// Backs off with jitter. If `avoid` is given, also refreshes the slot map, preferably from another node.
     /// Returns `failure` once the retry deadline has passed.
     async fn back_off(&mut self, failure: Failure, avoid: Option<&Address>) -> Result<()> {
-        let request_timeout = self.cluster.request_timeout();
+        let request_timeout = self.cluster.request_timeout() + self.cluster.extra_time();
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(request_timeout)));
         let delay = BACKOFF.delay(self.retries);
         self.retries += 1;

@@ -52,6 +52,7 @@ pub(crate) struct Connection {
     misses: AtomicU32,
     /// When the last request that got a reply was sent, in nanoseconds of the boot clock.
     last_used: AtomicU64,
+    has_replied: AtomicBool,
     /// Whether the connection is dead. Shared with the driver task, which does not report a deliberate close
     /// as a disconnect.
     pub(super) dead: Arc<AtomicBool>,
@@ -108,6 +109,7 @@ impl Connection {
             target,
             misses,
             last_used,
+            has_replied: AtomicBool::new(false),
             dead,
             driver,
             no_grants_until: None,
@@ -123,7 +125,12 @@ impl Connection {
     /// Records a reply to a request that was sent at this time.
     pub(super) fn record_reply(&self, sent: BootTime) {
         self.misses.store(0, Ordering::SeqCst);
+        self.has_replied.store(true, Ordering::Relaxed);
         self.last_used.store(sent.as_nanos(), Ordering::Relaxed);
+    }
+
+    pub(super) fn has_replied(&self) -> bool {
+        self.has_replied.load(Ordering::Relaxed)
     }
 
     pub(super) fn last_used(&self) -> BootTime {

@@ -1,7 +1,5 @@
 //! Asks every sentinel how the master is monitored.
 
-use tokio::time::timeout;
-
 use super::{SentinelClient, call, pairs};
 use crate::conn::connector::Connector;
 use crate::error::Failure;
@@ -40,7 +38,7 @@ impl SentinelClient {
             let command = redis::cmd("SENTINEL").arg("MASTER").arg(&self.master).to_owned();
             Ok::<_, Failure>(pairs(call(&mut connection, &command).await?)?.collect::<Vec<_>>())
         };
-        let fields = timeout(self.options.request_timeout, request).await.ok()?.ok()?;
+        let fields = connector.opening(request).await.ok()?;
         let number = |key: &str| fields.iter().find(|(name, _)| name == key)?.1.parse().ok();
         Some(MasterInfo {
             quorum: number("quorum")?,

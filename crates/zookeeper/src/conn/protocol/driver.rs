@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use leasehold_core::store_support::Login as Password;
 use leasehold_core::{BootTime, Clock};
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::config::Login;
 use crate::conn::protocol::link::{Broken, Dialer, Link, Ticket, receive};
@@ -98,18 +98,18 @@ impl Driver {
     async fn reconnect(&mut self, clock: &Clock) -> Result<Link, Error> {
         let (mut pause, mut is_first_round) = (FIRST_PAUSE, true);
         loop {
-            // The link may have become slow.
-            let limit = self.dialer.patience() * if is_first_round { 1 } else { 2 };
-            let limit = limit.min(self.ticket.max_silence());
             let mut password = self.read_password().await;
             for server in in_order(&self.dialer.servers) {
                 if self.detached && self.commands.is_closed() && self.commands.is_empty() {
                     return Err(Error::ClientClosed);
                 }
+                // The link may have become slow.
+                let limit = self.dialer.patience() * if is_first_round { 1 } else { 2 };
+                let limit = limit.min(self.ticket.max_silence());
                 let started = clock.now();
                 let error = match self.dialer.open(server, &mut self.ticket, limit).await {
                     Ok(link) => {
-                        self.dialer.round_trip.record(clock.now().since(started) / self.dialer.exchanges());
+                        self.dialer.pace.record(clock.now().since(started) / self.dialer.exchanges());
                         return Ok(link);
                     }
                     Err(broken) => broken.error(),
@@ -177,7 +177,13 @@ impl Driver {
                 }
                 _ = ticks.tick() => {
                     silence = traffic.is_waiting().then(|| silence.map_or(Duration::ZERO, |so_far| so_far + tick));
-                    if silence >= Some(self.dialer.patience().min(self.ticket.max_silence())) {
+                    let limit = self.dialer.patience().min(self.ticket.max_silence());
+                    if silence >= Some(limit) {
+                        // The server may only be slow, which the next connection needs to know.
+                        let patience = self.dialer.pace.patience.clone();
+                        let sent = Instant::now() - limit;
+                        let answered = async move { reader.read_u8().await.is_ok() };
+                        tokio::spawn(async move { patience.record_late(sent, answered).await });
                         return Err(Error::Silent.into());
                     }
                     if !writing && clock.now().since(last_sent) >= ping_interval {

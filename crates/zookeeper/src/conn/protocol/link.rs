@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use leasehold_core::store_support::TlsClient;
-use leasehold_core::{RoundTrip, Secret, StoreErrorKind};
+use leasehold_core::{Secret, StoreErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::config::Login;
+use crate::conn::pace::Pace;
 use crate::conn::protocol::digest::{Answer, URI};
 use crate::conn::protocol::multi::check_root;
 use crate::conn::protocol::servers::{Server, in_order};
@@ -21,6 +22,8 @@ use crate::error::{Error, Failure};
 
 /// The longest that a new session waits for one server before it tries the next one too.
 const MAX_HEAD_START: Duration = Duration::from_millis(500);
+/// The least time that a server which has just started gets for its first response.
+const MIN_STARTING_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -139,13 +142,13 @@ pub(crate) struct Dialer {
     pub(crate) password: Option<Secret>,
     /// The request timeout.
     pub(crate) timeout: Duration,
-    pub(crate) round_trip: Arc<RoundTrip>,
+    pub(crate) pace: Arc<Pace>,
 }
 
 impl Dialer {
     /// Returns how long a response may take on the current link.
     pub(super) fn patience(&self) -> Duration {
-        self.timeout + self.round_trip.extra_time()
+        self.pace.request()
     }
 
     /// Returns the number of round trips that the handshake and the login take.
@@ -159,7 +162,7 @@ impl Dialer {
         let share = self.timeout.div_f64(self.servers.len() as f64);
         let attempt = async |server| {
             let mut ticket = Ticket::new(session_timeout);
-            let limit = ticket.max_silence().max(share);
+            let limit = ticket.max_silence().max(share).max(2 * self.pace.patience.response_time());
             (server, self.open(server, &mut ticket, limit).await.map(|link| (link, ticket)))
         };
         let (mut untried, mut attempts) = (in_order(&self.servers).into_iter(), FuturesUnordered::new());
@@ -236,7 +239,15 @@ impl Dialer {
         if pings_ahead {
             output.extend(ping_request());
         }
-        accept_session(&link.exchange(&output, limit).await?, ticket)?;
+        // A server that is starting never answers its first connections, but does answer the next.
+        let is_starting = self.servers[server].take_quick_try();
+        let first_limit =
+            if is_starting { limit.min(MIN_STARTING_WAIT.max(self.patience() / 3)) } else { limit };
+        let sent = Instant::now();
+        let response = link.exchange(&output, first_limit).await?;
+        self.pace.patience.record(sent.elapsed());
+        self.servers[server].set_started();
+        accept_session(&response, ticket)?;
         // The server may have granted a longer session.
         let limit = if is_new { limit.max(ticket.max_silence()) } else { limit };
         let is_logged_in = match &self.login {

@@ -7,6 +7,9 @@ use leasehold_core::Endpoint;
 use leasehold_core::store_support::connect_promptly;
 use tokio::net::{TcpStream, lookup_host};
 
+/// How many connections to a server that has been down are given up early if they stay silent.
+const QUICK_TRIES: usize = 3;
+
 /// A server, or a name for several.
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -15,11 +18,18 @@ pub(crate) struct Server {
     is_doubted: AtomicBool,
     /// Which address of the name to try first.
     turn: AtomicUsize,
+    /// How many of the [`QUICK_TRIES`] are left.
+    quick_tries: AtomicUsize,
 }
 
 impl Server {
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, is_doubted: AtomicBool::new(false), turn: AtomicUsize::new(0) }
+        Self {
+            endpoint,
+            is_doubted: AtomicBool::new(false),
+            turn: AtomicUsize::new(0),
+            quick_tries: AtomicUsize::new(0),
+        }
     }
 
     /// Opens a TCP connection. A hung server accepts one too, so each call after a failure starts at the next address.
@@ -29,9 +39,22 @@ impl Server {
         let mut addresses: Vec<_> = lookup_host(self.endpoint.to_string()).await?.collect();
         let first = turn % addresses.len().max(1);
         addresses.rotate_left(first);
-        let stream = connect_promptly(|| TcpStream::connect(&addresses[..])).await?;
+        let stream = connect_promptly(|| TcpStream::connect(&addresses[..])).await;
+        let stream = stream.inspect_err(|_| self.quick_tries.store(QUICK_TRIES, Ordering::Relaxed))?;
         stream.set_nodelay(true)?;
         Ok(stream)
+    }
+
+    /// Returns whether the server may just be starting, and counts a try.
+    pub(super) fn take_quick_try(&self) -> bool {
+        self.quick_tries
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .is_ok()
+    }
+
+    /// Records that the server has responded.
+    pub(super) fn set_started(&self) {
+        self.quick_tries.store(0, Ordering::Relaxed);
     }
 
     pub(super) fn set_doubted(&self, is_doubted: bool) {
