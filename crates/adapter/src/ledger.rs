@@ -1,15 +1,19 @@
 //! Markers. A lock's markers of one kind share a document, so one read finds them all.
 
 pub(crate) mod history;
+pub(crate) mod scan;
 pub(crate) mod sweep;
 
 use leasehold_core::{BootTime, LockName, Marker, MarkerKind, MarkerOutcome};
 
 use crate::backend::{Backend, Key, Kind, Write};
 use crate::conn::Lane;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::schema::{self, ledger::StoredMarker};
 use crate::state::{Client, Loaded, Step};
+
+/// The bytes that are kept free beside a job's marker, for the copies that it makes if another period has its key.
+const SPARE_BYTES: usize = 1024;
 
 fn key(kind: MarkerKind, name: &LockName) -> Key {
     Key { kind: Kind::Markers, name: format!("{}/{name}", kind.word()) }
@@ -44,6 +48,28 @@ pub(crate) async fn mark<B: Backend>(client: &Client<B>, marker: &Marker) -> Res
         Ok(save(&markers, loaded.now, MarkerOutcome::Made))
     });
     Ok(updated.await?.0)
+}
+
+/// Checks that the markers fit into their document, and creates that, because a quota may limit the number of documents.
+pub(crate) async fn make_room<B: Backend>(client: &Client<B>, wanted: &[Marker]) -> Result<()> {
+    let Some(first) = wanted.first() else { return Ok(()) };
+    let key = key(first.kind, &first.name);
+    let loaded = client.read(&key, Lane::Ordinary, true).await?;
+    let (mut markers, _) = load(&loaded)?;
+    let stored = markers.len();
+    markers.extend(wanted.iter().map(|marker| StoredMarker::new(marker, loaded.now)));
+    let size = schema::encode(&markers, loaded.now).len() + SPARE_BYTES;
+    let limit = client.link.profile.max_bytes;
+    if size > limit {
+        return Err(Failure::too_large(&format!("the lock's {stored} markers and a new one"), size, limit)
+            .help("put the key into the job's name, keep markers for a shorter time, or forget some"));
+    }
+    if loaded.document.is_none() {
+        let empty = Write::of(schema::encode(&Vec::<StoredMarker>::new(), loaded.now));
+        // After a conflict it exists too.
+        client.write(&key, Lane::Ordinary, None, empty).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn marks<B: Backend>(

@@ -5,22 +5,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join;
 use leasehold_core::store_support::never_connected;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
-    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported,
+    Op, Owner, Queueing, Reach, Record, RecordId, RecordPage, RecordScan, Release, ReleaseMode, Renew,
+    Renewal, Result, ServerTime, Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported,
 };
 
 use crate::backend::{Backend, Timing};
+use crate::ledger::scan::{self, Scanner};
 use crate::ledger::{self, history, sweep};
 use crate::state::Client;
 use crate::watch::Streams;
 use crate::{doctor, ops};
 
 /// A store on a [`Backend`]. Clones share its connection, and what it has observed.
-pub struct Adapter<B: Backend>(Arc<(Client<B>, Streams)>);
+pub struct Adapter<B: Backend>(Arc<Shared<B>>);
+
+struct Shared<B: Backend> {
+    client: Client<B>,
+    streams: Streams,
+    scanner: Scanner,
+}
 
 impl<B: Backend> Adapter<B> {
     /// Creates a store. It connects at its first request.
@@ -32,11 +40,12 @@ impl<B: Backend> Adapter<B> {
     /// Like [`new`](Self::new), with the clock that the client measures time on.
     #[must_use]
     pub fn with_clock(backend: B, clock: Clock) -> Self {
-        Self(Arc::new((Client::new(backend, clock), Streams::default())))
+        let client = Client::new(backend, clock);
+        Self(Arc::new(Shared { client, streams: Streams::default(), scanner: Scanner::default() }))
     }
 
     fn client(&self) -> &Client<B> {
-        &self.0.0
+        &self.0.client
     }
 
     fn ledger_error<'a>(&'a self, name: Option<&'a LockName>) -> impl Fn(crate::Failure) -> Error + 'a {
@@ -93,7 +102,11 @@ impl<B: Backend> Store for Adapter<B> {
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.0.1.wait(self.client(), name, since).await.map_err(self.client().error(Op::Wait, Some(name)))
+        self.0
+            .streams
+            .wait(self.client(), name, since)
+            .await
+            .map_err(self.client().error(Op::Wait, Some(name)))
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
@@ -143,7 +156,7 @@ impl<B: Backend> Store for Adapter<B> {
     }
 
     async fn close(&self) -> Result<()> {
-        self.0.1.close();
+        self.0.streams.close();
         self.client().link.close().await;
         Ok(())
     }
@@ -153,6 +166,11 @@ impl<B: Backend> Store for Adapter<B> {
 impl<B: Backend> Ledger for Adapter<B> {
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
         ledger::mark(self.client(), marker).await.map_err(self.ledger_error(Some(&marker.name)))
+    }
+
+    async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
+        let name = markers.first().map(|marker| &marker.name);
+        ledger::make_room(self.client(), markers).await.map_err(self.ledger_error(name))
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
@@ -173,7 +191,19 @@ impl<B: Backend> Ledger for Adapter<B> {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        history::read(self.client(), name, after, limit).await.map_err(self.ledger_error(name))
+        let records = match name {
+            Some(name) => history::read(self.client(), name, after, limit).await,
+            None => self.0.scanner.all(self.client(), after, limit).await,
+        };
+        records.map_err(self.ledger_error(name))
+    }
+
+    async fn scan_records(&self, scan: &RecordScan) -> Result<RecordPage> {
+        self.0.scanner.page(self.client(), scan).await.map_err(self.ledger_error(None))
+    }
+
+    fn may_have_unlisted_jobs(&self) -> bool {
+        false
     }
 
     fn sweeper(&self) -> Option<&dyn Sweeper> {
@@ -217,7 +247,9 @@ impl<B: Backend> Doctor for Adapter<B> {
     }
 
     async fn checkup(&self) -> Vec<Check> {
-        doctor::checkup(self.client()).await
+        let (mut checks, history) = join(doctor::checkup(self.client()), scan::check(self.client())).await;
+        checks.push(history);
+        checks
     }
 
     async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {

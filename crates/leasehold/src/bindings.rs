@@ -38,6 +38,12 @@ use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
 pub use crate::store::open::ForkPause;
 
+/// Returns the client's timeout for one request.
+#[must_use]
+pub fn timeout_of(client: &Leasehold) -> Duration {
+    client.client.shared.timeout
+}
+
 /// Polls a future for a thread that blocks on it, and so may use the store's direct connection.
 pub fn poll_blocking<F: Future + ?Sized>(future: Pin<&mut F>, context: &mut Context<'_>) -> Poll<F::Output> {
     pin!(poll_as_thread(future)).poll(context)

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::format::{self, ago, humanize, micros, millis, utc_minutes};
 use crate::json::{Time, V1, Version, display_json_name};
 use crate::ledger::{self, ReadStates};
-use crate::patterns::is_name;
+use crate::patterns::{common_prefix, is_name};
 use crate::{listing, pauses, view};
 
 /// How many history records are searched for jobs that are not in the list yet.
@@ -196,7 +196,9 @@ pub async fn read(
     let exact = patterns.iter().filter(|pattern| is_name(pattern));
     let mut names: BTreeSet<_> = exact.filter_map(|name| LockName::parse(name.as_str()).ok()).collect();
     if !patterns.iter().all(is_name) {
-        let (found, _) = list::search_history(client, config, RecordId(0), SEARCHED_RECORDS).await?;
+        let prefix = common_prefix(patterns);
+        let (found, _) =
+            list::search_history_under(client, config, prefix, RecordId(0), SEARCHED_RECORDS).await?;
         let matches = |name: &LockName| patterns.iter().any(|pattern| pattern.matches(name.as_str()));
         names.extend(index.names().cloned().chain(found).filter(matches));
     }
@@ -215,7 +217,7 @@ pub async fn ignoring_pauses(
     if is_name(pattern) {
         others.extend(LockName::parse(pattern.as_str()));
     } else {
-        let names = listing::names_in_history(client, ledger::MAX_RECORDS).await?;
+        let names = listing::names_in_history_under(client, pattern.prefix(), ledger::MAX_RECORDS).await?;
         let names = names.iter().map(|full| view::short_name(client, full.as_str()));
         others
             .extend(names.filter(|name| pattern.matches(name)).filter_map(|name| LockName::parse(name).ok()));

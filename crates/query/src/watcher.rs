@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leasehold::config::Pattern;
+use leasehold::jobs::list::newest_records;
 use leasehold::{Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
 
 use crate::events::{Event, EventKind, EventTracker};
 use crate::format::micros;
 use crate::ledger::{self, ListMarkers, ListRecords};
-use crate::patterns::{is_name, may_overlap};
+use crate::patterns::{common_prefix, is_name, may_overlap};
 use crate::{listing, pauses, reservation, view};
 
 /// Maximum number of new records to read per lock and poll. Some stores read them all to find the new ones.
@@ -188,7 +189,12 @@ impl RecordCursor {
                 Some(_) => RECORDS_PER_POLL,
                 None => ledger::MAX_RECORDS,
             };
-            match watcher.client.read_ledger(ListRecords { name, after: before, limit }).await {
+            let read = if name.is_some() {
+                watcher.client.read_ledger(ListRecords { name, after: before, limit }).await
+            } else {
+                newest_records(watcher.client, common_prefix(watcher.patterns), before, limit).await
+            };
+            match read {
                 Ok(found) => records.extend(found),
                 Err(Error::Unsupported(_)) => return Ok(Vec::new()),
                 Err(error) => return Err(error),

@@ -1,4 +1,4 @@
-# Three pods: one runs the indexer, and two are on standby. Apply role.yaml first.
+# Three pods: one runs the indexer, and two are on standby. Apply role.yaml first, and prune-cronjob.yaml to limit the history.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# One successful run per day. Apply role.yaml first.
+# One successful run per day. Apply role.yaml first, and prune-cronjob.yaml to limit the history.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use leasehold_core::store_support::{retention, row_limits};
 use leasehold_core::{BootTime, LockName, Record, RecordId, RecordKind, ServerTime};
 
-use crate::backend::{Backend, Key, Kind, Query, Write};
+use crate::backend::{Backend, Key, Kind, Write};
 use crate::conn::Lane;
 use crate::error::{Failure, Result};
 use crate::schema::ledger::{History, StoredRecord};
@@ -135,38 +135,49 @@ fn shrink(records: &mut Vec<StoredRecord>, last: u64, limit: usize) {
     }
 }
 
+/// The newest records of a lock, as one request has found them.
+pub(super) struct Newest {
+    pub(super) name: LockName,
+    history: History,
+    now: BootTime,
+}
+
+impl Newest {
+    /// Returns `None` for a document that cannot be read, so that it does not hide the others.
+    pub(super) fn of<V>(name: &str, loaded: &Loaded<V>) -> Option<Self> {
+        Some(Self { name: LockName::parse(name).ok()?, history: load(loaded).ok()?, now: loaded.now })
+    }
+
+    pub(super) fn last_id(&self) -> u64 {
+        self.history.records.last().map_or(0, |last| last.id)
+    }
+}
+
 pub(crate) async fn read<B: Backend>(
     client: &Client<B>,
-    name: Option<&LockName>,
+    name: &LockName,
     after: RecordId,
     limit: usize,
 ) -> Result<Vec<(RecordId, Record)>> {
-    let mut locks = Vec::new();
-    if let Some(name) = name {
-        let loaded = client.read(&Key::of(Kind::History, name), Lane::Ordinary, false).await?;
-        locks.push((name.clone(), load(&loaded)?, loaded.now));
-    } else {
-        let written_since = Some(ServerTime::from_micros(after.0.saturating_sub(60_000_000)));
-        let mut query = Query { written_since, ..Query::of(Kind::History, None) };
-        loop {
-            let (documents, next) = client.list(&query).await?;
-            let parse = |(name, loaded): &(String, Loaded<_>)| {
-                Some((LockName::parse(name).ok()?, load(loaded).ok()?, loaded.now))
-            };
-            locks.extend(documents.iter().filter_map(parse));
-            if next.is_none() {
-                break;
-            }
-            query.from = next;
-        }
-    }
+    let loaded = client.read(&Key::of(Kind::History, name), Lane::Ordinary, false).await?;
+    let newest = Newest { name: name.clone(), history: load(&loaded)?, now: loaded.now };
+    select(client, vec![newest], after, limit).await
+}
+
+/// Returns the newest `limit` records after `after` of these locks, oldest first. It reads their archives if necessary.
+pub(super) async fn select<B: Backend>(
+    client: &Client<B>,
+    locks: Vec<Newest>,
+    after: RecordId,
+    limit: usize,
+) -> Result<Vec<(RecordId, Record)>> {
     // No record up to this id can be among the results.
     let mut ids: Vec<_> =
-        locks.iter().flat_map(|(_, history, _)| &history.records).map(|record| record.id).collect();
+        locks.iter().flat_map(|lock| &lock.history.records).map(|record| record.id).collect();
     ids.sort_unstable_by(|one, other| other.cmp(one));
     let floor = limit.checked_sub(1).and_then(|last| ids.get(last)).map_or(after.0, |id| after.0.max(id - 1));
     let mut reads = Vec::new();
-    for (name, History { mut records, archived_from }, now) in locks {
+    for Newest { name, history: History { mut records, archived_from }, now } in locks {
         reads.push(async move {
             if archived_from.is_some() && records.first().is_none_or(|oldest| oldest.id - 1 > floor) {
                 records.extend(

@@ -9,7 +9,7 @@ use super::history;
 use crate::backend::{Backend, Key, Kind, Query, Timing};
 use crate::conn::Lane;
 use crate::error::Result;
-use crate::schema;
+use crate::schema::{self, ledger::StoredMarker};
 use crate::state::observed::KEEP_IDLE;
 use crate::state::view::View;
 use crate::state::{Client, Loaded, Step, Version};
@@ -17,6 +17,8 @@ use crate::state::{Client, Loaded, Step, Version};
 /// How long an unused lock is kept if tokens come from the clock. It exceeds the longest TTL, so a lease that is created
 /// after the deletion, by a write from before, has expired.
 const KEEP_COUNTER: Duration = Duration::from_secs(25 * 3600);
+/// How long a document without markers is kept for the run that has made room in it.
+const KEEP_EMPTY: Duration = Duration::from_secs(24 * 3600);
 
 /// A position is a kind, a colon and the backend's own position.
 fn parse(position: &str, kinds: &[Kind]) -> Query {
@@ -76,7 +78,12 @@ async fn sweep_markers<B: Backend>(
     loaded: &Loaded<Version<B>>,
     dry_run: bool,
 ) -> Result<u64> {
-    let expired = super::load(loaded).map_or(0, |(_, expired)| expired);
+    let Ok((markers, expired)) = super::load(loaded) else { return Ok(0) };
+    if let Some(document) = loaded.document.as_ref().filter(|_| markers.is_empty() && expired == 0) {
+        let (_, written) = schema::decode::<Vec<StoredMarker>>(&document.text)?;
+        let is_unused = loaded.now.since(written) >= KEEP_EMPTY;
+        return Ok(u64::from(is_unused && (dry_run || client.delete(key, &document.version).await?)));
+    }
     if expired == 0 || dry_run {
         return Ok(expired as u64);
     }

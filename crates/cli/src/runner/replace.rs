@@ -14,6 +14,7 @@ use leasehold::{
     AsyncLedger, BootTime, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind, Result,
     Snapshot, Token,
 };
+use leasehold_query::view;
 
 use crate::output::printer::Printer;
 use crate::process::deadlines;
@@ -43,9 +44,10 @@ pub(crate) async fn break_conflicting(
 ) -> Result<Vec<Stopping>> {
     loop {
         let (mut all, mut missed) = (Vec::new(), false);
-        for (name, snapshot) in plan.names().zip(stable_snapshots(client, plan).await?) {
+        let snapshots = stable_snapshots(client, plan).await?;
+        for (name, snapshot) in plan.names().zip(&snapshots) {
             // A third-party lock has no token, so breaking it could hit a newer holder.
-            let holders = lock_mode::conflicting_holders(plan.mode, &snapshot).into_iter();
+            let holders = lock_mode::conflicting_holders(plan.mode, snapshot).into_iter();
             let holders: Vec<_> = holders.filter(|entry| entry.token.is_some()).cloned().collect();
             let Some(cooldown) = holders.iter().map(cooldown_for).max() else { continue };
             let mut ended = false;
@@ -63,9 +65,24 @@ pub(crate) async fn break_conflicting(
         }
         // If the holder left by itself or another run replaced it first, its successor is the one to replace.
         if !all.is_empty() || !missed {
+            warn_of_foreign_holders(plan, &snapshots, printer);
             return Ok(all);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Says why the run has to wait, if another program holds one of its locks.
+fn warn_of_foreign_holders(plan: &Plan, snapshots: &[Snapshot], printer: Printer) {
+    for (name, snapshot) in plan.names().zip(snapshots) {
+        let mut holders = lock_mode::conflicting_holders(plan.mode, snapshot).into_iter();
+        if let Some(holder) = holders.find(|entry| view::is_foreign(entry)) {
+            printer.warn(format_args!(
+                "{name} is held by another program ({:?}), whose lock --busy replace cannot end; waiting until it is \
+                 free. If that program never frees it, give the job another name",
+                holder.owner.tag
+            ));
+        }
     }
 }
 

@@ -155,13 +155,33 @@ pub trait Ledger: Send + Sync {
     /// Makes sure that there is room for these markers, which have one kind and name. A job calls this under its lease,
     /// so that it fails before work that it could not mark as done.
     ///
-    /// The default does nothing, which suits a store that refuses locks whenever it refuses markers.
+    /// A store that [needs sweeping](Sweeper::needs_sweeping) may grant a lock in the room of an earlier one, so the
+    /// default there writes markers of the same size, which expire at once, and removes them. Any other store is taken to
+    /// refuse locks when it is full, and gets no request.
     ///
     /// # Errors
     ///
     /// Fails with [`Full`](crate::StoreErrorKind::Full) if there is no room, or if the store cannot be queried.
-    async fn make_room_for(&self, _markers: &[Marker]) -> Result<()> {
-        Ok(())
+    async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
+        if !self.sweeper().is_some_and(Sweeper::needs_sweeping) {
+            return Ok(());
+        }
+        let mut written = Vec::new();
+        let mut result = Ok(());
+        for (index, marker) in markers.iter().enumerate() {
+            let key = format!("lh:room:{index}");
+            let trial = Marker { key, lasting: Duration::from_millis(1), ..marker.clone() };
+            result = self.mark(&trial).await.map(drop);
+            if result.is_err() {
+                break;
+            }
+            written.push(trial);
+        }
+        for Marker { kind, name, key, .. } in &written {
+            // A sweep removes one that stays.
+            drop(self.unmark(*kind, name, key).await);
+        }
+        result
     }
 
     /// Returns a lock's unexpired markers of one kind, newest first.

@@ -133,6 +133,16 @@ impl Config {
         rules.filter(is_job).map(|rule| rule.pattern.as_str())
     }
 
+    /// Returns the prefix of each pattern with wildcards that has an overdue limit. `[run]` has the empty one.
+    pub(crate) fn overdue_prefixes(&self) -> impl Iterator<Item = &str> {
+        let contents = || self.files.iter().map(|file| &file.contents);
+        let has_limit =
+            |rule: &&Rule| rule.pattern.prefix() != rule.pattern.as_str() && rule.options().overdue.is_some();
+        let rules = contents().flat_map(|file| &file.rules).filter(has_limit);
+        let everything = contents().any(|file| file.run.overdue.is_some()).then_some("");
+        rules.map(|rule| rule.pattern.prefix()).chain(everything)
+    }
+
     /// Returns the shortest `history_keep` of any table, if one has that key.
     #[must_use]
     pub fn shortest_history_keep(&self) -> Option<Duration> {

@@ -17,6 +17,7 @@ mod marker;
 mod past;
 mod reads;
 pub(super) mod record;
+mod room;
 pub(super) mod saved;
 mod standby;
 pub(super) mod statement;
@@ -66,6 +67,8 @@ pub enum Refusal {
 pub enum Warning {
     /// The marker is stored, but its alias for older versions is not.
     WithoutAlias(Error),
+    /// The marker is stored, but the result to remember did not fit.
+    WithoutResult(Error),
     /// Another run's marker was there first.
     RanTwice(Box<Marker>),
     /// The marker may have outlived its withdrawal.
@@ -80,6 +83,9 @@ impl fmt::Display for Warning {
         match self {
             Self::WithoutAlias(error) => {
                 write!(f, "is marked as done, but an older version may run it: {error}")
+            }
+            Self::WithoutResult(error) => {
+                write!(f, "is marked as done, but later callers will not get its result: {error}")
             }
             Self::RanTwice(other) => {
                 write!(f, "ran twice: {} has marked the same slot as done", host_of(&other.by))
@@ -107,6 +113,8 @@ pub enum Remedy {
     Standby,
     /// A wait, or the lock as a further lock of the enclosing run.
     WaitOrAlso,
+    /// A name that no other program uses.
+    OtherName,
 }
 
 impl fmt::Display for Remedy {
@@ -117,6 +125,7 @@ impl fmt::Display for Remedy {
             Self::Wait => "give the job a wait or a standby, or give each kind of work its own name",
             Self::Standby => "give the job a standby that is long enough to take over",
             Self::WaitOrAlso => "give the job a wait, or give the enclosing run this lock with --also",
+            Self::OtherName => "give the job another name, unless that program runs the same job",
         })
     }
 }
@@ -363,7 +372,8 @@ impl Attempt {
     }
 
     /// Repeats the check under the lease, because the previous holder may just have completed the slot. Then writes the
-    /// start marker or the attempt, if the job has one, and notes the start in the list of jobs.
+    /// start marker or the attempt, if the job has one, and notes the start in the list of jobs. Fails if the store
+    /// has no room for the marker.
     ///
     /// A failed write is retried while `is_held`. If the work does not start after all, or this is cancelled, call
     /// [`withdraw_marker`](Self::withdraw_marker).
@@ -374,13 +384,18 @@ impl Attempt {
         is_held: impl Fn() -> bool,
     ) -> Result<Option<Refusal>> {
         let own = Some(runner.token).filter(|_| self.nested_name.is_none());
-        let (checked, listed, ()) = join3(
-            self.check_with_attempts(client, own),
-            self.read_entry(client),
-            Box::pin(self.write_statement(client, runner)),
-        )
-        .await;
-        let refusal = match checked? {
+        // In this order, so that the statement cannot take the room that was found.
+        let prepare = Box::pin(async {
+            self.write_statement(client, runner).await?;
+            self.make_room(client, runner).await
+        });
+        let (checked, listed, prepared) =
+            join3(self.check_with_attempts(client, own), self.read_entry(client), prepare).await;
+        let checked = checked?;
+        if checked.0.is_none() {
+            prepared?;
+        }
+        let refusal = match checked {
             (Some(refusal), _) => Some(refusal),
             (None, Some(seen)) => Box::pin(self.start_counted(client, runner, seen, is_held)).await?,
             (None, None) if self.marks_after(OnceAfter::Start) => {

@@ -5,6 +5,7 @@
 
 mod days;
 pub(crate) mod entry;
+mod search;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,17 +14,17 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
 use leasehold_core::{
-    Error, Ledger, LockName, Marker, MarkerKind, RecordId, RecordKind, Result, StoreErrorKind, StoreUrl,
-    Token,
+    Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result, StoreErrorKind, StoreUrl, Token,
 };
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
+pub use self::search::{newest_records, search_history, search_history_under};
 pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt};
 use super::{JobOptions, JobSettings, Rules, pauses};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::{Config, LockSettings};
-use crate::history::{EndedRun, History, RecordText, WINDOW, host_of, millis};
+use crate::history::{EndedRun, History, WINDOW, host_of, millis};
 use crate::markers::{self, PeriodSlot};
 
 /// How long the list's markers last.
@@ -32,28 +33,6 @@ pub const MARKER_LIFETIME: Duration = leasehold_core::MAX_DURATION;
 const BATCH_SIZE: usize = 100;
 /// Ages that are closer than this may be those of one run, because some stores report whole seconds.
 const AGE_TOLERANCE: Duration = Duration::from_secs(2);
-
-/// Searches the newest `limit` records after `after` for names that may be jobs. Also returns the newest record's id.
-pub async fn search_history(
-    client: &Leasehold,
-    config: &Config,
-    after: RecordId,
-    limit: usize,
-) -> Result<(BTreeSet<LockName>, RecordId)> {
-    let records = match client.read_ledger(Records { after, limit }).await {
-        Err(Error::Unsupported(_)) => Vec::new(),
-        records => records?,
-    };
-    let prefix =
-        if client.namespace().is_empty() { String::new() } else { format!("{}:", client.namespace()) };
-    let names = records.iter().filter_map(|(_, record)| {
-        let (text, name) = (RecordText::of(record), record.name.as_str().strip_prefix(&prefix)?);
-        let is_job =
-            text.shows_a_job() || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
-        LockName::parse(name).ok().filter(|_| is_job)
-    });
-    Ok((names.collect(), records.last().map_or(after, |(id, _)| *id)))
-}
 
 /// The names of the known jobs of a client's namespace.
 #[derive(Debug, Default)]
@@ -370,16 +349,4 @@ impl AsyncLedger<()> for WriteAll {
 /// Without facts, the job is only missing from the index, which the store may have evicted.
 async fn repair(ledger: &dyn Ledger, write: entry::Write) -> Result<()> {
     if write.facts.is_empty() { write.index(ledger).await } else { write.run(ledger).await.map(drop) }
-}
-
-#[derive(Clone)]
-struct Records {
-    after: RecordId,
-    limit: usize,
-}
-
-impl AsyncLedger<Vec<(RecordId, leasehold_core::Record)>> for Records {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<(RecordId, leasehold_core::Record)>>> {
-        Box::pin(async move { ledger.records(None, self.after, self.limit).await })
-    }
 }

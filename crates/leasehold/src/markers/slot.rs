@@ -64,6 +64,13 @@ pub(crate) struct SlotMarker {
     pub(super) slot: PeriodSlot,
 }
 
+impl SlotMarker {
+    /// Returns the marker, and its alias if it has one.
+    pub(crate) fn into_markers(self) -> Vec<Marker> {
+        std::iter::once(self.marker).chain(self.alias).collect()
+    }
+}
+
 /// Whether the marker only exists for older versions.
 #[must_use]
 pub fn is_alias(marker: &Marker) -> bool {

@@ -1,20 +1,25 @@
 //! Reads the locks that `list` and `top` show: at most one scan, and then hundreds of locks per round trip.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::try_join;
+use leasehold::bindings::timeout_of;
 use leasehold::config::{Config, Pattern};
 use leasehold::history::RecordText;
+use leasehold::jobs::list::newest_records;
 use leasehold::{Code, Error, Leasehold, LockName, Marker, Record, RecordId, Result, Snapshot};
 
 use super::ListedLock;
-use crate::ledger::{self, LedgerState, ListRecords, ReadStates};
-use crate::patterns::is_name;
+use crate::ledger::{self, LedgerState, ReadStates};
+use crate::patterns::{common_prefix, is_name};
 use crate::{pauses, reservation, view};
 use leasehold::jobs::{InvalidSetting, OnceSettings};
 
-/// How many locks are read at once. It bounds the memory that their history records take.
-const BATCH_SIZE: usize = 500;
+/// The most locks that are read at once. It bounds the memory that their history records take.
+const MAX_BATCH: usize = 500;
+/// The size of the first batch. A batch has one timeout, and some stores need several requests for each lock.
+const MIN_BATCH: usize = 25;
 
 /// What to read.
 #[derive(Debug)]
@@ -73,7 +78,10 @@ impl Listing {
     ) -> Result<Self, ReadError> {
         let Request { patterns, with_free, with_markers, with_total } = *request;
         let prefix = scan_prefix(patterns).map(|prefix| if with_total { "" } else { prefix });
-        let (mut known, hidden) = find(client, prefix, with_free).await?;
+        let (mut known, hidden) = find(client, prefix).await?;
+        if with_free {
+            known.extend(free_names(client, patterns).await?);
+        }
         let total = known.len();
         // Only a full scan shows which holders have announced a wait.
         let hidden = Some(&hidden).filter(|_| prefix == Some(""));
@@ -110,12 +118,16 @@ impl Listing {
         let names: Vec<&LockName> = known.union(&exact).collect();
         let mut listing =
             Self { locks: Vec::with_capacity(names.len()), total: names.len(), unreadable: Vec::new() };
-        for (index, batch) in names.chunks(BATCH_SIZE).enumerate() {
-            progress(index * BATCH_SIZE, names.len());
+        let mut rest = names.as_slice();
+        let mut size = MIN_BATCH;
+        while let Some(batch) = rest.split_off(..size.min(rest.len())).filter(|batch| !batch.is_empty()) {
+            progress(names.len() - rest.len() - batch.len(), names.len());
+            let began = client.clock().now();
             let short: Vec<_> = batch.iter().map(|full| view::short_name(client, full.as_str())).collect();
             let query = ReadStates { names: batch.iter().copied().cloned().collect(), markers: with_markers };
             let (snapshots, states) =
                 try_join(client.inspect_many(&short), read_states(client, query)).await?;
+            size = next_batch_size(size, client.clock().now().since(began), timeout_of(client));
             for (((full, name), snapshot), mut ledger_state) in
                 batch.iter().zip(short).zip(snapshots).zip(states)
             {
@@ -145,37 +157,64 @@ impl Listing {
     }
 }
 
+/// Returns the size of a batch that takes a quarter of the timeout, if one of `size` took this long.
+fn next_batch_size(size: usize, took: Duration, timeout: Duration) -> usize {
+    let fitting = size as u128 * timeout.as_micros() / 4 / took.as_micros().max(1);
+    usize::try_from(fitting).unwrap_or(MAX_BATCH).clamp(MIN_BATCH, MAX_BATCH)
+}
+
 /// Returns the full names of the matching locks in use. With `with_free`, adds locks that appear in the history.
 pub async fn names(client: &Leasehold, patterns: &[Pattern], with_free: bool) -> Result<BTreeSet<LockName>> {
-    let (mut names, _) = find(client, Some(common_prefix(patterns)), with_free).await?;
+    let (mut names, _) = find(client, Some(common_prefix(patterns))).await?;
+    if with_free {
+        names.extend(free_names(client, patterns).await?);
+    }
     names.retain(|full| is_selected(patterns, view::short_name(client, full.as_str())));
     Ok(names)
 }
 
 /// Scans for `prefix`, if there is one. Returns the full names of the visible locks, and the hidden leases.
-async fn find(
-    client: &Leasehold,
-    prefix: Option<&str>,
-    with_free: bool,
-) -> Result<(BTreeSet<LockName>, BTreeSet<String>)> {
+async fn find(client: &Leasehold, prefix: Option<&str>) -> Result<(BTreeSet<LockName>, BTreeSet<String>)> {
     let mut names = BTreeSet::new();
     if let Some(prefix) = prefix {
         names.extend(client.list(prefix).await?);
     }
     let short = names.iter().map(|full| view::short_name(client, full.as_str()));
     let hidden = short.filter(|name| view::is_hidden(name)).map(str::to_owned).collect();
-    if with_free {
-        names.extend(names_in_history(client, ledger::MAX_RECORDS).await?);
-    }
     names.retain(|full| view::visible_name(client, full.as_str()).is_some());
     Ok((names, hidden))
 }
 
+/// Returns the full names of the locks that were used last, and of the last ones that may match the patterns.
+async fn free_names(client: &Leasehold, patterns: &[Pattern]) -> Result<BTreeSet<LockName>> {
+    // A lock that was taken with `--also` is named only in the records of another.
+    let records = or_empty(newest_records(client, "", RecordId(0), ledger::MAX_RECORDS).await)?;
+    let is_complete = records.len() < ledger::MAX_RECORDS;
+    let mut names = visible_names(client, records);
+    let prefix = common_prefix(patterns);
+    if !is_complete && !prefix.is_empty() {
+        names.extend(names_in_history_under(client, prefix, ledger::MAX_RECORDS).await?);
+    }
+    Ok(names)
+}
+
 /// Returns the full names of the visible locks in the newest `limit` history records.
 pub async fn names_in_history(client: &Leasehold, limit: usize) -> Result<BTreeSet<LockName>> {
-    let records = or_empty(client.read_ledger(ListRecords { name: None, after: RecordId(0), limit }).await)?;
+    names_in_history_under(client, "", limit).await
+}
+
+/// Like [`names_in_history`], for a caller that needs only the short names that start with `prefix`.
+pub async fn names_in_history_under(
+    client: &Leasehold,
+    prefix: &str,
+    limit: usize,
+) -> Result<BTreeSet<LockName>> {
+    Ok(visible_names(client, or_empty(newest_records(client, prefix, RecordId(0), limit).await)?))
+}
+
+fn visible_names(client: &Leasehold, records: Vec<(RecordId, Record)>) -> BTreeSet<LockName> {
     let names = records.into_iter().flat_map(|(_, record)| names_in(record));
-    Ok(names.filter(|full| view::visible_name(client, full.as_str()).is_some()).collect())
+    names.filter(|full| view::visible_name(client, full.as_str()).is_some()).collect()
 }
 
 /// Returns the full names of the locks that are paused by their exact name. They may never have been used.
@@ -198,15 +237,6 @@ fn names_in(record: Record) -> Vec<LockName> {
 /// Returns the prefix to scan for, or `None` if only exact names are wanted.
 fn scan_prefix(patterns: &[Pattern]) -> Option<&str> {
     (patterns.is_empty() || !patterns.iter().all(is_name)).then(|| common_prefix(patterns))
-}
-
-/// Returns the longest text with which every matching name starts.
-fn common_prefix(patterns: &[Pattern]) -> &str {
-    let common = patterns.iter().map(Pattern::prefix).reduce(|one, other| {
-        let shared = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
-        &one[..shared.map(|(char, _)| char.len_utf8()).sum()]
-    });
-    common.unwrap_or_default()
 }
 
 fn is_selected(patterns: &[Pattern], name: &str) -> bool {
@@ -239,6 +269,12 @@ fn or_empty<T>(result: Result<Vec<T>>) -> Result<Vec<T>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_batch_grows_as_far_as_the_store_is_fast() {
+        let next = |ms| next_batch_size(25, Duration::from_millis(ms), Duration::from_secs(4));
+        assert_eq!([0, 10, 250, 3000].map(next), [500, 500, 100, 25]);
+    }
 
     #[test]
     fn one_scan_covers_all_patterns_and_names_need_none() {

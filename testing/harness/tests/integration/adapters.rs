@@ -1,7 +1,11 @@
 //! Kubernetes and MongoDB through the real command: the README's crontab line, crashes, logins and other programs.
 
+mod blocked_jobs;
 mod kubernetes;
+mod kubernetes_access;
 mod mongodb;
+mod mongodb_sharded;
+mod old_names;
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use leasehold_core::{Busy, Holder, Result};
+use leasehold_core::{Busy, Entry, Holder, Result};
 
 use super::statement::Statement;
 use super::{Attempt, Remedy};
@@ -14,6 +14,8 @@ use crate::sys;
 
 /// The pauses before each further look for the statement of a holder that has only just got its lease.
 const PAUSES_MS: [u64; 6] = [10, 20, 40, 80, 160, 320];
+/// The start of the value of ShedLock's keys in Redis.
+const SHEDLOCK_VALUE: &str = "ADDED:";
 
 /// Why a skip for a busy lock must not be silent.
 #[derive(Debug, Clone)]
@@ -51,6 +53,14 @@ impl Attempt {
             let cause = "that outlasts the standby, so nobody is doing the work".to_owned();
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
+        if busy.holder.is_none()
+            && !is_cooldown
+            && let Some(holder) = Box::pin(self.foreign_holder(client, busy)).await
+        {
+            let cause =
+                format!("another program ({:?}) holds it, and may not be doing the work", holder.owner.tag);
+            return Some(BusyWarning { cause, remedy: Remedy::OtherName });
+        }
         let finding = if self.states_work && !is_cooldown {
             // The run is skipped anyway.
             Box::pin(self.find_work(client, busy)).await.unwrap_or(Finding::Unknown)
@@ -68,6 +78,16 @@ impl Attempt {
                 remedy: Remedy::WaitOrAlso,
             }),
         }
+    }
+
+    /// Returns the third-party holder of the busy lock, unless that is ShedLock, which holds a lock only to run its job.
+    async fn foreign_holder(&self, client: &Leasehold, busy: &Busy) -> Option<Entry> {
+        let name =
+            self.names().find(|name| name.within(client.namespace()).is_ok_and(|it| it == busy.name))?;
+        let holders = client.inspect(name).await.ok()?.holders;
+        holders
+            .into_iter()
+            .find(|entry| entry.token.is_none() && !entry.owner.tag.starts_with(SHEDLOCK_VALUE))
     }
 
     async fn find_work(&self, client: &Leasehold, busy: &Busy) -> Result<Finding> {

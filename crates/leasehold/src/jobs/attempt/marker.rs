@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{Either, OptionFuture, select};
 use leasehold_core::{BootTime, Error, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
 
+use super::room::is_full;
 use super::{Attempt, Runner, Warning};
 use crate::client::Leasehold;
 use crate::config::{OnFail, OnceAfter, exact};
@@ -25,9 +26,26 @@ impl Attempt {
         if !self.marks_after(OnceAfter::Success) {
             return Ok(None);
         }
-        let marked = self.write_marker(client, runner, remembered, || true);
+        let marked = self.write_with_result(client, runner, remembered);
         // The marker says that the slot is done, so the ending of the attempt may be missing.
         self.with_end(client, End::Succeeded, runner.retry_for, marked).await.0
+    }
+
+    /// Writes the marker, and leaves out a result for which the store has no room.
+    async fn write_with_result(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        remembered: Option<String>,
+    ) -> Result<Option<Warning>> {
+        let has_result = remembered.is_some();
+        match self.write_marker(client, runner, remembered, || true).await {
+            Err(error) if has_result && is_full(&error) => {
+                let warning = Box::pin(self.write_marker(client, runner, None, || true)).await?;
+                Ok(warning.or(Some(Warning::WithoutResult(error))))
+            }
+            written => written,
+        }
     }
 
     /// Returns whether a write of the marker has begun and not returned.
@@ -126,13 +144,15 @@ impl Attempt {
         remembered: Option<String>,
         may_retry: impl Fn() -> bool,
     ) -> Result<Option<Warning>> {
+        let has_result = remembered.is_some();
         let Some(marker) = self.marker(client, runner, remembered)? else { return Ok(None) };
         {
             let mut state = self.state();
             (state.marker, state.is_writing) = (Some(marker.clone()), true);
         }
         let mut retries = Retries::new(self, client, runner.retry_for);
-        let write = markers::write(client, &marker, |error| retries.allow(error) && may_retry());
+        let retry = |error: &Error| retries.allow(error) && may_retry() && !(has_result && is_full(error));
+        let write = markers::write(client, &marker, retry);
         let written = within(client, runner.retry_for, Box::pin(write)).await;
         let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
         let mut state = self.state();

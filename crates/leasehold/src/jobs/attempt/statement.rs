@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Holder, Ledger, LockName, Marker, MarkerKind, Result, Token};
 use serde::{Deserialize, Serialize};
 
+use super::room::is_full;
 use super::{Attempt, Runner};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
@@ -77,12 +78,13 @@ impl Attempt {
     }
 
     /// Writes the statement, unless the list of jobs has it. If that fails, other runs take it for their own work.
-    pub(super) async fn write_statement(&self, client: &Leasehold, runner: Runner<'_>) {
+    /// Only a full store is an error, because that would refuse the slot's marker too.
+    pub(super) async fn write_statement(&self, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
         let is_needed = self.states_work && (self.listed_as.is_none() || self.nested_name.is_some());
         let (Some(run), Ok(name)) =
             (self.statement(runner.token).filter(|_| is_needed), self.lock_name(client))
         else {
-            return;
+            return Ok(());
         };
         let key = format!("run-{}", run.token);
         self.state().statement = Some(Withdraw(name.clone(), key.clone()));
@@ -90,7 +92,10 @@ impl Attempt {
         let text = serde_json::to_string(&Text { run }).unwrap_or_default();
         let marker =
             Marker { kind: MarkerKind::Job, name, key, by, text, lasting: LIFETIME, age: Duration::ZERO };
-        drop(client.with_ledger(Put(marker)).await);
+        match client.with_ledger(Put(marker)).await {
+            Err(error) if is_full(&error) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Removes the marker of the statement, if there is one. It expires by itself if this fails.
