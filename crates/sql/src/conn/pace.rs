@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leasehold_core::{Clock, RoundTrip, StoreUrl};
+use leasehold_core::{BootTime, Clock, RoundTrip, ServerTime, StoreUrl};
 
 use crate::conn::pool::lock;
 
@@ -59,6 +59,14 @@ impl Pace {
     /// Returns how much is added to the time limit of a login.
     pub(crate) fn extension(&self) -> Duration {
         if self.stretches { self.extra_time() } else { Duration::ZERO }
+    }
+
+    /// Brings a reading of the server's clock up to date, which arrived at `seen`. The deadlines of later claims follow from
+    /// it, and on a slow link the commit that came after it would take much of their time.
+    pub(crate) fn advance(&self, reading: &mut Option<ServerTime>, seen: BootTime) {
+        if self.is_slow() {
+            *reading = reading.map(|time| time.after(Clock::system().now().since(seen)));
+        }
     }
 
     /// Awaits something that includes a login, for `limit` plus its extension.

@@ -184,7 +184,10 @@ impl<D: Database> Pool<D> {
             self.keep_connection(true);
         }
         let (connection, idle_since) = self.find_connection(set_up).await?;
-        self.in_use.fetch_add(1, Ordering::SeqCst);
+        let others_in_use = self.in_use.fetch_add(1, Ordering::SeqCst);
+        if priority == Priority::Renewal && others_in_use == 0 {
+            self.keep_a_spare_if_slow();
+        }
         let (connection, permit) = (Some(connection), Some(permit));
         Ok(PooledConnection { pool: self, connection, idle_since, set_up, timeout, permit })
     }

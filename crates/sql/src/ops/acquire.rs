@@ -47,7 +47,11 @@ impl<D: Database> Context<D> {
         }
         waiters.update(claim, sent, result.as_ref().ok(), early);
         let label = self.client.label();
-        Ok(result.map(|timed| timed.status).map_err(|rejection| rejection.into_error(label, claim)))
+        let status = result.map(|mut timed| {
+            self.client.pool.pace.advance(&mut timed.status.server_time, timed.seen);
+            timed.status
+        });
+        Ok(status.map_err(|rejection| rejection.into_error(label, claim)))
     }
 
     async fn send_claim(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use leasehold_core::{Backoff, LockName, Op, Queue, Renew, Renewal, StoreErrorKind};
+use leasehold_core::{Backoff, Clock, LockName, Op, Queue, Renew, Renewal, StoreErrorKind};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
@@ -63,7 +63,8 @@ impl<D: Database> Context<D> {
             }
         };
         let grace = batch.iter().map(|renew| renew.claim.ttl / GRACE_DIVISOR).fold(MAX_GRACE, Duration::min);
-        let _ = tokio::time::timeout(grace + 2 * self.client.pool.pace.round_trip(), rest).await;
+        // Their own transaction takes two round trips. Another client on as slow a link keeps the row for one more.
+        let _ = tokio::time::timeout(grace + 3 * self.client.pool.pace.round_trip(), rest).await;
         let result = |(index, renew): (usize, &Renew)| {
             let result = results.remove(&index).unwrap_or_else(|| Err(row_locked()));
             result.map_err(|failure| {
@@ -96,13 +97,22 @@ impl<D: Database> Context<D> {
     async fn try_renew(&self, groups: &Groups<'_>, wait_for: WaitFor) -> Renewed {
         let (names, mut results): (Vec<&LockName>, _) = (groups.keys().copied().collect(), Renewed::new());
         let renew = |name: &LockName, loaded: &Loaded, queue: &mut Queue| {
-            apply(groups.get(name).map_or(&[], Vec::as_slice), loaded, queue)
+            (apply(groups.get(name).map_or(&[], Vec::as_slice), loaded, queue), Clock::system().now())
         };
         let are_long = groups.values().flatten().all(|(_, renew)| renew.claim.ttl >= LONG_TTL);
         for names in names.chunks(MAX_BATCH) {
             let attempt = || self.update_unpinned(Priority::Renewal, are_long, names, wait_for, renew);
             match self.client.retry(|| attempt().map_err(Failure::final_if_table_lock)).await {
-                Ok(renewed) => results.extend(renewed.into_iter().flatten()),
+                Ok(locks) => {
+                    for (mut renewed, seen) in locks {
+                        for result in renewed.values_mut() {
+                            if let Ok(Renewal::Kept { ttl: _, server_time }) = result {
+                                self.client.pool.pace.advance(server_time, seen);
+                            }
+                        }
+                        results.extend(renewed);
+                    }
+                }
                 Err(failure) => {
                     let failed = names.iter().flat_map(|name| &groups[name]);
                     results.extend(failed.map(|(index, _)| (*index, Err(failure.clone()))));

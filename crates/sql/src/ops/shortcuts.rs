@@ -250,7 +250,7 @@ impl<D: Database> Context<D> {
             let retry_after = Duration::from_micros(first_end.saturating_sub(now));
             let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
             let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
-            Ok(Outcome::Done(Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for, last_token })))))
+            Ok(Outcome::Done(Response::Claimed(Box::new(Ok(TimedStatus::of(status, valid_for, last_token))))))
         };
         let statement = || queries.join(claim, offer);
         self.send_contended(shortcuts, queries, Priority::Normal, &claim.name, statement, decode).await
@@ -344,7 +344,7 @@ fn granted(claim: &Claim, token: Token) -> Response {
     let grant = Grant { token, tokens: claim.tokens.max(1), ttl: claim.ttl };
     let status = status(claim, State::Granted(grant), token.get());
     let last_token = token.get() + u64::from(grant.tokens - 1);
-    Response::Claimed(Box::new(Ok(TimedStatus { status, valid_for: Duration::ZERO, last_token })))
+    Response::Claimed(Box::new(Ok(TimedStatus::of(status, Duration::ZERO, last_token))))
 }
 
 fn status(claim: &Claim, state: State, now: u64) -> ClaimStatus {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold_core::store_support::queue_claim_status;
-use leasehold_core::{ClaimId, ClaimStatus, Moment, Queue, Readiness, SHORT_GRANT, State, Watch};
+use leasehold_core::{
+    BootTime, ClaimId, ClaimStatus, Clock, Moment, Queue, Readiness, SHORT_GRANT, State, Watch,
+};
 
 /// The fallback poll interval while notifications work.
 pub(crate) const FALLBACK_POLL: Duration = Duration::from_secs(5);
@@ -19,12 +21,19 @@ pub(crate) struct TimedStatus {
     pub(crate) valid_for: Duration,
     /// The last token issued for the lock.
     pub(crate) last_token: u64,
+    /// When the server's time in `status` arrived.
+    pub(crate) seen: BootTime,
 }
 
 impl TimedStatus {
     pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment, last_token: u64) -> Self {
         let valid_for = valid_for(queue, queue.watch(id, &state), at).unwrap_or_default();
-        Self { status: queue_claim_status(queue, id, state, at), valid_for, last_token }
+        Self::of(queue_claim_status(queue, id, state, at), valid_for, last_token)
+    }
+
+    /// Wraps a status that has just arrived.
+    pub(crate) fn of(status: ClaimStatus, valid_for: Duration, last_token: u64) -> Self {
+        Self { status, valid_for, last_token, seen: Clock::system().now() }
     }
 }
 

@@ -28,7 +28,7 @@ impl<D: Database> Pool<D> {
         if set_up == SetUp::WithFirstBatch {
             return Ok((self.connect(set_up).await?, None));
         }
-        let has_spare_login = || self.spare_logins.available_permits() < MAX_CONNECTIONS;
+        let has_spare_login = || self.has_spare_login();
         let patience = SPARE_LOGIN_WAIT + CONNECT_ROUND_TRIPS * self.pace.round_trip();
         if let Ok(Some(found)) = tokio::time::timeout(patience, self.next_idle(has_spare_login)).await {
             return Ok(found);
@@ -42,6 +42,18 @@ impl<D: Database> Pool<D> {
                 Ok(found)
             }
         }
+    }
+
+    /// Opens a second connection on a slow link. A cancelled request closes the first, and a login then would take much of
+    /// a lease.
+    pub(super) fn keep_a_spare_if_slow(self: &Arc<Self>) {
+        if self.pace.is_slow() && !self.has_few_connections() && !self.has_idle() && !self.has_spare_login() {
+            self.start_spare_login();
+        }
+    }
+
+    fn has_spare_login(&self) -> bool {
+        self.spare_logins.available_permits() < MAX_CONNECTIONS
     }
 
     /// Opens a connection for the pool in the background.
