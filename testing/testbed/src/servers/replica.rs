@@ -30,18 +30,7 @@ impl Replica {
     /// Fails if the server or replication does not start.
     pub fn start(config: Mysqld, primary: &Server) -> Result<Self, StartError> {
         let server = config.with_replication().line("read-only = on").start()?;
-        let (ip, port) = (primary.address().ip(), primary.address().port());
-        let follow = match Flavor::of(&server) {
-            Flavor::MariaDb => format!(
-                "CHANGE MASTER TO master_host = '{ip}', master_port = {port}, master_user = 'replica', \
-                 master_use_gtid = slave_pos, master_connect_retry = 1; START REPLICA"
-            ),
-            Flavor::MySql => format!(
-                "CHANGE REPLICATION SOURCE TO source_host = '{ip}', source_port = {port}, source_user = 'replica', \
-                 source_auto_position = 1, source_connect_retry = 1, source_retry_count = 86400; START REPLICA"
-            ),
-        };
-        query(&server, &follow)?;
+        follow(&server, primary)?;
         Ok(Self { server })
     }
 
@@ -53,7 +42,7 @@ impl Replica {
     pub fn wait_until_caught_up(&self, primary: &Server) -> io::Result<()> {
         let has = match Flavor::of(primary) {
             Flavor::MariaDb => {
-                format!("SELECT @@gtid_slave_pos = '{}'", query(primary, "SELECT @@gtid_binlog_pos")?)
+                format!("SELECT master_gtid_wait('{}', 0) = 0", query(primary, "SELECT @@gtid_binlog_pos")?)
             }
             Flavor::MySql => {
                 format!(
@@ -91,6 +80,58 @@ impl Replica {
     pub fn promote(&self) -> io::Result<()> {
         query(&self.server, "STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only = off").map(drop)
     }
+
+    /// Makes a planned switchover. Afterwards `primary` is the former replica, and this is the former primary.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either server does not respond, or on timeout.
+    pub fn switch_with(&mut self, primary: &mut Server) -> io::Result<()> {
+        query(primary, "SET GLOBAL read_only = on")?;
+        self.wait_until_caught_up(primary)?;
+        self.promote()?;
+        std::mem::swap(&mut self.server, primary);
+        if Flavor::of(primary) == Flavor::MariaDb {
+            query(&self.server, "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos")?;
+        }
+        follow(&self.server, primary)
+    }
+
+    /// Returns whether the replica has committed a transaction that `primary` lacks.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either server does not respond.
+    pub fn has_diverged_from(&self, primary: &Server) -> io::Result<bool> {
+        if Flavor::of(primary) == Flavor::MySql {
+            let own = query(&self.server, "SELECT @@gtid_executed")?;
+            return Ok(query(primary, &format!("SELECT gtid_subset('{own}', @@gtid_executed)"))? != "1");
+        }
+        // The state lists the last transaction that each server has originated.
+        let own_id = format!("-{}-", query(&self.server, "SELECT @@server_id")?);
+        let last_own = |server| {
+            let state = query(server, "SELECT @@gtid_binlog_state")?;
+            io::Result::Ok(state.split(',').find(|gtid| gtid.contains(&own_id)).map(str::to_owned))
+        };
+        Ok(last_own(&self.server)? != last_own(primary)?)
+    }
+}
+
+/// Makes `server` replicate from `primary`.
+fn follow(server: &Server, primary: &Server) -> io::Result<()> {
+    let ip = primary.address().ip();
+    let port = primary.address().port();
+    let sql = match Flavor::of(server) {
+        Flavor::MariaDb => format!(
+            "CHANGE MASTER TO master_host = '{ip}', master_port = {port}, master_user = 'replica', \
+                 master_use_gtid = slave_pos, master_connect_retry = 1; START REPLICA"
+        ),
+        Flavor::MySql => format!(
+            "CHANGE REPLICATION SOURCE TO source_host = '{ip}', source_port = {port}, source_user = 'replica', \
+                 source_auto_position = 1, source_connect_retry = 1, source_retry_count = 86400; START REPLICA"
+        ),
+    };
+    query(server, &sql).map(drop)
 }
 
 #[cfg(test)]

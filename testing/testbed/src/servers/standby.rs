@@ -4,6 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use rustix::process::Signal;
+
 use super::net::Host;
 use super::postgres::{Postgres, query};
 use super::raw_client::stdout_of;
@@ -73,6 +75,39 @@ impl Standby {
     pub fn promote(&self) -> io::Result<()> {
         query(&self.server, "SELECT pg_promote(false)")?;
         until("the standby is promoted", || Ok(query(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
+    }
+
+    /// Makes a planned switchover: shuts `primary` down, promotes the standby, and restarts the other as its standby.
+    /// Afterwards `primary` is the former standby, and this is the former primary.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either server does not respond, or on timeout.
+    pub fn switch_with(&mut self, primary: &mut Server) -> io::Result<()> {
+        query(primary, &format!("ALTER SYSTEM SET {}", follows(self.server.address())[0]))?;
+        // A clean shutdown sends the rest of the log to the standby.
+        primary.stop(Signal::INT)?;
+        self.promote()?;
+        std::mem::swap(&mut self.server, primary);
+        std::fs::write(self.server.folder().join("data/standby.signal"), "")?;
+        self.server.restart().map_err(io::Error::other)
+    }
+
+    /// Like [`switch_with`](Self::switch_with), but `primary` is only made read-only. It keeps its sessions and follows nobody.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either server does not respond, or on timeout.
+    pub fn take_over_from_read_only(&mut self, primary: &mut Server) -> io::Result<()> {
+        query(primary, "ALTER SYSTEM SET default_transaction_read_only = on")?;
+        query(primary, "SELECT pg_reload_conf()")?;
+        let is_quiet = "SELECT current_setting('transaction_read_only') = 'on' AND count(backend_xid) = 0 \
+                        FROM pg_stat_activity";
+        until("the primary has stopped writing", || Ok(query(primary, is_quiet)? == "t"))?;
+        self.wait_until_caught_up(primary)?;
+        self.promote()?;
+        std::mem::swap(&mut self.server, primary);
+        Ok(())
     }
 
     fn configure(&self, sql: &str) -> io::Result<()> {
