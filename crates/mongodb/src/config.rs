@@ -9,6 +9,8 @@ use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::conn::Handshake;
+
 /// The default database, and the default collection.
 const DEFAULT_NAME: &str = "leasehold";
 pub(crate) const DEFAULT_PORT: u16 = 27017;
@@ -48,6 +50,8 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     /// How long a request to a slow server may take. It is zero if the URL has a timeout.
     pub(crate) patience: Duration,
+    /// All connections of the store share it.
+    pub(crate) handshake: Handshake,
     /// The name of the store in error messages.
     pub(crate) label: String,
 }
@@ -125,7 +129,16 @@ impl Settings {
         } else {
             Profile::new(Timing::StoreClock).patience
         };
-        Ok(Self { connection, password, database, collection, timeout: url.timeout()?, patience, label })
+        Ok(Self {
+            connection,
+            password,
+            database,
+            collection,
+            timeout: url.timeout()?,
+            patience,
+            handshake: Handshake::default(),
+            label,
+        })
     }
 }
 

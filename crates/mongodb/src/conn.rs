@@ -2,6 +2,7 @@
 
 mod dialer;
 mod heartbeats;
+mod slow_start;
 mod tls;
 
 use std::collections::HashSet;
@@ -16,6 +17,7 @@ use mongodb::{Client, Collection};
 use self::dialer::{Dialer, Session};
 use self::heartbeats::Heartbeats;
 pub(crate) use self::heartbeats::Router;
+pub(crate) use self::slow_start::{Handshake, SlowStart};
 use crate::config::Settings;
 use crate::error::classify;
 

@@ -34,7 +34,9 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 ///
 /// As [`open`].
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
-    Ok(Adapter::with_clock(store::MongoDb(config::Settings::parse(url)?), clock))
+    let settings = config::Settings::parse(url)?;
+    let handshake = settings.handshake.clone();
+    Ok(conn::SlowStart { store: Adapter::with_clock(store::MongoDb(settings), clock), handshake })
 }
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.

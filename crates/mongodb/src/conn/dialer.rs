@@ -101,7 +101,7 @@ impl Dialer {
         if let (Some(Tls::Enabled(tls)), Some(roots)) = (&mut options.tls, &roots) {
             tls.ca_file_path = Some(roots.path().to_owned());
         }
-        let heartbeats = Heartbeats::of(&mut options);
+        let heartbeats = Heartbeats::of(&mut options, &self.settings);
         let client =
             Client::with_options(options).map_err(|error| classify(&error, &self.settings.database))?;
         Ok((client, heartbeats))

@@ -15,6 +15,7 @@ use mongodb::event::sdam::{SdamEvent, ServerHeartbeatSucceededEvent, TopologyDes
 use mongodb::options::{ClientOptions, ServerAddress};
 use tokio::sync::watch;
 
+use crate::config::Settings;
 use crate::error;
 
 /// A router of a sharded cluster, at its last response.
@@ -52,12 +53,17 @@ pub(super) struct Heartbeats {
 
 impl Heartbeats {
     /// Subscribes to the heartbeats of the client that will be made from `options`.
-    pub(super) fn of(options: &mut ClientOptions) -> Self {
+    pub(super) fn of(options: &mut ClientOptions, settings: &Settings) -> Self {
+        // A timeout in the URL is not extended.
+        let handshake = (!settings.patience.is_zero()).then(|| settings.handshake.clone());
         let state = Arc::new(watch::Sender::new(State::default()));
         let (sender, set) = (state.clone(), options.repl_set_name.clone());
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
             let (address, seen) = match event {
                 SdamEvent::ServerHeartbeatSucceeded(event) => {
+                    if let Some(handshake) = handshake.as_ref().filter(|_| is_greeting_of_primary(&event)) {
+                        handshake.record(event.duration);
+                    }
                     let router = router(&event).filter(|_| set.is_none());
                     let seen = router.map_or_else(|| judge(&event.reply, set.as_deref()), Seen::Router);
                     (event.server_address, seen)
@@ -135,6 +141,12 @@ impl Heartbeats {
             _ = changes.changed().await;
         }
     }
+}
+
+/// Returns whether a server that takes writes has responded as soon as it could. Later heartbeats wait for a change.
+fn is_greeting_of_primary(event: &ServerHeartbeatSucceededEvent) -> bool {
+    let says = |field: &str| event.reply.get_bool(field).is_ok_and(|is| is);
+    !event.awaited && (says("isWritablePrimary") || says("ismaster"))
 }
 
 fn router(event: &ServerHeartbeatSucceededEvent) -> Option<Router> {
