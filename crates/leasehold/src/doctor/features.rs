@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    Check, ClaimId, Error, Ledger, LockModeSupport, LockName, Marker, MarkerKind, Op, Record, RecordId,
-    RecordKind, Result, StoreError, StoreErrorKind,
+    Check, ClaimId, Error, ErrorDetail, Ledger, LockModeSupport, LockName, Marker, MarkerKind, Op, Record,
+    RecordId, RecordKind, Result, StoreError, StoreErrorKind,
 };
 
 use super::{PROBE_NAME, millis};
@@ -93,26 +93,36 @@ async fn try_ledger(engine: &Engine, name: &LockName, pauses: &LockName, key: St
         age,
     };
     let record = RecordText::event("doctor").record(RecordKind::Event, name.clone(), by);
-    [
-        check(
-            "markers",
-            "wrote, read and removed a marker",
-            try_marker(engine, ledger, &marker, pauses).await,
-        ),
-        check("records", "wrote and read a history record", try_record(engine, ledger, &record).await),
-    ]
+    let markers = match try_marker(engine, ledger, &marker, pauses).await {
+        Ok(true) => Check::ok("markers", "wrote, read and removed a marker"),
+        Ok(false) => Check::ok("markers", "wrote and read a marker; forget and resume need every node"),
+        Err(error) => Check::failed_by("markers", &error),
+    };
+    [markers, check("records", "wrote and read a history record", try_record(engine, ledger, &record).await)]
 }
 
-async fn try_marker(engine: &Engine, ledger: &dyn Ledger, marker: &Marker, pauses: &LockName) -> Result<()> {
+/// Returns whether the marker was removed from all of the store's nodes. If not, it soon expires.
+async fn try_marker(
+    engine: &Engine,
+    ledger: &dyn Ledger,
+    marker: &Marker,
+    pauses: &LockName,
+) -> Result<bool> {
     let Marker { kind, name, key, .. } = marker;
     request(engine, pauses, || ledger.marks(MarkerKind::Pause, pauses)).await?;
     request(engine, name, || ledger.mark(marker)).await?;
     let found = request(engine, name, || ledger.marks(*kind, name)).await;
-    let removed = request(engine, name, || ledger.unmark(*kind, name, key)).await;
+    let remove = || async move {
+        match ledger.unmark(*kind, name, key).await {
+            Err(error) if error.detail() == Some(&ErrorDetail::MissedNodes) => Ok(false),
+            removed => removed.map(|_| true),
+        }
+    };
+    let removed = request(engine, name, remove).await;
     if !found?.iter().any(|found| found.key == *key) {
         return Err(not_kept(engine, name, "marker"));
     }
-    removed.map(drop)
+    removed
 }
 
 async fn try_record(engine: &Engine, ledger: &dyn Ledger, record: &Record) -> Result<()> {

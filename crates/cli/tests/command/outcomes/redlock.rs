@@ -55,8 +55,10 @@ fn doctor_warns_about_a_dead_node() {
     let line = doctor.stdout.lines().find(|line| line.starts_with("warn  nodes "));
     assert!(line.is_some_and(|line| line.contains(&dead)), "{doctor:?}");
     assert!(!doctor.stdout.contains("CONFIG is disabled"), "{doctor:?}");
-    // `forget` and `resume` need every node.
-    assert!(doctor.code == Some(1) && doctor.stdout.contains("\nFAIL  markers "), "{doctor:?}");
+    assert!(
+        doctor.code == Some(0) && doctor.stdout.contains("forget and resume need every node"),
+        "{doctor:?}"
+    );
 }
 
 #[test]

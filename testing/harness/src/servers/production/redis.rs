@@ -118,12 +118,12 @@ impl Deployment for Sentinel {
     fn behind_proxies(&self) -> io::Result<(Vec<Proxy>, Vec<SocketAddr>)> {
         let master = Proxy::start(self.0.servers[0].address(), 0)?;
         let (ip, port) = (master.address().ip().to_string(), master.address().port().to_string());
-        // Remove it everywhere first, or a sentinel would learn the old address from the others. The quorum cannot
-        // be reached, because the sentinels' own connections go silent too.
+        // Remove it everywhere first, or a sentinel would learn the old address from the others. The sentinels'
+        // own connections go silent too, which must not start a failover.
         for command in [
             &["SENTINEL", "REMOVE", NAME][..],
-            &["SENTINEL", "MONITOR", NAME, &ip, &port, "9"],
-            &["SENTINEL", "SET", NAME, "auth-pass", redis::PASSWORD],
+            &["SENTINEL", "MONITOR", NAME, &ip, &port, "2"],
+            &["SENTINEL", "SET", NAME, "auth-pass", redis::PASSWORD, "down-after-milliseconds", "600000"],
         ] {
             self.0.sentinels.iter().try_for_each(|sentinel| ok(sentinel, command))?;
         }
