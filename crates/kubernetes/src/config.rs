@@ -1,5 +1,6 @@
 //! Parses a store URL, and finds the cluster and its credentials.
 
+pub(crate) mod pace;
 pub(crate) mod plugin;
 
 use std::io;
@@ -13,6 +14,7 @@ use kube::config::{Kubeconfig, KubeconfigError};
 use leasehold_adapter::{Failure, Result, Timing};
 use leasehold_core::{Code, Endpoint, Scheme, StoreErrorKind, StoreUrl, UrlError};
 
+use self::pace::Pace;
 use self::plugin::PluginSlot;
 
 const EXAMPLE: &str =
@@ -29,6 +31,7 @@ pub(crate) struct Settings {
     pub(crate) is_timeout_explicit: bool,
     pub(crate) timing: Timing,
     pub(crate) plugin: PluginSlot,
+    pub(crate) pace: Arc<Pace>,
     /// Whether a connection of this client has asked if the namespace exists, and has not been told that it does not.
     pub(crate) is_namespace_checked: Arc<AtomicBool>,
 }
@@ -67,6 +70,7 @@ impl Settings {
             is_timeout_explicit: option("timeout").is_some(),
             timing,
             plugin: PluginSlot::default(),
+            pace: Arc::default(),
             is_namespace_checked: Arc::default(),
         })
     }

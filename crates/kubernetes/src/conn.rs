@@ -1,6 +1,6 @@
 //! Requests to the API server: JSON, the server's time, and backoff when it limits them.
 
-mod login_wait;
+mod patient;
 mod token_file;
 mod transport;
 
@@ -17,9 +17,10 @@ use leasehold_core::{Backoff, BootTime, Clock, ServerTime, StoreErrorKind};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
-pub(crate) use self::login_wait::LoginWait;
+pub(crate) use self::patient::Patient;
 use self::transport::Transport;
 use crate::config::Settings;
+use crate::config::pace::Pace;
 use crate::error;
 
 /// The pause after a 429 is its `Retry-After`, within limits that leave a lease time for its renewal.
@@ -33,6 +34,7 @@ pub(crate) struct Api {
     pub(crate) is_verified: bool,
     clock: Clock,
     timeout: Duration,
+    pace: Arc<Pace>,
     /// When the next request may be sent, and the number of 429s in a row.
     pause: Mutex<(BootTime, u32)>,
     is_namespace_checked: Arc<AtomicBool>,
@@ -65,6 +67,7 @@ impl Api {
             is_verified,
             clock: clock.clone(),
             timeout: settings.timeout,
+            pace: settings.pace.clone(),
             pause: Mutex::default(),
             is_namespace_checked: settings.is_namespace_checked.clone(),
             namespace_check: OnceCell::new(),
@@ -150,7 +153,13 @@ impl Api {
     }
 
     async fn exchange(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Reply> {
-        self.receive(self.clock.now(), self.send(method, path, body).await?).await
+        let sent = self.clock.now();
+        let reply = self.receive(sent, self.send(method, path, body).await?).await?;
+        // A server that is slow to fail is down.
+        if !reply.code.is_server_error() && reply.code != StatusCode::TOO_MANY_REQUESTS {
+            self.pace.record(sent, self.clock.now());
+        }
+        Ok(reply)
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response<Body>> {

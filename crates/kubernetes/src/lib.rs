@@ -1,7 +1,8 @@
 //! The Leasehold store for Kubernetes, on `coordination.k8s.io` Leases.
 //!
-//! The API server expires nothing, so a client takes over a lock only after it has seen the Lease unrenewed for its whole
-//! duration. A lock whose name is a valid object name is the Lease of that name, and excludes client-go's leader election.
+//! The API server expires nothing, so a client takes over a lock after it has seen the Lease unrenewed for its whole
+//! duration, or once the Lease is long over by all clocks. A lock whose name is a valid object name is the Lease of that
+//! name, and excludes client-go's leader election.
 //! `docs/stores/kubernetes.md` has the URL, the permissions and the limits.
 //!
 //! # What this crate does not do
@@ -22,7 +23,7 @@ use leasehold_adapter::Adapter;
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 use self::config::Settings;
-use self::conn::LoginWait;
+use self::conn::Patient;
 
 /// Creates a store from a URL, `kubernetes://NAMESPACE`. It reads its credentials and connects at the first request.
 ///
@@ -44,8 +45,9 @@ pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
 
 fn with_settings(settings: Settings, clock: Clock) -> impl Store + use<> {
     let plugin = settings.plugin.clone();
-    let store = Adapter::with_clock(store::Kubernetes { settings, clock: clock.clone() }, clock);
-    LoginWait { store, plugin }
+    let pace = settings.pace.clone();
+    let store = Adapter::with_clock(store::Kubernetes { settings, clock: clock.clone() }, clock.clone());
+    Patient { store, plugin, pace, clock }
 }
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.

@@ -4,4 +4,6 @@ use leasehold_harness::servers::production::kubernetes::Kubernetes;
 
 use super::{cases, or_skip};
 
-store!(api_server: Kubernetes::start());
+store!(api_server: Kubernetes::start();
+    Kubernetes::start() => slow_server, slow_reconnect, slow_login, refused_login_behind_dead_address, full_store;
+);

@@ -1,25 +1,30 @@
-//! Keeps the wait for a login plug-in out of the client's timeout, so that it is never taken for an outage.
+//! Extends the client's timeout for a login plug-in and for a slow server, so that neither is taken for an outage.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, Op, Store};
+use leasehold_core::{Clock, Error, LockName, Op, Store};
 
+use crate::config::pace::Pace;
 use crate::config::plugin::PluginSlot;
 
-/// A store whose requests may have to wait for a login plug-in.
-pub(crate) struct LoginWait<S> {
+/// A store that tells the engine how much longer its calls may take.
+pub(crate) struct Patient<S> {
     pub(crate) store: S,
     pub(crate) plugin: PluginSlot,
+    pub(crate) pace: Arc<Pace>,
+    pub(crate) clock: Clock,
 }
 
-impl<S: Store> leasehold_core::wrapper::Wrapper for LoginWait<S> {
+impl<S: Store> leasehold_core::wrapper::Wrapper for Patient<S> {
     fn inner(&self) -> &dyn Store {
         &self.store
     }
 
     fn extra_time(&self) -> Duration {
-        self.plugin.get().map_or(Duration::ZERO, |plugin| plugin.extra_time()).max(self.store.extra_time())
+        let for_login = self.plugin.get().map_or(Duration::ZERO, |plugin| plugin.extra_time());
+        for_login + self.pace.extra_time(self.clock.now()).max(self.store.extra_time())
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
@@ -31,13 +36,13 @@ impl<S: Store> leasehold_core::wrapper::Wrapper for LoginWait<S> {
     }
 }
 
-impl<S: Store> fmt::Display for LoginWait<S> {
+impl<S: Store> fmt::Display for Patient<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.store, f)
     }
 }
 
-impl<S: Store> fmt::Debug for LoginWait<S> {
+impl<S: Store> fmt::Debug for Patient<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.store, f)
     }
