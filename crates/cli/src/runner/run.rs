@@ -6,6 +6,7 @@ mod command;
 mod environment;
 mod errors;
 pub(crate) mod outer_lease;
+mod partial_outage;
 mod with_lease;
 
 use std::cell::{Cell, RefCell};
@@ -209,6 +210,8 @@ impl Run<'_> {
         match may_run {
             Ok(true) => {}
             Ok(false) => return Some(Ok(exit::OK)),
+            // The checks are repeated under the lock.
+            Err(error) if Box::pin(self.can_lock_despite(client, &error)).await => {}
             Err(error) => return Some(self.on_store_error(&error, signals).await),
         }
         let gives_up = match plan.wait {
@@ -238,7 +241,9 @@ impl Run<'_> {
                 failure.rows.extend(ended.flatten().map(|text| ("note", text)));
                 Err(failure)
             }
-            wait::WaitResult::Refused(error) => self.on_store_error(&error, signals).await,
+            wait::WaitResult::Refused(error) => {
+                Box::pin(self.on_failed_acquire(client, &error, signals)).await
+            }
         })
     }
 

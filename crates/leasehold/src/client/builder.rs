@@ -92,6 +92,9 @@ impl Builder {
     /// Makes [fail-open](crate::Lock::fail_open) and [fallback](crate::Lock::or_else) locks skip the store once one of
     /// them has found it unreachable, so that they do not each wait for the [timeout](Self::timeout).
     ///
+    /// They skip only the name that has failed, unless reads of other names go unanswered too. So while one shard of
+    /// a cluster is down, the locks of the others still exclude.
+    ///
     /// One of them tries the store again `interval` after the last failure. Any claim, renewal or release that the
     /// store answers ends the skipping. So work may run without its lock for up to `interval` after the store is
     /// back. Other locks are not affected.

@@ -1,8 +1,12 @@
 //! Fail-open and fallback locks, for when the store is unreachable. By default a lock fails closed. The
 //! return type tells the caller which path was taken.
 
+mod probe;
+
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use leasehold_core::{Busy, Error, LockName, Result, StoreErrorKind, fault};
 
 use crate::lease::Lease;
@@ -141,10 +145,16 @@ async fn guarded(lock: &Lock, acquire: impl Future<Output = Result<Lease>>) -> R
     client.check_fork()?;
     client.shared.queues.check_open()?;
     lock.options(false)?;
-    breaker.admit(client.clock().now())?;
-    let result = acquire.await;
+    let name = lock.full_name()?;
+    breaker.admit(name, client.clock().now())?;
+    let mut unanswered = None;
+    let result =
+        match select(pin!(acquire), pin!(probe::beside(name, client, breaker, &mut unanswered))).await {
+            Either::Left((result, _)) => result,
+            Either::Right((never, _)) => match never {},
+        };
     match &result {
-        Err(error) if is_unreachable(error) => breaker.open(error, client.clock().now()),
+        Err(error) if is_unreachable(error) => breaker.open(name, unanswered, error, client.clock().now()),
         // The store is there and refuses, as after a change of password. That never fails open.
         Err(Error::Store(_)) => breaker.close(),
         _ => {}

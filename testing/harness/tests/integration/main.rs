@@ -12,6 +12,7 @@ mod every_store;
 mod faults;
 mod hard_conditions;
 mod host_faults;
+mod hung_shard;
 mod interop;
 mod net;
 mod partitions;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::sim::Sim;
-use leasehold::{Error, FallbackLease, Held, Leasehold};
+use leasehold::sim::{InjectedFault, Sim};
+use leasehold::{Error, FallbackLease, Held, Leasehold, Op};
 
 use crate::engine::common::{queued, timed};
 
@@ -91,4 +91,26 @@ async fn an_open_breaker_hides_no_mistake() {
     assert!(client.lock("x").note("two\nlines").fail_open().acquire().await.is_err());
     timed(&sim, client.clone().close()).await.0.unwrap();
     assert!(matches!(client.lock("x").fail_open().acquire().await, Err(Error::Config(_))));
+}
+
+#[tokio::test]
+async fn new_names_skip_a_store_that_answers_for_none() {
+    let sim = Sim::new();
+    let client = after_a_failure(&sim).await;
+    let (held, took) = timed(&sim, client.lock("new").fail_open().acquire()).await;
+    assert!(matches!(held, Ok(Held::Open(_))) && took.is_zero(), "{held:?} after {took:?}");
+}
+
+#[tokio::test]
+async fn only_the_failed_name_skips_a_store_that_answers_for_others() {
+    let sim = Sim::new();
+    let client = sim.host_with("a", |builder| builder.timeout(TIMEOUT).circuit_breaker(INTERVAL));
+    let _held = sim.host("b").lock("y").acquire().await.unwrap();
+    sim.faults(&client).always(Op::Claim, InjectedFault::Silent);
+    sim.faults(&client).always(Op::Release, InjectedFault::Silent);
+    assert_eq!(acquire(&sim, &client).await, (false, true));
+    sim.faults(&client).next(Op::Claim, InjectedFault::Silent, 0);
+    assert_eq!(acquire(&sim, &client).await, (false, false));
+    let other = timed(&sim, client.lock("y").fail_open().attempt()).await.0;
+    assert!(matches!(other, Err(Error::Busy(_))), "{other:?}");
 }
