@@ -113,7 +113,10 @@ impl Drop for ExportGuard {
     fn drop(&mut self) {
         let late = self.provider.shutdown_with_timeout(SHUTDOWN_TIMEOUT).is_err();
         if late || self.failed.load(Ordering::Relaxed) {
-            self.printer.debug("traces were lost: the collector rejected them or did not respond in time");
+            self.printer.warn(
+                "traces were lost: the collector rejected them or did not respond in time; \
+                 OTEL_EXPORTER_OTLP_ENDPOINT must name its gRPC port, usually 4317 and not 4318",
+            );
         }
     }
 }

@@ -102,18 +102,26 @@ fn run_span_links_the_caller_and_the_command() {
 }
 
 #[test]
-fn unreachable_or_silent_collector_is_harmless() {
+fn collector_that_takes_no_traces_causes_only_a_warning() {
     let env = TestEnv::sqlite();
     // A collector that accepts connections and never responds.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    for address in [silent.local_addr().unwrap(), closed] {
-        for (flag, warns) in [("-q", false), ("-v", true)] {
-            let mut run = env.leasehold([flag, "run", "demo", "--", "true"]);
+    // A collector's port 4318 speaks HTTP/1.1.
+    let http = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let addresses = [silent.local_addr().unwrap(), closed, http.local_addr().unwrap()];
+    std::thread::spawn(move || {
+        for mut socket in http.incoming().flatten() {
+            drop(std::io::Write::write_all(&mut socket, b"HTTP/1.1 400 Bad Request\r\n\r\n"));
+        }
+    });
+    for address in addresses {
+        for (flag, warns) in [("-q", false), ("--ttl=30s", true)] {
+            let mut run = env.leasehold(["run", "demo", flag, "--", "true"]);
             run.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("http://{address}"));
             let (output, took) = timed(|| run.output().unwrap());
             assert_eq!(code(output.status), 0, "{output:?}");
-            assert_eq!(stderr(&output).contains("leasehold: traces were lost: "), warns, "{output:?}");
+            assert_eq!(stderr(&output).contains("warning: traces were lost: "), warns, "{output:?}");
             assert!(took < MAX_DELAY, "{address}: {took:?}");
         }
     }
