@@ -16,11 +16,14 @@ use crate::runner::report::Skipped;
 
 /// How often an overdue request checks whether the store has been found down.
 const OUTAGE_POLL: Duration = Duration::from_millis(50);
+/// The part of the timeout that is left for closing the client, which tries a release for another 1.25 s.
+const CLOSING: Duration = Duration::from_millis(1500);
 
 impl Run<'_> {
-    /// The end of the shared timeout, which starts with the first call.
-    fn cleanup_deadline(&self) -> BootTime {
-        let fresh = || self.clock.now().after(self.plan.store.timeout.value);
+    /// Returns when the requests are given up. The shared timeout starts with the first call.
+    pub(super) fn cleanup_deadline(&self) -> BootTime {
+        let timeout = self.plan.store.timeout.value;
+        let fresh = || self.clock.now().after(timeout - CLOSING.min(timeout / 2));
         let deadline = self.cleanup_deadline.get().unwrap_or_else(fresh);
         self.cleanup_deadline.set(Some(deadline));
         deadline

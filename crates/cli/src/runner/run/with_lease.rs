@@ -97,6 +97,8 @@ impl Run<'_> {
                 CommandResult::Ended { lease_check, ended, lease } => (lease_check, ended, lease),
                 CommandResult::Signalled(signal) => return Ok(exit::signalled(signal)),
             };
+        // The shared timeout counts from here, so the retries of a marker use it up.
+        self.cleanup_deadline();
         let ran = self.clock.now().since(started);
         let code = ended.code();
         printer.debug(format_args!("the command exited with {code} after {}", humanize(ran)));
@@ -121,7 +123,7 @@ impl Run<'_> {
             };
             return Err(self.stopped_failure(&reason, token, ran, (took, left), ended.was_killed()));
         }
-        // The marker is retried for up to one TTL, outside the shared timeout. It warns by itself when interrupted.
+        // The marker is retried for up to one TTL, beyond the shared timeout. It warns by itself when interrupted.
         let interrupted = async {
             signals.next_termination().await;
             // The signal may be the one that ended the command, so the write under way gets to finish.

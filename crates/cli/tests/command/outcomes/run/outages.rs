@@ -91,6 +91,21 @@ fn everything_after_the_command_shares_one_timeout_on_redis() {
 }
 
 #[test]
+fn a_run_ends_within_its_timeout_after_the_store_has_died_on_redis() {
+    for outage in [Mode::Refuse, Mode::Freeze] {
+        let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+        let run = fixture.spawn(&["run", "job", "--ttl", "10m", "--timeout", "5s", "-c", HOLD]);
+        wait_until("the command runs", || fixture.path("held").exists());
+        fixture.proxy().set(outage);
+        finish(&fixture);
+        let (run, took) = timed(|| run.wait());
+        assert!(run.code == Some(0) && run.stderr.contains("job may remain locked"), "{run:?}");
+        // The command notices its end a little late. Closing the client after the timeout would add a second.
+        assert!(took < Duration::from_millis(5800), "{took:?}");
+    }
+}
+
+#[test]
 fn fail_open_does_not_cover_a_refused_login_on_postgres() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
     let url = fixture.url().replace(fixture.server().login(), "nobody@");
