@@ -67,11 +67,11 @@ const ZOOKEEPER_OPTIONS: [&str; 12] = [
 ];
 
 #[rustfmt::skip]
-const MYSQL_OPTIONS: [&str; 38] = [
+const MYSQL_OPTIONS: [&str; 37] = [
     "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
     "server_name", "tls_verify", "enable_cleartext_plugin",
     // Other clients' spellings.
-    "allowCleartextPasswords", "allowPublicKeyRetrieval",
+    "allowCleartextPasswords",
     "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
     "ssl_mode", "sslmode", "sslMode", "sslaccept", "ssl", "tls", "useSSL", "requireSSL",
     "verifyServerCertificate", "ssl_disabled", "ssl_verify_cert", "ssl_verify_identity",

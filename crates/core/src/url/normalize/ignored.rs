@@ -68,7 +68,7 @@ const POSTGRES: &[&str] = &[
 #[rustfmt::skip]
 const MYSQL: &[&str] = &[
     // Connector/J
-    "allowMultiQueries", "alwaysSendSetIsolation", "autoReconnect",
+    "allowMultiQueries", "allowPublicKeyRetrieval", "alwaysSendSetIsolation", "autoReconnect",
     "autoReconnectForPools", "cacheCallableStmts", "cachePrepStmts", "cacheResultSetMetadata",
     "cacheServerConfiguration", "characterEncoding", "characterSetResults", "connectionAttributes",
     "connectionCollation", "connectionTimeZone", "createDatabaseIfNotExist", "defaultFetchSize",
@@ -105,9 +105,8 @@ const MONGODB: &[&str] = &[
     "zstdCompressionLevel",
 ];
 
-/// The SQL options that ask for a check if they are `false`. The store gets that value, so that it can warn.
-const STRICT_IF_FALSE: [(&str, &[Scheme]); 2] =
-    [("uselibpqcompat", &[Scheme::Postgres]), ("allowPublicKeyRetrieval", &[Scheme::Mysql, Scheme::Mariadb])];
+/// With `false`, node-postgres verifies the server in every `sslmode`. The store gets that value, so that it can warn.
+const LIBPQ_COMPAT: &str = "uselibpqcompat";
 
 /// Returns whether an option has no effect on this scheme, whatever its value.
 pub(super) fn is_listed(scheme: Scheme, name: &str) -> bool {
@@ -123,9 +122,8 @@ pub(super) fn is_listed(scheme: Scheme, name: &str) -> bool {
 
 /// Returns whether an option is removed with some values, which nothing else checks.
 pub(super) fn depends_on_value(scheme: Scheme, name: &str) -> bool {
-    let others = ["tlsVersions", "enabledTLSProtocols", "sslnegotiation"];
-    let mut names = STRICT_IF_FALSE.iter().map(|(name, _)| *name).chain(others);
-    scheme.is_sql() && names.any(|known| known.eq_ignore_ascii_case(name))
+    let names = ["tlsVersions", "enabledTLSProtocols", "sslnegotiation", LIBPQ_COMPAT];
+    scheme.is_sql() && names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Removes the options that have no effect on this scheme.
@@ -133,12 +131,12 @@ pub(super) fn remove(scheme: Scheme, parts: &mut Parts) {
     parts
         .options
         .retain(|(name, value)| !(is_listed(scheme, name) || scheme.is_sql() && is_harmless(name, value)));
-    for (own, _) in STRICT_IF_FALSE.iter().filter(|(_, schemes)| schemes.contains(&scheme)) {
-        let is_false = |value: &str| ["false", "no", "0"].contains(&&*unescape(value).to_ascii_lowercase());
-        let is_strict =
-            parts.options.iter().any(|(name, value)| own.eq_ignore_ascii_case(name) && is_false(value));
-        parts.options.retain(|(name, _)| !own.eq_ignore_ascii_case(name));
-        parts.options.extend(is_strict.then(|| ((*own).to_owned(), "false".to_owned())));
+    if scheme == Scheme::Postgres {
+        let is_named = |name: &str| name.eq_ignore_ascii_case(LIBPQ_COMPAT);
+        let is_off =
+            parts.options.iter().any(|(name, value)| is_named(name) && value.eq_ignore_ascii_case("false"));
+        parts.options.retain(|(name, _)| !is_named(name));
+        parts.options.extend(is_off.then(|| (LIBPQ_COMPAT.to_owned(), "false".to_owned())));
     }
 }
 

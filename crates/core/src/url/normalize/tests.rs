@@ -221,14 +221,7 @@ fn values_may_contain_separators() {
 }
 
 #[test]
-fn sql_options_that_ask_for_a_check_reach_the_store() {
-    assert_same(&[
-        ("postgres://me@h?uselibpqcompat=true", "postgres://me@h"),
-        ("mysql://me@h?allowPublicKeyRetrieval=true", "mysql://me@h"),
-    ]);
+fn an_option_that_asks_for_verification_reaches_the_store() {
+    assert_same(&[("postgres://me@h?uselibpqcompat=true", "postgres://me@h")]);
     assert_eq!(parse("postgres://me@h?useLibpqCompat=false").options["uselibpqcompat"], "false");
-    assert_eq!(
-        parse("mysql://me@h?allowpublickeyretrieval=FALSE").options["allowPublicKeyRetrieval"],
-        "false"
-    );
 }
