@@ -225,7 +225,9 @@ impl<D: Database> Pool<D> {
     fn keep(&self, connection: D::Connection, used: BootTime) {
         let mut idle = lock(&self.idle);
         if !self.normal.is_closed() && idle.len() < self.max_kept.load(Ordering::Relaxed) {
-            idle.push(Idle { connection, used, is_suspect: false });
+            // On a slow link they take turns, so that a spare one does not grow too old to use.
+            let index = if self.pace.is_slow() { 0 } else { idle.len() };
+            idle.insert(index, Idle { connection, used, is_suspect: false });
         }
     }
 
