@@ -21,7 +21,6 @@ use futures_util::future::BoxFuture;
 use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -401,7 +400,7 @@ async fn timed<T: 'static>(
     mut response: BoxFuture<'static, T>,
     is_response: fn(&T) -> bool,
 ) -> Option<T> {
-    let sent = Instant::now();
+    let sent = Patience::now();
     let result = within(|| patience.request(), &mut response).await;
     match &result {
         Some(result) if is_response(result) => patience.record(sent.elapsed()),

@@ -1,5 +1,7 @@
 //! Parses a store URL into settings.
 
+mod handshake;
+
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::conn::Handshake;
+pub(crate) use self::handshake::Handshake;
 
 /// The default database, and the default collection.
 const DEFAULT_NAME: &str = "leasehold";

@@ -17,7 +17,7 @@ use mongodb::{Client, Collection};
 use self::dialer::{Dialer, Session};
 use self::heartbeats::Heartbeats;
 pub(crate) use self::heartbeats::Router;
-pub(crate) use self::slow_start::{Handshake, SlowStart};
+pub(crate) use self::slow_start::SlowStart;
 use crate::config::Settings;
 use crate::error::classify;
 

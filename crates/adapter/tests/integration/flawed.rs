@@ -139,6 +139,10 @@ impl Connection for Flawed {
         Ok(Page { documents, next: None })
     }
 
+    async fn refresh(&self, key: &Key, waiter: &str) -> Result<()> {
+        self.map.refresh(key, waiter).await
+    }
+
     fn revision(version: &Version) -> Option<u64> {
         Some(version.0)
     }

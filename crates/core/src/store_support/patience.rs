@@ -62,6 +62,16 @@ impl Patience {
         Self { timeout: self.timeout, adapts: self.adapts, recent: Mutex::default() }
     }
 
+    /// Returns the time of the runtime's timers, by which requests are timed.
+    #[must_use]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it decides no lease, and a suspend is not a slow response"
+    )]
+    pub fn now() -> Instant {
+        Instant::now()
+    }
+
     /// Returns the timeout on a fast link.
     #[must_use]
     pub fn timeout(&self) -> Duration {
@@ -78,7 +88,7 @@ impl Patience {
     pub fn record(&self, took: Duration) {
         if self.adapts {
             let mut recent = self.recent();
-            *recent = Recent { took: [took, recent.took[0]], received: Some(Instant::now()) };
+            *recent = Recent { took: [took, recent.took[0]], received: Some(Self::now()) };
         }
     }
 
@@ -130,7 +140,7 @@ impl Patience {
 
 /// Awaits `work` for at most `limit`, which may change meanwhile. Returns `None` if that has passed.
 pub async fn within<T>(limit: impl Fn() -> Duration, work: impl Future<Output = T>) -> Option<T> {
-    let started = Instant::now();
+    let started = Patience::now();
     let mut work = pin!(work);
     let mut left = limit();
     loop {
@@ -171,7 +181,7 @@ mod tests {
             sleep(DEFAULT).await;
             within(|| patience.request(), slow_response()).await
         };
-        let ((), retried) = tokio::join!(patience.record_late(Instant::now(), slow_response()), retry);
+        let ((), retried) = tokio::join!(patience.record_late(Patience::now(), slow_response()), retry);
         assert_eq!(retried, Some(true));
         assert_eq!(patience.extra_time(), MAX_EXTRA);
     }
@@ -179,11 +189,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_extends_nothing() {
         let patience = patience("etcd://e1");
-        patience.record_late(Instant::now(), pending()).await;
+        patience.record_late(Patience::now(), pending()).await;
         assert_eq!(patience.request(), DEFAULT);
 
         patience.record(Duration::from_secs(60));
-        let started = Instant::now();
+        let started = Patience::now();
         assert_eq!(within(|| patience.opening(), pending::<()>()).await, None);
         assert_eq!(started.elapsed(), 3 * RECHECK);
         assert_eq!(patience.request(), 3 * DEFAULT);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use leasehold_core::Secret;
 use leasehold_core::store_support::Patience;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 
@@ -118,7 +117,7 @@ async fn log_in(
         let password = password.as_ref().map_or("", Secret::expose).to_owned();
         let mut request = tonic::Request::new(AuthenticateRequest { name, password });
         leaderless.apply(request.metadata_mut());
-        let sent = Instant::now();
+        let sent = Patience::now();
         let response = AuthClient::new(channel).authenticate(request).await;
         if is_response(&response) {
             patience.record(sent.elapsed());

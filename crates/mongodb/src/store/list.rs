@@ -5,27 +5,40 @@ use std::time::Duration;
 use leasehold_adapter::{Kind, Page, Query, Read, Result};
 use mongodb::IndexModel;
 use mongodb::bson::{DateTime, Document, doc};
-use mongodb::options::{IndexOptions, ReadConcern};
+use mongodb::options::{Hint, IndexOptions, ReadConcern};
 
 use super::{PAGE_SIZE, id, parse, time};
 use crate::conn::Server;
 
 /// How long a listing waits for its indexes. Those of a large collection take longer, and are built meanwhile.
 const INDEX_WAIT: Duration = Duration::from_millis(300);
+/// The most documents that one request examines if it has no index of their times.
+const WINDOW: i64 = 2000;
+
+/// The order of a listing. Each keeps the work of one request small.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Ids,
+    /// The newest first, by the index. A position is a time and an id.
+    Times,
+    /// Stands in for `Times` without the index, because higher names tend to be newer.
+    IdsBackwards,
+}
 
 impl Server {
     pub(super) async fn page(&self, query: &Query) -> Result<Page<i64>> {
         if query.only_active || query.newest_first {
             self.index.get_or_init(|| self.create_indexes()).await;
         }
-        let order = if query.newest_first {
-            doc! {"written": -1, "_id": -1}
-        } else {
-            doc! {"_id": 1}
-        };
+        let order = self.order_for(query).await;
+        let mut conditions = vec![doc! {"_id": range(query.kind, &query.prefix)}];
+        conditions.extend(query.from.as_deref().and_then(|from| after(query, order, from)));
+        let end = if order == Order::IdsBackwards { self.end_of_window(&conditions).await? } else { None };
+        conditions.extend(end.as_deref().map(|end| doc! {"_id": {"$gte": end}}));
+        conditions.extend(filters(query));
         let pipeline = vec![
-            doc! {"$match": filter(query)},
-            doc! {"$sort": order},
+            doc! {"$match": {"$and": conditions}},
+            doc! {"$sort": order.keys()},
             doc! {"$limit": PAGE_SIZE as i64},
             doc! {"$addFields": {"now": "$$NOW"}},
         ];
@@ -41,8 +54,34 @@ impl Server {
                 },
             ))
         };
-        let next = found.get(PAGE_SIZE - 1).and_then(|last| position(query, last));
+        let next = found.get(PAGE_SIZE - 1).and_then(|last| position(order, last)).or(end);
         Ok(Page { documents: found.iter().filter_map(read).collect(), next })
+    }
+
+    async fn order_for(&self, query: &Query) -> Order {
+        let is_indexed = match &query.from {
+            _ if !query.newest_first => return Order::Ids,
+            Some(from) => !from.starts_with(query.kind.as_str()),
+            // A hint fails unless its index is ready. Any other failure also hits the next request.
+            None => {
+                let any = self.collection.find_one(doc! {"_id": range(Kind::History, "")});
+                any.hint(Hint::Keys(Order::Times.keys())).projection(doc! {"_id": 1}).await.is_ok()
+            }
+        };
+        if is_indexed { Order::Times } else { Order::IdsBackwards }
+    }
+
+    /// Returns the lowest id of the next [`WINDOW`], unless fewer documents are left.
+    async fn end_of_window(&self, conditions: &[Document]) -> Result<Option<String>> {
+        let pipeline = vec![
+            doc! {"$match": {"$and": conditions.to_vec()}},
+            doc! {"$sort": Order::IdsBackwards.keys()},
+            doc! {"$project": {"_id": 1}},
+            doc! {"$skip": WINDOW - 1},
+            doc! {"$limit": 1},
+        ];
+        let found = self.aggregate(pipeline, ReadConcern::local()).await?;
+        Ok(found.first().and_then(|last| last.get_str("_id").ok()).map(str::to_owned))
     }
 
     /// Lets a listing skip idle locks and old history. It works without the indexes too, so a refusal is ignored.
@@ -53,11 +92,21 @@ impl Server {
         };
         let indexes = [
             index(doc! {"active": 1, "_id": 1}, doc! {"active": true}),
-            index(doc! {"written": -1, "_id": -1}, doc! {"_id": range(Kind::History, "")}),
+            index(Order::Times.keys(), doc! {"_id": range(Kind::History, "")}),
         ];
         let collection = self.collection.clone();
         let created = tokio::spawn(async move { drop(collection.create_indexes(indexes).await) });
         drop(tokio::time::timeout(INDEX_WAIT, created).await);
+    }
+}
+
+impl Order {
+    fn keys(self) -> Document {
+        match self {
+            Self::Ids => doc! {"_id": 1},
+            Self::Times => doc! {"written": -1, "_id": -1},
+            Self::IdsBackwards => doc! {"_id": -1},
+        }
     }
 }
 
@@ -67,8 +116,8 @@ fn range(kind: Kind, prefix: &str) -> Document {
     doc! {"$gte": first.as_str(), "$lt": format!("{first}{0}{0}", char::MAX)}
 }
 
-fn filter(query: &Query) -> Document {
-    let mut conditions = vec![doc! {"_id": range(query.kind, &query.prefix)}];
+fn filters(query: &Query) -> Vec<Document> {
+    let mut conditions = Vec::new();
     if query.only_active {
         conditions.push(doc! {"active": true});
     }
@@ -76,14 +125,12 @@ fn filter(query: &Query) -> Document {
         let since = DateTime::from_millis((since.as_micros() / 1000).cast_signed());
         conditions.push(doc! {"written": {"$gte": since}});
     }
-    conditions.extend(query.from.as_deref().and_then(|from| after(query, from)));
-    doc! {"$and": conditions}
+    conditions
 }
 
-/// Returns the position after a document: its id, and before that its time if the newest come first.
-fn position(query: &Query, last: &Document) -> Option<String> {
+fn position(order: Order, last: &Document) -> Option<String> {
     let id = last.get_str("_id").ok()?;
-    if query.newest_first {
+    if order == Order::Times {
         Some(format!("{} {id}", last.get_datetime("written").ok()?.timestamp_millis()))
     } else {
         Some(id.to_owned())
@@ -91,9 +138,10 @@ fn position(query: &Query, last: &Document) -> Option<String> {
 }
 
 /// Returns the condition for the documents after a position, or `None` if that is another listing's.
-fn after(query: &Query, from: &str) -> Option<Document> {
-    if !query.newest_first {
-        return from.starts_with(&id(query.kind, &query.prefix)).then(|| doc! {"_id": {"$gt": from}});
+fn after(query: &Query, order: Order, from: &str) -> Option<Document> {
+    if order != Order::Times {
+        let beyond = if order == Order::Ids { "$gt" } else { "$lt" };
+        return from.starts_with(&id(query.kind, &query.prefix)).then(|| doc! {"_id": {beyond: from}});
     }
     let (millis, id) = from.split_once(' ')?;
     let written = DateTime::from_millis(millis.parse().ok()?);

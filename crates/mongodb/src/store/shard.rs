@@ -1,7 +1,7 @@
 //! Reads the time of a shard, which also dates each write and refresh.
 //!
 //! A router evaluates `$$NOW` on its own clock, and only `$currentDate` in an update is left to the shard. So a read
-//! through a router is an update of the field `read`, which keeps the version and wakes nobody.
+//! through a router is an update of one field, which keeps the version and wakes nobody.
 
 use std::sync::PoisonError;
 
@@ -14,9 +14,11 @@ use super::{parse, time};
 use crate::conn::Server;
 use crate::error;
 
-/// The document that is updated in place of one that does not exist. No listing covers it.
-const CLOCK_ID: &str = "clock:leasehold";
-const FIELD: &str = "read";
+/// The number of documents `clock:N`, which are updated in place of one that does not exist. Updates of a single one would
+/// wait for each other. No listing covers them.
+const CLOCKS: u32 = 32;
+/// Unlike any field of another program, whose document gets it too if it has a lock's id.
+const FIELD: &str = "leaseholdRead";
 
 /// A result of the driver.
 type Reply<T> = mongodb::error::Result<T>;
@@ -52,24 +54,22 @@ impl Server {
 
     /// Returns the document if it exists, and one that has the time.
     async fn find_dated(&self, id: &str, may_be_stale: bool) -> Reply<(Option<Document>, Document)> {
-        // Another program's document is left as it is.
-        let own = doc! {"_id": id, "version": {"$type": "long"}, "text": {"$type": "string"}};
-        if let Some(mut stored) = self.date(own, false, may_be_stale).await? {
+        if let Some(mut stored) = self.date(id, false, may_be_stale).await? {
             let dated = stored.remove(FIELD).map(|now| doc! {FIELD: now}).unwrap_or_default();
             return Ok((Some(stored), dated));
         }
         // An update that changes nothing does not show that the primary is still one. The clock's does.
-        let other = self.collection.find_one(doc! {"_id": id}).max_time(self.time_limit).into_future();
-        let (other, dated) = tokio::try_join!(other, self.date_clock(may_be_stale))?;
-        Ok((other.filter(|other| parse(other).is_err()), dated))
+        Ok((None, self.date_clock(may_be_stale).await?))
     }
 
     async fn date_clock(&self, may_be_stale: bool) -> Reply<Document> {
-        self.date(doc! {"_id": CLOCK_ID}, true, may_be_stale).await.map(Option::unwrap_or_default)
+        let id = format!("clock:{}", getrandom::u32().unwrap_or_default() % CLOCKS);
+        self.date(&id, true, may_be_stale).await.map(Option::unwrap_or_default)
     }
 
-    async fn date(&self, filter: Document, creates: bool, may_be_stale: bool) -> Reply<Option<Document>> {
-        let request = self.collection.find_one_and_update(filter, doc! {"$currentDate": {FIELD: true}});
+    async fn date(&self, id: &str, creates: bool, may_be_stale: bool) -> Reply<Option<Document>> {
+        let request =
+            self.collection.find_one_and_update(doc! {"_id": id}, doc! {"$currentDate": {FIELD: true}});
         let request =
             request.upsert(creates).return_document(ReturnDocument::After).max_time(self.time_limit);
         if may_be_stale {

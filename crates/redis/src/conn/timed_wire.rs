@@ -58,7 +58,7 @@ impl AsyncWrite for TimedWire {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.owed_since.get_or_insert_with(Instant::now);
+        self.owed_since.get_or_insert_with(Patience::now);
         self.wire()?.poll_write(context, bytes)
     }
 

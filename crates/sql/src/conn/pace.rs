@@ -41,6 +41,15 @@ impl Pace {
         round_trip.record(took);
     }
 
+    /// Records a step of a login. It never lowers the estimate, because it may be half a round trip, as a greeting is.
+    fn raise_to(&self, took: Duration) {
+        let mut round_trip = lock(&self.round_trip);
+        if took > round_trip.get() {
+            *round_trip = RoundTrip::default();
+            round_trip.record(took);
+        }
+    }
+
     pub(crate) fn round_trip(&self) -> Duration {
         lock(&self.round_trip).get()
     }
@@ -103,7 +112,7 @@ impl Pace {
             let poll = login.as_mut().poll(context);
             paused = Clock::system().now();
             if took >= SLOW_ROUND_TRIP && !matches!(poll, Poll::Ready(Err(_))) {
-                self.record(took);
+                self.raise_to(took);
             }
             poll
         });

@@ -1,4 +1,5 @@
 //! A store that takes longer than the client's timeout, and says so.
+#![expect(clippy::disallowed_methods, reason = "the runtime's paused clock is the simulated time")]
 
 use std::fmt;
 use std::sync::Arc;

@@ -8,11 +8,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::Login as Password;
+use leasehold_core::store_support::{Login as Password, Patience};
 use leasehold_core::{BootTime, Clock};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::config::Login;
 use crate::conn::protocol::link::{Broken, Dialer, Link, Ticket, receive};
@@ -181,7 +181,7 @@ impl Driver {
                     if silence >= Some(limit) {
                         // The server may only be slow, which the next connection needs to know.
                         let patience = self.dialer.pace.patience.clone();
-                        let sent = Instant::now() - limit;
+                        let sent = Patience::now() - limit;
                         let answered = async move { reader.read_u8().await.is_ok() };
                         tokio::spawn(async move { patience.record_late(sent, answered).await });
                         return Err(Error::Silent.into());

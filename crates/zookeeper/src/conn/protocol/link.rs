@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leasehold_core::store_support::TlsClient;
+use leasehold_core::store_support::{Patience, TlsClient};
 use leasehold_core::{Secret, StoreErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::config::Login;
 use crate::conn::pace::Pace;
@@ -243,7 +243,7 @@ impl Dialer {
         let is_starting = self.servers[server].take_quick_try();
         let first_limit =
             if is_starting { limit.min(MIN_STARTING_WAIT.max(self.patience() / 3)) } else { limit };
-        let sent = Instant::now();
+        let sent = Patience::now();
         let response = link.exchange(&output, first_limit).await?;
         self.pace.patience.record(sent.elapsed());
         self.servers[server].set_started();

@@ -77,6 +77,16 @@ fn documents_read(set: &MongoDb, host: &Host, line: &str) -> i64 {
     count() - before
 }
 
+async fn finds_the_newest(host: &Host) {
+    let client = Leasehold::connect(&host.url).await.unwrap();
+    let newest = newest_records(&client, "order:", RecordId(0), 500).await.unwrap();
+    let names: Vec<_> = newest.iter().map(|(_, record)| record.name.to_string()).collect();
+    assert_eq!(
+        names,
+        (MONGODB_NAMES - 500..MONGODB_NAMES).map(|it| format!("order:{it}")).collect::<Vec<_>>()
+    );
+}
+
 #[tokio::test]
 async fn mongodb_reads_few_documents_and_needs_no_index() {
     let Some(set) = or_skip(MongoDb::one_member()) else { return };
@@ -88,19 +98,14 @@ async fn mongodb_reads_few_documents_and_needs_no_index() {
     let minimal = Host::new(set.url_as("minimal:secret", set.servers[0].address()));
     run_jobs(&minimal);
     seed(&set);
-    let client = Leasehold::connect(&minimal.url).await.unwrap();
-    let newest = newest_records(&client, "order:", RecordId(0), 500).await.unwrap();
-    let names: Vec<_> = newest.iter().map(|(_, record)| record.name.to_string()).collect();
-    assert_eq!(
-        names,
-        (MONGODB_NAMES - 500..MONGODB_NAMES).map(|it| format!("order:{it}")).collect::<Vec<_>>()
-    );
+    finds_the_newest(&minimal).await;
     commands_work(&minimal);
 
     let host = Host::new(set.url());
     std::fs::write(host.path("rule.toml"), RULE).unwrap();
     host.expect("leasehold list", 0, &[]);
     until("the index is built", || documents_read(&set, &host, "leasehold list --all 'x*'") < 2000);
+    finds_the_newest(&host).await;
     for (line, limit) in [
         ("leasehold jobs --check", 100),
         ("leasehold jobs --check --config rule.toml", 500),

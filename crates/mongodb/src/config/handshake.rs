@@ -1,0 +1,23 @@
+//! The part of a store's timeouts that is measured, and not set in the URL.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use leasehold_core::RoundTrip;
+
+/// How long a primary or router has last taken to greet a new connection. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Handshake(Arc<Mutex<RoundTrip>>);
+
+impl Handshake {
+    /// Replaces the duration. Handshakes are rare, so an earlier one says nothing about the present.
+    pub(crate) fn record(&self, took: Duration) {
+        let latest = RoundTrip::default();
+        latest.record(took);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = latest;
+    }
+
+    pub(crate) fn extra_time(&self) -> Duration {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extra_time()
+    }
+}
