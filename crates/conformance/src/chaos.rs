@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, Clock, Direct, Grant, Ledger, LockName, Marker, MarkerKind, MarkerOutcome,
-    OnResult, Op, Record, RecordId, Release, Result, ServerTime, Store, StoreError, StoreErrorKind,
-    Unsupported,
+    OnResult, Op, Record, RecordId, RecordPage, RecordScan, Release, Result, ServerTime, Store, StoreError,
+    StoreErrorKind, Unsupported,
 };
 
 /// A fault injected into one call.
@@ -283,6 +283,10 @@ impl Ledger for Chaos {
         self.call(Op::Ledger, async { self.inner_ledger()?.mark(mark).await }).await
     }
 
+    async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
+        self.inner_ledger()?.make_room_for(markers).await
+    }
+
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.call(Op::Ledger, async { self.inner_ledger()?.marks(kind, name).await }).await
     }
@@ -306,6 +310,14 @@ impl Ledger for Chaos {
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         self.call(Op::Ledger, async { self.inner_ledger()?.records(name, after, limit).await }).await
+    }
+
+    async fn scan_records(&self, scan: &RecordScan) -> Result<RecordPage> {
+        self.call(Op::Ledger, async { self.inner_ledger()?.scan_records(scan).await }).await
+    }
+
+    fn may_have_unlisted_jobs(&self) -> bool {
+        self.inner.ledger().is_none_or(Ledger::may_have_unlisted_jobs)
     }
 
     async fn eviction_policy(&self) -> Option<String> {

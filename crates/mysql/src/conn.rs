@@ -54,8 +54,8 @@ pub struct MySqlLink {
 pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
     let Settings { servers, timeout, connect_timeout, .. } = settings;
     if let [server] = &servers[..] {
-        return in_time(settings, server, hosts.pace(), MySqlLink::open(server, *timeout, hosts.pace()))
-            .await;
+        let opening = Box::pin(MySqlLink::open(server, *timeout, hosts.pace()));
+        return in_time(settings, server, hosts.pace(), opening).await;
     }
     let mut attempts = Vec::with_capacity(servers.len());
     for server in servers {
@@ -70,7 +70,9 @@ pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlL
 pub(crate) async fn log_in(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
     let pace = hosts.pace();
     match &settings.servers[..] {
-        [server] => in_time(settings, server, pace, MySqlLink::log_in(server, settings.timeout, pace)).await,
+        [server] => {
+            in_time(settings, server, pace, Box::pin(MySqlLink::log_in(server, settings.timeout, pace))).await
+        }
         _ => connect(settings, hosts).await,
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 const SLOW: Duration = Duration::from_millis(250);
 /// The most round trips of one call, including connecting and logging in.
 const PER_CALL: u32 = 10;
-/// Caps the extension.
-const MAX_EXTRA: Duration = Duration::from_secs(15);
+/// Caps the extension at what a call needs on the slowest supported link, whose round trip takes 2 s.
+const MAX_EXTRA: Duration = Duration::from_secs(20);
 
 /// The durations of the last three requests. The shortest counts, since the others may have waited in the server.
 #[derive(Debug, Default)]

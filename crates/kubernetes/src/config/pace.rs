@@ -48,7 +48,7 @@ mod tests {
         pace.record(at(0), at(10));
         assert_eq!(pace.extra_time(at(10)), Duration::ZERO);
         pace.record(at(1000), at(3000));
-        assert_eq!(pace.extra_time(at(6000)), Duration::from_secs(15));
+        assert_eq!(pace.extra_time(at(6000)), Duration::from_secs(20));
         assert_eq!(pace.extra_time(at(9001)), Duration::ZERO);
     }
 }

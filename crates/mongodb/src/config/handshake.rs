@@ -17,7 +17,8 @@ impl Handshake {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = latest;
     }
 
+    /// Half as much again as on other stores, because concurrent requests need a second login after the first.
     pub(crate) fn extra_time(&self) -> Duration {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extra_time()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extra_time() * 3 / 2
     }
 }

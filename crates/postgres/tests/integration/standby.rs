@@ -42,7 +42,7 @@ async fn is_unknown<T: std::fmt::Debug>(
         }
     };
     let error = tokio::select! {
-        result = soon(what, request) => result.expect_err(what),
+        result = soon(what, request) => result.err().unwrap_or_else(|| panic!("{what} has succeeded")),
         () = cancel => unreachable!("it goes on for ever"),
     };
     assert!(error.outcome_unknown() && error.to_string().contains("standby"), "{what}: {error}");

@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn one_very_slow_response_extends_only_a_default_timeout() {
-        for (options, extension) in [("", 15), ("?timeout=4s", 0)] {
+        for (options, extension) in [("", 20), ("?timeout=4s", 0)] {
             let pace = pace(options);
             pace.record(Duration::from_millis(1));
             pace.record(Duration::from_secs(2));

@@ -70,11 +70,12 @@ impl Engine {
         request: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let mut request = pin!(self.guarded(op, name, request));
-        let mut response = self.clock.within(deadline, request.as_mut()).await;
-        if response.is_none() && !self.store.extra_time().is_zero() {
-            response = self.clock.within(self.store.extra_time(), request).await;
+        if let Some(response) = self.clock.within(deadline, request.as_mut()).await {
+            return response;
         }
-        response.unwrap_or_else(|| Err(self.no_response(op, name, deadline)))
+        let extra = self.store.extra_time();
+        let response = if extra.is_zero() { None } else { self.clock.within(extra, request).await };
+        response.unwrap_or_else(|| Err(self.no_response(op, name, deadline.saturating_add(extra))))
     }
 
     /// Makes one attempt to persist a fresh claim. It is not measured, because many stores have nothing to do.

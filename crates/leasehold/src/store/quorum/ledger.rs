@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use leasehold_core::{
     Code, Doctor as _, Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record,
-    RecordId, Result, StoreError, StoreErrorKind, Sweeper, Unsupported,
+    RecordId, RecordPage, RecordScan, Result, StoreError, StoreErrorKind, Sweeper, Unsupported,
 };
 
 use super::Quorum;
@@ -30,6 +30,11 @@ impl Ledger for Quorum {
         let was_stored = own.len() >= self.majority_size();
         let oldest = others.into_iter().max_by_key(|other| other.age);
         Ok(oldest.or(own.pop().filter(|_| was_stored)).map_or(MarkerOutcome::Made, MarkerOutcome::Already))
+    }
+
+    /// A node that is full refuses locks too.
+    async fn make_room_for(&self, _markers: &[Marker]) -> Result<()> {
+        Ok(())
     }
 
     /// If the nodes have different markers for one key, returns each of them.
@@ -91,6 +96,14 @@ impl Ledger for Quorum {
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         self.unsupported_if_refused("history", self.read_records(name, after, limit).await).await
+    }
+
+    async fn scan_records(&self, scan: &RecordScan) -> Result<RecordPage> {
+        Ok(RecordPage { records: self.records(None, scan.after, scan.limit).await?, next: None })
+    }
+
+    fn may_have_unlisted_jobs(&self) -> bool {
+        true
     }
 
     async fn eviction_policy(&self) -> Option<String> {

@@ -64,7 +64,9 @@ async fn a_job_runs_after_a_crash_and_a_try_remembers() {
     host.expect("leasehold status plain", 0, &["EXPIRED"]);
     host.expect("leasehold run plain --dry-run -- true", 0, &["after waiting up to one TTL"]);
     let status: Value = serde_json::from_str(&host.run("leasehold --json status plain").1).unwrap();
-    let seconds = |field: &str| status["holders"][0][field].as_str().unwrap()[17..23].parse::<f64>().unwrap();
+    let seconds = |field: &str| {
+        status["holders"][0][field].as_str().unwrap()[17..].trim_end_matches('Z').parse::<f64>().unwrap()
+    };
     let ttl = (seconds("expires_at") - seconds("renewed_at")).rem_euclid(60.0);
     assert!((6.9..7.1).contains(&ttl), "{status}");
     assert_eq!(status["holders"][0]["late"], true);
