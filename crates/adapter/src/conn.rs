@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
-use leasehold_core::{BootTime, Clock, StoreErrorKind};
+use leasehold_core::{BootTime, Clock, RoundTrip, StoreErrorKind};
 use tokio::sync::Semaphore;
 
 use self::overdue::Probe;
@@ -20,6 +20,8 @@ pub(crate) const MAX_REQUESTS: usize = 12;
 /// The least time for connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A database that is silent for this many round trips is no longer merely slow.
+const SILENT_ROUND_TRIPS: u32 = 3;
 
 type Connecting<C> = Shared<BoxFuture<'static, Result<Arc<C>>>>;
 
@@ -69,6 +71,21 @@ impl<B: Backend> Link<B> {
     /// Returns whether the store has ever responded, or has been sent a write.
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
+    }
+
+    /// Returns how much longer a call of several requests may take. It is zero unless slow responses keep arriving.
+    pub(crate) fn extra_time(&self) -> Duration {
+        let state = self.state();
+        let Some(newest) = &state.answered else { return Duration::ZERO };
+        // The average counts too, because a database may be slow only to write.
+        let took = newest.received.since(newest.sent).max(state.round_trip);
+        let is_silent = self.clock.now().since(newest.received) > took * SILENT_ROUND_TRIPS;
+        if is_silent || self.profile.patience.is_zero() {
+            return Duration::ZERO;
+        }
+        let link = RoundTrip::default();
+        link.record(took);
+        link.extra_time()
     }
 
     /// Sends a request that changes nothing.

@@ -143,6 +143,10 @@ impl<B: Backend> Store for Adapter<B> {
         Ok(None)
     }
 
+    fn extra_time(&self) -> Duration {
+        self.0.client.link.extra_time()
+    }
+
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
         (!self.client().link.is_used()).then(|| never_connected(op, name, &self.client().label))
     }

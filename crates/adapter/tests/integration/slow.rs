@@ -61,3 +61,17 @@ async fn a_silent_database_fails_a_request_when_its_patience_ends() {
         assert_eq!(start.elapsed().as_secs(), took);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_gets_extra_time_only_while_slow_responses_arrive() {
+    let database = Flawed::new(Timing::StoreClock);
+    let client = client(&database);
+    granted(&client, &claim()).await;
+    assert_eq!(client.extra_time(), Duration::ZERO);
+
+    database.flaws.lock().unwrap().delay = 2 * SECOND;
+    client.inspect(&name()).await.unwrap();
+    assert_eq!(client.extra_time(), 20 * SECOND);
+    tokio::time::sleep(7 * SECOND).await;
+    assert_eq!(client.extra_time(), Duration::ZERO);
+}
