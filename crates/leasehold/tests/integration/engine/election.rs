@@ -62,8 +62,10 @@ async fn cancelled_term_never_recovers() {
 
 #[tokio::test]
 async fn check_after_the_deadline_ends_the_term() {
-    let (clock, _, client) = frozen();
+    let (clock, store, client) = frozen();
     let term = client.election("x").ttl(secs(100)).campaign().await.unwrap();
+    // The lease is still valid after the step, so a renewal before the check would extend the term.
+    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
     clock.advance(ms(98_500));
     assert!(term.check().is_err(), "the term ends before its lease");
     assert!(term.cancelled().is_cancelled());
