@@ -54,6 +54,8 @@ struct State<C> {
     /// The newest request that has had a response.
     answered: Option<Timed<()>>,
     round_trip: Duration,
+    /// The newest response that came after the usual timeout.
+    late: Option<Timed<()>>,
     /// The connections that have timed out since the last response.
     timeouts: u32,
     probe: Option<Probe<C>>,
@@ -61,8 +63,14 @@ struct State<C> {
 
 impl<B: Backend> Link<B> {
     pub(crate) fn new(backend: B, clock: Clock) -> Arc<Self> {
-        let state =
-            State { connection: None, answered: None, round_trip: Duration::ZERO, timeouts: 0, probe: None };
+        let state = State {
+            connection: None,
+            answered: None,
+            round_trip: Duration::ZERO,
+            late: None,
+            timeouts: 0,
+            probe: None,
+        };
         let profile = backend.profile();
         let lanes = [(); 2].map(|()| Arc::new(Semaphore::new(MAX_REQUESTS)));
         Arc::new(Self { backend, profile, clock, lanes, state: Mutex::new(state), is_used: false.into() })
@@ -77,8 +85,8 @@ impl<B: Backend> Link<B> {
     pub(crate) fn extra_time(&self) -> Duration {
         let state = self.state();
         let Some(newest) = &state.answered else { return Duration::ZERO };
-        // The average counts too, because a database may be slow only to write.
-        let took = newest.received.since(newest.sent).max(state.round_trip);
+        // Earlier responses count too, because a database may be slow only to write.
+        let took = newest.received.since(newest.sent).max(state.round_trip).max(self.late_round_trip(&state));
         let is_silent = self.clock.now().since(newest.received) > took * SILENT_ROUND_TRIPS;
         if is_silent || self.profile.patience.is_zero() {
             return Duration::ZERO;
@@ -149,16 +157,20 @@ impl<B: Backend> Link<B> {
         }
     }
 
-    async fn timed<T>(
+    async fn timed<T: Send + 'static>(
         self: &Arc<Self>,
         connecting: &Connecting<B::Connection>,
-        response: impl Future<Output = Result<T>>,
+        response: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<Timed<T>> {
         let sent = self.clock.now();
+        let mut response = response.boxed();
         let result = tokio::select! {
             biased;
-            result = response => result,
-            waited = self.give_up(connecting, sent) => Err(silent(waited).unknown()),
+            result = &mut response => result,
+            waited = self.give_up(connecting, sent) => {
+                self.listen_for_late(sent, response);
+                Err(silent(waited).unknown())
+            }
         };
         let value = result.inspect_err(|failure| {
             if is_denied(failure) {
@@ -166,6 +178,7 @@ impl<B: Backend> Link<B> {
             }
         })?;
         let received = self.clock.now();
+        self.note_if_late(sent, received);
         let mut state = self.state();
         if state.answered.as_ref().is_none_or(|newest| newest.sent <= sent) {
             state.answered = Some(Timed { value: (), sent, received });

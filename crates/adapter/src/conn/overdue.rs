@@ -1,6 +1,7 @@
 //! Tells a dead connection from a slow database, for a request that has had no response within its timeout.
 //!
 //! The request goes on until a later one has overtaken it. If there is none, a read on a new connection takes that part.
+//! A fast read can also overtake a slow write, so a response that comes late extends the timeout of the next requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +11,9 @@ use futures_util::future::{BoxFuture, Shared, WeakShared};
 use leasehold_core::BootTime;
 use tokio::time::{sleep, timeout};
 
-use super::{Connecting, Link};
+use super::{Connecting, Link, State, Timed};
 use crate::backend::{Backend, Connection as _, Key};
+use crate::error::Result;
 
 /// A request may have to open a further connection, which takes this many round trips.
 const ROUND_TRIPS: u32 = 6;
@@ -57,10 +59,41 @@ impl<B: Backend> Link<B> {
         if self.profile.patience > limit { self.clock.now().since(sent) } else { limit }
     }
 
-    /// Returns the timeout of a request. It grows with the round trip, and after timeouts.
+    /// Waits on for the response to a request that has been given up, for as long as any timeout can grow.
+    pub(super) fn listen_for_late<T: Send + 'static>(
+        self: &Arc<Self>,
+        sent: BootTime,
+        response: BoxFuture<'static, Result<T>>,
+    ) {
+        if self.profile.patience.is_zero() {
+            return;
+        }
+        let left = sent.after(self.profile.timeout * 4).since(self.clock.now());
+        let link = Arc::downgrade(self);
+        tokio::spawn(async move {
+            if let (Ok(Ok(_)), Some(link)) = (timeout(left, response).await, link.upgrade()) {
+                link.note_if_late(sent, link.clock.now());
+            }
+        });
+    }
+
+    pub(super) fn note_if_late(&self, sent: BootTime, received: BootTime) {
+        if received.since(sent) > self.profile.timeout {
+            self.state().late = Some(Timed { value: (), sent, received });
+        }
+    }
+
+    /// Returns the duration of the last late response, if that was recent.
+    pub(super) fn late_round_trip(&self, state: &State<B::Connection>) -> Duration {
+        let is_recent = |late: &&Timed<()>| self.clock.now().since(late.received) < self.profile.patience;
+        state.late.as_ref().filter(is_recent).map_or(Duration::ZERO, |late| late.received.since(late.sent))
+    }
+
+    /// Returns the timeout of a request. It grows with the round trip, and after timeouts and late responses.
     fn limit(&self) -> Duration {
         let state = self.state();
-        let usual = self.profile.timeout.max(state.round_trip * ROUND_TRIPS);
+        let usual =
+            self.profile.timeout.max(state.round_trip * ROUND_TRIPS).max(self.late_round_trip(&state) * 2);
         (usual * (1 << state.timeouts.min(2))).min(self.profile.timeout * 4)
     }
 

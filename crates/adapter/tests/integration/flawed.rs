@@ -29,6 +29,8 @@ pub(crate) struct Flawed {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Flaws {
     pub(crate) delay: Duration,
+    /// The further delay of a write, as while it waits for a majority.
+    pub(crate) write_delay: Duration,
     /// The connections up to this number never respond.
     pub(crate) dead_connections: u32,
     pub(crate) is_stamp_frozen: bool,
@@ -113,6 +115,9 @@ impl Connection for Flawed {
         write: &Write,
     ) -> Result<Option<Written<Version>>> {
         let flaws = self.travel().await;
+        if !flaws.write_delay.is_zero() {
+            tokio::time::sleep(flaws.write_delay).await;
+        }
         if flaws.conflicts > 0 {
             self.flaws.lock().unwrap().conflicts -= 1;
             return Ok(None);

@@ -75,3 +75,16 @@ async fn a_call_gets_extra_time_only_while_slow_responses_arrive() {
     tokio::time::sleep(7 * SECOND).await;
     assert_eq!(client.extra_time(), Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_database_that_is_slow_only_to_write_costs_one_attempt() {
+    let (database, held) = (Flawed::new(Timing::StoreClock), claim());
+    let client = client(&database);
+    let renewal = [Renew::first(&held, granted(&client, &held).await.token)];
+    database.flaws.lock().unwrap().write_delay = 2 * SECOND;
+    assert!(client.renew(&renewal).await[0].is_err(), "a read overtakes the first write");
+    for _ in 0..3 {
+        tokio::time::sleep(5 * SECOND).await;
+        assert!(matches!(client.renew(&renewal).await[..], [Ok(Renewal::Kept { .. })]));
+    }
+}
