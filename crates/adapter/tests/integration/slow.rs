@@ -78,7 +78,8 @@ async fn a_call_gets_extra_time_only_while_slow_responses_arrive() {
 
 #[tokio::test(start_paused = true)]
 async fn a_database_that_is_slow_only_to_write_costs_one_attempt() {
-    let (database, held) = (Flawed::new(Timing::StoreClock), claim());
+    let database = Flawed::new(Timing::StoreClock);
+    let held = claim();
     let client = client(&database);
     let renewal = [Renew::first(&held, granted(&client, &held).await.token)];
     database.flaws.lock().unwrap().write_delay = 2 * SECOND;
