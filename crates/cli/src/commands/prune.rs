@@ -76,10 +76,7 @@ pub(crate) async fn prune(args: PruneArgs, global: &Global, printer: Printer) ->
         let on_progress = |so_far: Pruned| {
             if clock.now().since(shown) >= PROGRESS_INTERVAL {
                 shown = clock.now();
-                printer.notice(
-                    "",
-                    format_args!("examined {}; {} so far", so_far.examined, describe(so_far, dry_run)),
-                );
+                printer.notice("", format_args!("{} so far", describe(so_far, dry_run)));
             }
         };
         let effect = if dry_run { NOTHING_DONE } else { "some data may have been removed; run this again" };

@@ -34,7 +34,7 @@ pub(super) fn check_value(scheme: Scheme, name: &str, value: &str) -> Result<(),
     // Neither is quoted: both may be part of a password.
     invalid(
         format!("an option is inside another part of the {} URL", scheme.as_str()),
-        "start the options with ? and separate them with &, and write = in a value as %3D; \
+        "start the options with ? and separate them with &, not with ; or a comma, and write = in a value as %3D; \
          after host=, separate them with spaces, and put a value with = in single quotes",
     )
 }
