@@ -44,6 +44,10 @@ codes! {
     OVERDUE = 51;
     /// The token is no longer the current holder's.
     STALE_TOKEN = 61;
+    /// An idempotency key was used before, with another fingerprint.
+    FINGERPRINT = 71;
+    /// The work of an idempotency key is done, but its result is not available.
+    NO_RESULT = 72;
     /// Invalid configuration file.
     CONFIG = 80;
     /// A configuration file contains a password and is readable by other users.

@@ -4,10 +4,12 @@
 mod closing;
 pub mod detached;
 pub mod export;
+pub mod idempotent;
 pub mod job;
 pub mod leases;
 pub mod lock;
 pub mod log;
+pub mod schedule;
 mod target;
 pub mod timed;
 

@@ -4,13 +4,15 @@
 //! 2. An [`Attempt`] has every rule of one run. Its steps surround the acquire and release of any kind of lease.
 //! 3. [`Job`](crate::Job) and [`Once`](crate::Once) run those steps for this library's leases. The command and the
 //!    service run them for theirs.
-//! 4. The [`list`] of jobs says which of them are overdue.
+//! 4. A [`schedule`] starts a job at each of its firings.
+//! 5. The [`list`] of jobs says which of them are overdue.
 //!
 //! The public items of this module are shared with the command and the service. They are not part of the stable API.
 
 mod attempt;
 mod begin;
 mod forget;
+pub mod idempotent;
 pub(crate) mod job;
 mod leases;
 pub mod list;
@@ -19,6 +21,7 @@ pub(crate) mod once;
 pub mod pauses;
 pub mod replace;
 pub(crate) mod run;
+pub mod schedule;
 mod series;
 mod settings;
 

@@ -28,6 +28,7 @@ mod doctor;
 mod execution;
 pub(crate) mod guard;
 mod history;
+mod idempotent;
 mod inspect;
 pub(crate) mod job_control;
 mod jobs;

@@ -8,6 +8,7 @@ use leasehold_core::{
 
 use super::builder::Builder;
 use super::election::Election;
+use super::idempotent::Idempotent;
 use super::job::Job;
 use super::lease::Lease;
 use super::mirror::{conversions, mirror};
@@ -66,6 +67,7 @@ impl Leasehold {
         describe lock_all(names: impl IntoIterator<Item = impl AsRef<str>>) -> LockAll;
         describe election(name: impl AsRef<str>) -> Election;
         describe job(name: impl AsRef<str>) -> Job;
+        describe idempotent(key: impl AsRef<str>) -> Idempotent;
         describe once(key: impl AsRef<str>) -> Once;
         describe once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
         describe scope(label: impl AsRef<str>) -> Scope;

@@ -16,6 +16,11 @@ use crate::markers::OnceSpec;
 /// The marker key of a job that has no period. `leasehold run NAME --once done` uses the same key.
 const DONE: &str = "done";
 
+/// Returns the key of a job that has no period.
+pub(super) fn done() -> OnceSpec {
+    Period::Text(DONE.to_owned()).into()
+}
+
 /// A handle to a job that should run once. The handle does nothing by itself and can be reused.
 ///
 /// | Method | If the job is running elsewhere |
@@ -67,7 +72,7 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn once(&self, key: impl AsRef<str>) -> Once {
-        self.once_in(key.as_ref(), Ok(Period::Text(DONE.to_owned()).into()))
+        self.once_in(key.as_ref(), Ok(done()))
     }
 
     /// Returns a handle to a job that runs once per period. An invalid period or name is reported on first

@@ -58,6 +58,8 @@ pub struct JobRun {
 struct Notes {
     remembered: Option<String>,
     failure_reason: Option<String>,
+    /// Whether a success is marked even after the lease was lost.
+    marks_if_lost: bool,
 }
 
 /// Writes the record of a run or a skip.
@@ -125,7 +127,7 @@ impl Running {
         let record = async move {
             let Recorder { client, attempt, .. } = &self.recorder;
             let timeout = client.client.shared.timeout;
-            if text.is_success() {
+            if text.is_success() || attempt.is_marking() {
                 attempt.complete_marker(client, timeout).await;
             } else {
                 warn(attempt, attempt.mark_failed(client, timeout).await);
@@ -282,10 +284,18 @@ impl JobRun {
         self.remember_text(serde_json::to_string(value).map_err(invalid)?)
     }
 
+    /// Makes a success write its marker with this text, even after the lease was lost.
+    pub(super) fn mark_even_if_lost(&self, remembered: Option<String>) {
+        let mut notes = self.notes();
+        notes.remembered = remembered;
+        notes.marks_if_lost = true;
+    }
+
     /// Writes or withdraws the marker, releases the leases and records the run. Fails if a lease was lost, or if a
     /// success could not be marked. `only_one` and ShedLock also fail as the release does.
     pub(crate) async fn finish(self, Ending { failure, cooldown, is_stopped }: Ending) -> Result<()> {
-        let (held, Notes { remembered, failure_reason }) = (self.check(), self.notes().clone());
+        let held = self.check();
+        let Notes { remembered, failure_reason, marks_if_lost } = self.notes().clone();
         let mut unfinished = self.unfinished;
         let Unfinished { leases, running: Some(running) } = &mut *unfinished else {
             return Err(Lost::new(LostReason::Released).into());
@@ -298,7 +308,7 @@ impl JobRun {
         // After an expiry the store is probably down, and the caller must learn of the loss at once.
         let is_expired = held.as_ref().is_err_and(|lost| lost.reason == LostReason::Expired);
         let mut marked = Ok(());
-        if succeeded {
+        if succeeded || marks_if_lost && failure.is_none() {
             let runner = Runner { owner: client.owner(), token: running.token, retry_for: ttl };
             marked = match attempt.mark_done(client, runner, remembered).await {
                 Ok(Some(Warning::RanTwice(other))) => Err(ran_twice_error(client, &leases[0], &other.by)),

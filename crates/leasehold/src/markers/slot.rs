@@ -107,7 +107,9 @@ pub(crate) fn is_start_of(marker: &Marker, token: Option<Token>) -> bool {
     token.is_some() && is_from_start(marker) && token_of(marker) == token
 }
 
-pub(crate) fn token_of(marker: &Marker) -> Option<Token> {
+/// Returns the token of the run that wrote the marker.
+#[must_use]
+pub fn token_of(marker: &Marker) -> Option<Token> {
     fields(marker)["token"].as_u64().and_then(Token::new)
 }
 

@@ -63,6 +63,7 @@ fn types_are_send_and_sync() {
     thread_safe::<Leasehold>();
     thread_safe::<Lock>();
     thread_safe::<LockAll>();
+    thread_safe::<leasehold::Idempotent>();
     thread_safe::<leasehold::Job>();
     thread_safe::<leasehold::JobOutcome<u8, u8>>();
     thread_safe::<leasehold::JobRun>();
@@ -112,6 +113,7 @@ fn blocking_types_are_send_and_sync() {
     thread_safe::<blocking::LockAll>();
     thread_safe::<blocking::Job>();
     thread_safe::<blocking::JobRun>();
+    thread_safe::<blocking::Idempotent>();
     thread_safe::<blocking::Once>();
     thread_safe::<blocking::OnceRun>();
     thread_safe::<blocking::FailOpenLock>();
@@ -261,6 +263,9 @@ fn election_and_once_futures_are_send() {
     drop(send(once.run(async |run| run.check())));
     drop(send(once.run_within(second, async |run| run.lease().ensure(Duration::ZERO).await)));
     drop(send(once.forget()));
+    let idempotent = client.idempotent("z");
+    drop(send(idempotent.run(async |lease| lease.ensure(Duration::ZERO).await.map(drop))));
+    drop(send(idempotent.forget()));
     drop(send(client.scope("me").lock("z").acquire()));
 }
 

@@ -11,6 +11,7 @@ use super::room::is_full;
 use super::{Attempt, Runner, Warning};
 use crate::client::Leasehold;
 use crate::config::{OnFail, OnceAfter, exact};
+use crate::jobs::idempotent::stored::Stored;
 use crate::jobs::series::End;
 use crate::markers::{self, Put, SlotMarker, Stamp, Written};
 
@@ -36,15 +37,17 @@ impl Attempt {
         &self,
         client: &Leasehold,
         runner: Runner<'_>,
-        remembered: Option<String>,
+        mut remembered: Option<String>,
     ) -> Result<Option<Warning>> {
-        let has_result = remembered.is_some();
-        match self.write_marker(client, runner, remembered, || true).await {
-            Err(error) if has_result && is_full(&error) => {
-                let warning = Box::pin(self.write_marker(client, runner, None, || true)).await?;
-                Ok(warning.or(Some(Warning::WithoutResult(error))))
+        let mut refusal = None;
+        loop {
+            match (self.write_marker(client, runner, remembered.clone(), || true).await, remembered) {
+                (Err(error), Some(text)) if is_full(&error) => {
+                    remembered = Stored::shortened(&text);
+                    refusal = Some(Warning::WithoutResult(error));
+                }
+                (written, _) => return Ok(written?.or(refusal)),
             }
-            written => written,
         }
     }
 

@@ -1,0 +1,130 @@
+//! Idempotent calls whose work the caller runs itself, between a begin and a finish.
+//!
+//! 1. Build a [`Description`] from the key and the options.
+//! 2. [`Description::begin`] waits for a concurrent caller, and returns the stored result or a [`Run`].
+//! 3. With a run, do the work, and do not interrupt it if its lease is lost. Then encode the value and call
+//!    [`Run::finish`], or call [`Run::fail`] after an exception.
+//! 4. Give the first caller the value decoded from what was encoded, so that it has the types of a replay.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use leasehold_core::{Error, Result};
+
+use super::leases;
+use super::lock::{Setting, configure};
+use crate::client::Leasehold;
+pub use crate::jobs::idempotent::stored::{MAX_RESULT_BYTES, Replay, Value};
+use crate::jobs::idempotent::{self, Idempotent, IdempotentRun};
+use crate::lease::Lease;
+
+/// The options of an idempotent call, as the caller wrote them.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// What identifies the request's content. Pass text as UTF-8, so that all languages agree. Only its hash is stored.
+    pub fingerprint: Option<Vec<u8>>,
+    /// How long to wait for a concurrent caller. Defaults to two TTLs, and at least 10 seconds.
+    pub wait: Option<Duration>,
+    /// How long the result is kept. Defaults to 24 hours.
+    pub remember: Option<Duration>,
+    /// The options of the key's lock. Offer [`Setting::Ttl`] and [`Setting::Note`].
+    pub lock: Vec<Setting>,
+}
+
+/// A call with one key, which is not yet bound to a client.
+#[derive(Clone)]
+pub struct Description {
+    key: String,
+    name: String,
+    options: Options,
+}
+
+impl Description {
+    /// Describes a call. The key may be any text. Fails with `Code::VALUE` if it is empty.
+    pub fn new(key: String, options: Options) -> Result<Self> {
+        let name = idempotent::lock_name(&key)?.to_string();
+        Ok(Self { key, name, options })
+    }
+
+    /// Replaces the fingerprint, for a caller that computes one for each call.
+    #[must_use]
+    pub fn with_fingerprint(mut self, fingerprint: Option<Vec<u8>>) -> Self {
+        self.options.fingerprint = fingerprint;
+        self
+    }
+
+    /// Returns the name of the key's lock, without its namespace. It is the key itself if that is a plain name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn bind(&self, client: &Leasehold) -> Idempotent {
+        let Options { fingerprint, wait, remember, lock } = &self.options;
+        let call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
+        let call = fingerprint.iter().fold(call, Idempotent::fingerprint);
+        let call = wait.iter().copied().fold(call, Idempotent::wait);
+        remember.iter().copied().fold(call, Idempotent::remember)
+    }
+
+    /// Returns the stored result (`Break`), or a run whose work this caller must do (`Continue`). Cancel safe.
+    ///
+    /// Besides the errors of an acquire, it fails with:
+    ///
+    /// | error | when |
+    /// |---|---|
+    /// | `Error::Busy` | another caller was still working when the wait ran out |
+    /// | `Error::Config` with `Code::FINGERPRINT` | the key was used with another fingerprint |
+    /// | `Error::Config` with `Code::NO_RESULT` | the work is done, but its result was not stored |
+    ///
+    /// Give each of the last two an exception type of its own.
+    pub async fn begin(&self, client: &Leasehold) -> Result<ControlFlow<Replay, Run>> {
+        Ok(Box::pin(self.bind(client).begin()).await?.map_continue(Run))
+    }
+
+    /// Returns the error, with `Code::NO_RESULT`, for a replay that the caller's codec cannot decode.
+    pub fn undecodable(&self) -> Error {
+        idempotent::stored::undecodable(&self.name)
+    }
+
+    /// Deletes the stored result, so that the next caller does the work again. Returns whether the key was done.
+    pub async fn forget(&self, client: &Leasehold) -> Result<bool> {
+        Box::pin(self.bind(client).forget()).await
+    }
+}
+
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Options").finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for Description {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Description").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// A call whose work this caller does. If it is dropped, nothing is stored and the next caller does the work.
+#[derive(Debug)]
+pub struct Run(IdempotentRun);
+
+impl Run {
+    /// Returns a handle to the key's lease, which does not release it.
+    pub fn leases(&self) -> Vec<Lease> {
+        vec![leases::view(self.0.lease())]
+    }
+
+    /// Marks the key as done with this value, also if the lease was lost, and releases the lease.
+    ///
+    /// It cannot fail, because the work has taken effect and its caller must get the value. A value that is too large or
+    /// not encodable still marks the key. That is logged, and so is a marker that could not be written within one TTL.
+    /// Do not let an interrupt keep it from being polled once: after that, the write goes on if the future is dropped.
+    pub async fn finish(self, value: Value) {
+        Box::pin(self.0.finish(value)).await;
+    }
+
+    /// Releases the lease after the work has thrown. Nothing is stored, so the next caller does the work.
+    pub async fn fail(self) {
+        Box::pin(self.0.fail()).await;
+    }
+}

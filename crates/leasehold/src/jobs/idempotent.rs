@@ -1,0 +1,259 @@
+//! Idempotent calls: one caller does the work for a key, and every caller gets its result.
+//!
+//! A call is a [`Job`] on the key's own lock. It has the marker of [`Leasehold::once`], so the two never repeat each
+//! other's work.
+
+mod key;
+pub mod stored;
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use leasehold_core::{Busy, Error, Result};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tracing::Instrument as _;
+
+pub use self::key::{Fingerprint, lock_name};
+use self::stored::{Replay, Stored, Value};
+use super::job::{Job, Skip};
+use super::once::{self, Remembered};
+use super::run::{Ending, JobRun};
+use super::{JobOptions, Refusal};
+use crate::client::Leasehold;
+use crate::config::{LockSettings, OnceAfter, Wait};
+use crate::lease::Lease;
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::{poll_under, span_of};
+
+/// How long a result is kept, unless the caller or the configuration says otherwise.
+const DEFAULT_REMEMBER: Duration = Duration::from_secs(24 * 3600);
+/// The shortest default wait. Some stores round a short TTL up.
+const MIN_DEFAULT_WAIT: Duration = Duration::from_secs(10);
+
+/// Returns the options of the job behind a call whose lock has this `ttl`, for [`Rules::Once`](super::Rules::Once).
+#[must_use]
+pub fn job_options(
+    wait: Option<Duration>,
+    remember: Option<Duration>,
+    ttl: Duration,
+    file: &LockSettings,
+) -> JobOptions {
+    // One TTL until a dead caller's lease ends, and one for the work of whoever takes over.
+    let wait = wait.unwrap_or_else(|| ttl.saturating_mul(2).max(MIN_DEFAULT_WAIT));
+    let configured = file.once_keep.as_ref().map(|keep| keep.value);
+    JobOptions {
+        once: Some(once::done()),
+        once_after: Some(OnceAfter::Success),
+        once_keep: Some(remember.or(configured).unwrap_or(DEFAULT_REMEMBER)),
+        wait: (!wait.is_zero()).then_some(Wait::For(wait)),
+        // A configured limit would put every key into the list of jobs.
+        overdue: Some(Duration::ZERO),
+        ..JobOptions::default()
+    }
+}
+
+/// A handle to the work for one key: one caller does it, and every caller gets its result. The handle does nothing by
+/// itself and can be reused.
+///
+/// # Guarantees
+///
+/// The work does not start after its result has been stored, and a lease prevents concurrent runs. A crash, a lost lease,
+/// an outage or a cancellation between the work's effect and its marker lets the next caller repeat the work. So pass the
+/// key on to whatever takes the effect, such as a payment gateway.
+///
+/// A result appears in no status, history or log. Anyone with read access to the store itself can read it.
+#[derive(Debug, Clone)]
+#[must_use = "this does nothing until you call `run`"]
+pub struct Idempotent {
+    job: Job,
+    fingerprint: Option<Fingerprint>,
+    wait: Option<Duration>,
+    remember: Option<Duration>,
+}
+
+impl Leasehold {
+    /// Returns a handle to the work for `key`, which may be any text. Different keys do not block each other. This does
+    /// not contact the store. An empty key is reported on first use.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// let client = leasehold::Leasehold::memory();
+    /// let charge = client.idempotent("charge:10017").fingerprint("49.90 EUR");
+    /// let first = charge.run(async |_| Ok::<_, std::io::Error>(4711)).await?;
+    /// let again = charge.run(async |_| Ok::<_, std::io::Error>(4712)).await?;
+    /// assert_eq!(first.ok(), Some(4711));
+    /// assert_eq!(again.ok(), Some(4711));
+    /// # Ok(()) });
+    /// ```
+    pub fn idempotent(&self, key: impl AsRef<str>) -> Idempotent {
+        let name = lock_name(key.as_ref());
+        let job = self.once(name.as_ref().map_or("", |name| name.as_str())).0.with(|_| name.map(drop));
+        Idempotent { job, fingerprint: None, wait: None, remember: None }
+    }
+}
+
+impl Idempotent {
+    /// Sets what identifies the request's content, such as its amount. If the key was used with another fingerprint, the
+    /// call fails with [`Code::FINGERPRINT`](crate::Code::FINGERPRINT). Only a hash is stored.
+    pub fn fingerprint(self, content: impl AsRef<[u8]>) -> Self {
+        Self { fingerprint: Some(Fingerprint::new(&self.job.name, content.as_ref())), ..self }
+    }
+
+    /// Sets how long to wait for a concurrent caller. Defaults to two TTLs and at least 10 seconds, which outlasts a
+    /// caller that has crashed.
+    pub fn wait(self, wait: Duration) -> Self {
+        Self { wait: Some(wait), ..self }
+    }
+
+    /// Sets how long the result is kept. After that, the key runs again. Defaults to the configuration key `once_keep`,
+    /// or else to 24 hours.
+    pub fn remember(self, duration: Duration) -> Self {
+        Self { remember: Some(duration), ..self }
+    }
+
+    /// Sets how long other callers are blocked if this machine dies during the work. See [`Lock::ttl`].
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.with_lock(|lock| lock.ttl(ttl))
+    }
+
+    /// Attaches a note that other clients can read while the work runs. See [`Lock::note`].
+    pub fn note(self, note: impl AsRef<str>) -> Self {
+        self.with_lock(|lock| lock.note(note))
+    }
+
+    pub(crate) fn with_lock(self, change: impl FnOnce(Lock) -> Lock) -> Self {
+        Self { job: self.job.with_lock(change), ..self }
+    }
+
+    /// Returns the stored result, or else runs `work` and stores its result as JSON. The inner `Err` is that of `work`. It
+    /// is not stored, so the next caller does the work.
+    ///
+    /// The first caller also gets the value as decoded from its JSON. If that is over 64 KiB or cannot be decoded, the key
+    /// is still marked as done, and this caller gets the value as it is.
+    ///
+    /// A lost lease does not cancel `work`; call [`Lease::check`] before its effect. Once `work` has succeeded, its caller
+    /// always gets the value. A marker that cannot be written within one TTL is logged.
+    ///
+    /// # Errors
+    ///
+    /// - The errors of [`Lock::acquire`], and an error if the key is empty or the store does not support markers.
+    /// - [`Error::Busy`] if another caller is still working when the [wait](Self::wait) runs out.
+    /// - An error with [`Code::FINGERPRINT`](crate::Code::FINGERPRINT) if the key was used with another fingerprint.
+    /// - An error with [`Code::NO_RESULT`](crate::Code::NO_RESULT) if the work is done, but its result was not stored or
+    ///   is not a `T`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future drops the work and releases the lease, so the next caller starts the work again. Once the work
+    /// has finished, its result is stored in the background.
+    pub async fn run<T, E>(&self, work: impl AsyncFnOnce(&Lease) -> Result<T, E>) -> Result<Result<T, E>>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let run = match Box::pin(self.begin()).await? {
+            ControlFlow::Continue(run) => run,
+            ControlFlow::Break(replay) => return self.decode(&replay).map(Ok),
+        };
+        let leases = [run.lease()];
+        let result = poll_under(&leases, work(run.lease()).instrument(span_of(&leases))).await;
+        Ok(Box::pin(run.end(result)).await)
+    }
+
+    /// Deletes the stored result, so that the next caller does the work again. Returns whether the key was done.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the key is empty, the store request fails, or the store does not support markers.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the result may have been deleted.
+    pub async fn forget(&self) -> Result<bool> {
+        self.resolved()?.forget().await
+    }
+
+    fn resolved(&self) -> Result<Job> {
+        // This reports an empty key, before its lock reports an empty name.
+        self.job.options.clone()?;
+        let ttl = self.job.lock.options(true)?.ttl;
+        let resolved = job_options(self.wait, self.remember, ttl, &self.job.file());
+        Ok(self.job.clone().set(|options| *options = resolved))
+    }
+
+    /// Returns the stored result, or takes the key's lock.
+    pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
+        let job = self.resolved()?;
+        let fingerprint = self.fingerprint.as_ref();
+        let busy = match job.begin().await? {
+            ControlFlow::Continue(run) => {
+                return Ok(ControlFlow::Continue(IdempotentRun { run, fingerprint: fingerprint.cloned() }));
+            }
+            ControlFlow::Break(Skip::Done { remembered, .. }) => {
+                let text = remembered.as_ref().map(Remembered::text);
+                return Replay::of_text(&job.name, text, fingerprint).map(ControlFlow::Break);
+            }
+            ControlFlow::Break(Skip::Held(busy) | Skip::Cooldown(busy)) => busy,
+            ControlFlow::Break(Skip::Paused { .. } | Skip::GaveUp { .. }) => {
+                Box::new(Busy::unknown(job.lock.full_name()?.clone(), None))
+            }
+        };
+        // The wait may have run out behind callers that were only reading the result.
+        match job.attempt(&job.file())?.check(&job.client).await {
+            Ok(Some(Refusal::Done(marker))) => {
+                Replay::of_marker(&job.name, &marker, fingerprint).map(ControlFlow::Break)
+            }
+            Ok(_) | Err(_) => Err(Error::Busy(busy)),
+        }
+    }
+
+    pub(crate) fn decode<T: DeserializeOwned>(&self, replay: &Replay) -> Result<T> {
+        serde_json::from_str(replay.json()).map_err(|_| stored::undecodable(&self.job.name))
+    }
+}
+
+/// A call whose work this caller does.
+#[derive(Debug)]
+pub(crate) struct IdempotentRun {
+    run: JobRun,
+    fingerprint: Option<Fingerprint>,
+}
+
+impl IdempotentRun {
+    pub(crate) fn lease(&self) -> &Lease {
+        self.run.lease()
+    }
+
+    /// Stores the value of work that has succeeded, and returns it as a replay would.
+    pub(crate) async fn end<T: Serialize + DeserializeOwned, E>(self, result: Result<T, E>) -> Result<T, E> {
+        let Ok(value) = result else {
+            self.fail().await;
+            return result;
+        };
+        let json = serde_json::to_string(&value).ok();
+        let decoded = json.as_deref().and_then(|json| serde_json::from_str(json).ok());
+        self.finish(json.filter(|_| decoded.is_some()).map_or(Value::Unencodable, Value::Json)).await;
+        Ok(decoded.unwrap_or(value))
+    }
+
+    /// Marks the key as done, and releases its lease. A failure is only logged: the work has taken effect, and a caller
+    /// that got an error would repeat it.
+    pub(crate) async fn finish(self, value: Value) {
+        let Self { run, fingerprint } = self;
+        let name = run.lease().name().clone();
+        let stored = Stored::new(fingerprint, value);
+        if let Some(why) = stored.missing() {
+            tracing::warn!(target: "leasehold::idempotent", %name, "later callers will get an error, because {why}");
+        }
+        run.mark_even_if_lost(stored.text());
+        if let Err(error) = run.finish(Ending::default()).await {
+            tracing::warn!(target: "leasehold::idempotent", %name, %error, "another caller may repeat the work, or may have");
+        }
+    }
+
+    /// Releases the lease, and stores nothing.
+    pub(crate) async fn fail(self) {
+        // The caller reports the failure of its work, which matters more than a lost lease.
+        drop(self.run.finish(Ending::failed("failed")).await);
+    }
+}

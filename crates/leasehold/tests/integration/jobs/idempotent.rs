@@ -1,0 +1,165 @@
+//! Idempotent calls: one caller does the work, and every caller gets its result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{join_all, select};
+use leasehold::{Code, Error, Idempotent, Leasehold, Ledger as _, MarkerKind, OnceOutcome, Op};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{DAY, HOUR, World, name};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free};
+
+async fn call<T: Serialize + DeserializeOwned>(handle: &Idempotent, value: T) -> leasehold::Result<T> {
+    handle.run(async |_| Ok::<_, ()>(value)).await.map(Result::unwrap)
+}
+
+#[tokio::test]
+async fn concurrent_callers_share_the_first_success() {
+    let store = Arc::new(leasehold::MemoryStore::new());
+    let starts = AtomicU32::new(0);
+    let charge = async |client: Leasehold| {
+        let work = async |_: &leasehold::Lease| {
+            tokio::task::yield_now().await;
+            match starts.fetch_add(1, Ordering::SeqCst) {
+                0 => Err("declined"),
+                start => Ok(start),
+            }
+        };
+        client.idempotent("charge:1").run(work).await.unwrap()
+    };
+    let clients = (0..20).map(|_| Leasehold::builder().store(store.clone()));
+    let mut results = join_all(clients.map(charge)).await;
+    results.sort_unstable();
+    assert_eq!(results.pop(), Some(Err("declined")));
+    assert_eq!(results, [Ok(1); 19]);
+}
+
+#[tokio::test]
+async fn a_key_is_busy_only_for_its_own_callers() {
+    let client = Leasehold::memory();
+    let work = async |_: &leasehold::Lease| {
+        for wait in [Duration::ZERO, Duration::from_millis(20)] {
+            let client = client.clone();
+            let repeat = tokio::spawn(async move { call(&client.idempotent("a").wait(wait), 2).await });
+            assert!(matches!(repeat.await.unwrap(), Err(Error::Busy(busy)) if busy.holder.is_some()));
+        }
+        call(&client.idempotent("b").wait(Duration::ZERO), 3).await
+    };
+    assert_eq!(client.idempotent("a").run(work).await.unwrap().unwrap(), 3);
+}
+
+#[tokio::test]
+async fn a_result_lasts_a_day_and_leaves_no_record() {
+    let world = World::new();
+    let charge = world.client.idempotent("a");
+    assert_eq!(call(&charge, 1).await.unwrap(), 1);
+    world.clock.advance(DAY - HOUR);
+    assert_eq!(call(&charge, 2).await.unwrap(), 1);
+    world.clock.advance(2 * HOUR);
+    assert_eq!(call(&charge.clone().remember(3 * DAY), 3).await.unwrap(), 3);
+    world.clock.advance(2 * DAY);
+    assert_eq!(call(&charge, 4).await.unwrap(), 3);
+    assert!(charge.forget().await.unwrap());
+    assert_eq!(call(&charge, 5).await.unwrap(), 5);
+    assert!(world.records("a").await.is_empty());
+    assert!(world.listed().await.is_empty());
+}
+
+#[tokio::test]
+async fn another_fingerprint_is_refused_and_only_its_hash_is_stored() {
+    let world = World::new();
+    let charge = world.client.idempotent("a");
+    assert_eq!(call(&charge.clone().fingerprint("49.90 EUR"), 1).await.unwrap(), 1);
+    assert_eq!(call(&charge.clone().fingerprint("49.90 EUR"), 2).await.unwrap(), 1);
+    assert_eq!(call(&charge, 2).await.unwrap(), 1);
+    assert_eq!(call(&charge.fingerprint("4.99 EUR"), 2).await.unwrap_err().code(), Code::FINGERPRINT);
+    let markers = world.store.marks(MarkerKind::Once, &name("a")).await.unwrap();
+    assert!(!markers[0].text.contains("EUR"), "{markers:?}");
+}
+
+#[tokio::test]
+async fn a_result_that_cannot_be_stored_still_marks_the_key() {
+    let client = Leasehold::memory();
+    let large = "x".repeat(64 << 10);
+    assert_eq!(call(&client.idempotent("large"), large.clone()).await.unwrap(), large);
+    let not_json = BTreeMap::from([((1, 2), 3)]);
+    assert_eq!(call(&client.idempotent("map"), not_json.clone()).await.unwrap(), not_json);
+    assert!(call(&client.idempotent("nan"), f64::NAN).await.unwrap().is_nan());
+    call(&client.idempotent("text"), "secret".to_owned()).await.unwrap();
+    client.once("once").run(async |_| Ok::<_, ()>(())).await.unwrap();
+    for (key, why) in [
+        ("large", "larger than 64 KiB"),
+        ("map", "encoded as JSON"),
+        ("nan", "encoded as JSON"),
+        ("text", "that this caller expects"),
+        ("once", "without a result"),
+    ] {
+        let error = call(&client.idempotent(key), 1).await.unwrap_err();
+        assert_eq!(error.code(), Code::NO_RESULT);
+        assert!(error.to_string().ends_with(why), "{error}");
+    }
+    let outcome = client.once("text").run(async |_| Ok::<_, ()>(())).await.unwrap();
+    assert!(matches!(outcome, OnceOutcome::AlreadyDone { .. }));
+}
+
+#[tokio::test]
+async fn the_first_caller_gets_what_a_replay_gets() {
+    #[derive(Serialize, Deserialize)]
+    struct Receipt {
+        #[serde(skip)]
+        card: String,
+    }
+    let receipt = call(&Leasehold::memory().idempotent("a"), Receipt { card: "4242".to_owned() }).await;
+    assert_eq!(receipt.unwrap().card, "");
+}
+
+#[tokio::test]
+async fn work_that_outlives_its_lease_is_finished_and_marked() {
+    let store = Arc::new(FaultyStore::new());
+    let charge = Leasehold::builder().store(store.clone()).idempotent("a").ttl(TTL);
+    let work = async |lease: &leasehold::Lease| {
+        store.inject(Op::Renew, Fault::Refuse, ALWAYS);
+        lease.lost().await;
+        Ok::<_, ()>(1)
+    };
+    assert_eq!(charge.run(work).await.unwrap(), Ok(1));
+    assert_eq!(call(&charge, 2).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn the_caller_gets_its_value_although_the_marker_cannot_be_written() {
+    let store = Arc::new(FaultyStore::new());
+    let charge = Leasehold::builder().timeout(TTL).store(store.clone()).idempotent("a").ttl(TTL);
+    let work = async |_: &leasehold::Lease| {
+        store.inject(Op::Ledger, Fault::Refuse, ALWAYS);
+        Ok::<_, ()>(1)
+    };
+    assert_eq!(charge.run(work).await.unwrap(), Ok(1));
+}
+
+#[tokio::test]
+async fn a_cancelled_call_stores_nothing() {
+    let client = Leasehold::memory();
+    let charge = client.idempotent("a");
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let hangs = charge.run(async |_| {
+        started.send(()).unwrap();
+        std::future::pending::<Result<u8, ()>>().await
+    });
+    select(Box::pin(hangs), has_started).await;
+    wait_until_free(&client, "a").await;
+    assert_eq!(call(&charge, 2).await.unwrap(), 2);
+}
+
+#[test]
+fn an_empty_key_and_a_zero_lifetime_are_refused() {
+    let client = leasehold::blocking::Leasehold::memory();
+    for handle in [client.idempotent(""), client.idempotent("a").remember(Duration::ZERO)] {
+        let error = handle.run(|_| -> Result<(), ()> { panic!("the work ran") }).unwrap_err();
+        assert_eq!(error.code(), Code::VALUE, "{error}");
+    }
+}
