@@ -2,6 +2,7 @@
 
 mod acquire;
 pub(crate) mod handle;
+mod idempotent;
 mod job;
 pub(crate) mod leader;
 pub(crate) mod request;
@@ -151,11 +152,11 @@ impl Leases {
         Ok(released?)
     }
 
-    /// Releases the lease of a client that has gone without saying how its work ended.
+    /// Releases the lease of a client that has gone without saying how its work ended, or whose idempotent call failed.
     pub(crate) async fn abandon(&self, name: &LockName, handle: &Handle) -> Result<()> {
         match handle.job {
-            Some(_) => self.finish_job(name, handle, None, None).await,
-            None => self.release_claim(name, handle, None).await,
+            Some(_) if !handle.is_idempotent() => self.finish_job(name, handle, None, None).await,
+            Some(_) | None => self.release_claim(name, handle, None).await,
         }
     }
 

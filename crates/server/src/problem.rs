@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use leasehold::jobs::idempotent::stored::Replay;
 use leasehold::{Busy, Code, ConfigError, Error, Holder, LockName, LostReason, NameError};
 use leasehold_query::format::millis;
 use leasehold_query::json::{ErrorCode, FencingToken};
@@ -34,6 +35,10 @@ pub(crate) struct ProblemDetails {
     pub(crate) reason: Option<Refusal>,
     /// Who holds the lock, if that is known.
     holder: Option<HolderDetails>,
+    /// The stored result, if an acquire with `idempotent` finds its key done. It may be `null`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<serde_json::Value>")]
+    result: Option<Replay>,
     #[serde(skip)]
     is_store_failure: bool,
 }
@@ -93,6 +98,7 @@ impl Problem {
             name: None,
             reason: None,
             holder: None,
+            result: None,
             is_store_failure: false,
         }))
     }
@@ -146,6 +152,19 @@ impl Problem {
         self
     }
 
+    pub(crate) fn with_result(mut self, result: Replay) -> Self {
+        self.0.result = Some(result);
+        self
+    }
+
+    /// Takes the code and the texts of an error, and keeps the status and the reason.
+    pub(crate) fn because(mut self, error: &Error) -> Self {
+        self.0.code = error.code().into();
+        self.0.detail = error.to_string();
+        self.0.hint = error.help();
+        self
+    }
+
     pub(crate) fn about(mut self, name: &LockName) -> Self {
         self.0.name = Some(name.to_string());
         self
@@ -176,6 +195,7 @@ impl From<Error> for Problem {
             Error::Lost(_) => return Self::lost("the lease has expired, was released, or was broken"),
             // The caller must not take a wrong number of slots for a busy lock or for an outage.
             _ if error.code() == Code::DISAGREES => StatusCode::BAD_REQUEST,
+            _ if error.code() == Code::FINGERPRINT => StatusCode::UNPROCESSABLE_ENTITY,
             Error::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };

@@ -10,6 +10,7 @@ mod jobs;
 mod lease;
 mod openapi;
 mod overview;
+mod result;
 mod service;
 
 use std::sync::Arc;
@@ -76,7 +77,13 @@ impl App {
             })?,
             access: Access::open(options.auth_file.clone(), &*log)?,
             hosts: Hosts::new(&options.hosts),
-            monitor: Monitor::new(client.clone(), (config.clone(), url), leases.clone(), stats.clone()),
+            monitor: Monitor::new(
+                client.clone(),
+                (config.clone(), url),
+                leases.clone(),
+                stats.clone(),
+                log.clone(),
+            ),
             waiters: Arc::new(Semaphore::new(options.max_waiters)),
             listing: Semaphore::new(1),
             histories: overview::Histories::default(),

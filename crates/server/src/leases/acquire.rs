@@ -93,7 +93,13 @@ impl Leases {
         match acquired {
             Ok(lease) => Box::pin(self.finish(request, lease)).await,
             Err(error) if self.stays_after(request, &error) => Ok(None),
-            Err(Error::Busy(found)) => Err(Box::pin(self.busy_problem(request, busy.insert(found))).await),
+            Err(Error::Busy(found)) => {
+                if request.idempotent.is_some() {
+                    // The wait may have run out behind requests that were only reading the result.
+                    Box::pin(self.check_job(request)).await?;
+                }
+                Err(Box::pin(self.busy_problem(request, busy.insert(found))).await)
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -129,8 +135,12 @@ impl Leases {
         }
         let Some(validity) = validity? else { return Ok(None) };
         let slot = job.and_then(Attempt::slot);
-        let handle =
-            Handle { id: lease.id(), token: lease.token(), job: job.map(|job| Box::new(job.save())) };
+        let handle = Handle {
+            id: lease.id(),
+            token: lease.token(),
+            job: job.map(|job| Box::new(job.save())),
+            idempotent: request.idempotent.clone(),
+        };
         Ok(Some(Acquired {
             handle,
             lease,

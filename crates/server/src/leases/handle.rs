@@ -11,7 +11,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use leasehold::Token;
 use leasehold::bindings::detached::ClaimId;
 use leasehold::jobs::SavedAttempt;
+use serde::{Deserialize, Serialize};
 
+use super::idempotent::Idempotent;
 use crate::problem::{Problem, Result};
 
 #[derive(Clone)]
@@ -19,6 +21,16 @@ pub(crate) struct Handle {
     pub(super) id: ClaimId,
     pub(crate) token: Token,
     pub(super) job: Option<Box<SavedAttempt>>,
+    pub(super) idempotent: Option<Idempotent>,
+}
+
+/// The part `JOB`. Older versions ignore `idempotent`, and so can still renew the lease.
+#[derive(Serialize, Deserialize)]
+struct JobPart {
+    #[serde(flatten)]
+    job: Box<SavedAttempt>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    idempotent: Option<Idempotent>,
 }
 
 impl Handle {
@@ -33,11 +45,14 @@ impl Handle {
         let mut parts = text.strip_prefix("v1.")?.splitn(3, '.');
         let id = ClaimId::from_bytes(BASE64.decode(parts.next()?).ok()?.try_into().ok()?);
         let token = Token::new(parts.next()?.parse().ok()?)?;
-        let job = match parts.next() {
-            Some(job) => Some(serde_json::from_slice(&BASE64.decode(job).ok()?).ok()?),
-            None => None,
-        };
-        Some(Self { id, token, job })
+        let Some(part) = parts.next() else { return Some(Self { id, token, job: None, idempotent: None }) };
+        let JobPart { job, idempotent } = serde_json::from_slice(&BASE64.decode(part).ok()?).ok()?;
+        Some(Self { id, token, job: Some(job), idempotent })
+    }
+
+    /// Returns whether its release takes a result.
+    pub(crate) fn is_idempotent(&self) -> bool {
+        self.idempotent.is_some()
     }
 
     /// Returns the job's time limit.
@@ -46,7 +61,8 @@ impl Handle {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let job = self.job.as_ref().and_then(|job| serde_json::to_vec(job).ok());
+        let part = self.job.clone().map(|job| JobPart { job, idempotent: self.idempotent.clone() });
+        let job = part.and_then(|part| serde_json::to_vec(&part).ok());
         let job = job.map_or_else(String::new, |job| format!(".{}", BASE64.encode(job)));
         format!("v1.{}.{}{job}", BASE64.encode(self.id.to_bytes()), self.token)
     }

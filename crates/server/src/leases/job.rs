@@ -44,11 +44,13 @@ impl Leases {
                 }
                 let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
                 let (by, ago) = (host_of(&marker.by), humanize(marker.age));
-                Err(Problem::refused(
-                    Refusal::Done,
-                    false,
-                    format!("{name} is done for {slot}, by {by} {ago} ago"),
-                ))
+                let done = |detail: String| Problem::refused(Refusal::Done, false, detail);
+                Err(match &request.idempotent {
+                    Some(call) => {
+                        call.replay(name, &marker, done(format!("{name} was done by {by} {ago} ago")))
+                    }
+                    None => done(format!("{name} is done for {slot}, by {by} {ago} ago")),
+                })
             }
         }
     }

@@ -8,7 +8,8 @@ use leasehold::config::{DEFAULT_TTL, LockSettings, Wait, parse_duration};
 use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, lock_mode};
 use leasehold::markers::OnceSpec;
 use leasehold::{
-    BootTime, Code, ConfigError, Error, Lock, LockMode, LockName, Note, Owner, Queueing, Unsupported,
+    BootTime, Code, ConfigError, Error, Leasehold, Lock, LockMode, LockName, Note, Owner, Queueing,
+    Unsupported,
 };
 use ring::digest::{Context, SHA256};
 use schemars::JsonSchema;
@@ -16,13 +17,14 @@ use serde::Deserialize;
 use uuid::{Uuid, Variant, Version};
 
 use super::Leases;
+use super::idempotent::Idempotent;
 use crate::access::Caller;
 use crate::problem::{Problem, Result};
 
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// The options of an acquire. All are optional.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AcquireOptions {
     /// How long the lease lasts without a renewal. The default is `30s`.
@@ -62,6 +64,13 @@ pub(crate) struct AcquireOptions {
     pub(crate) retries: Option<u32>,
     /// The delay before the first retry, which then doubles. The default is `1m`.
     pub(crate) retry_delay: Option<String>,
+    /// Whether the name is an idempotency key: the release takes a `result`, and a repeated acquire is refused with it.
+    /// The default `wait` is then twice the `ttl`, and at least `10s`.
+    pub(crate) idempotent: Option<bool>,
+    /// What identifies the request's content, with `idempotent`. The same key with another fingerprint gets status 422.
+    pub(crate) fingerprint: Option<String>,
+    /// How long the result is kept, with `idempotent`. The default is `24h`.
+    pub(crate) remember: Option<String>,
 }
 
 /// A valid acquire.
@@ -75,6 +84,7 @@ pub(crate) struct Request {
     pub(crate) wait: Duration,
     pub(crate) received: BootTime,
     pub(super) job: Option<Box<Attempt>>,
+    pub(super) idempotent: Option<Idempotent>,
     /// The claim's id, if a retry must find it.
     pub(super) id: Option<ClaimId>,
     /// The mode, as part of that id.
@@ -82,6 +92,14 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// Makes a plain acquire that of an idempotent call, whose job has these settings.
+    pub(super) fn into_idempotent(self, settings: JobSettings, call: Idempotent, client: &Leasehold) -> Self {
+        let lock = settings.apply_to(self.lock, client);
+        let wait = settings.wait.and_then(finite).unwrap_or_default().min(MAX_WAIT);
+        let job = Attempt::new(self.name.clone(), Vec::new(), settings, client.clock().wall_micros());
+        Self { lock, wait, job: Some(Box::new(job)), idempotent: Some(call), ..self }
+    }
+
     /// Returns whether it spends its wait as a standby, outside the lock's queue.
     pub(super) fn stands_by(&self) -> bool {
         !self.wait.is_zero() && self.job.as_ref().is_some_and(|job| job.settings().standby().is_some())
@@ -95,6 +113,12 @@ impl Leases {
         options: AcquireOptions,
         mut owner: Owner,
     ) -> Result<Request> {
+        if options.idempotent == Some(true) {
+            return self.idempotent_request(name, options, owner);
+        }
+        if options.fingerprint.is_some() || options.remember.is_some() {
+            return Err(Problem::invalid("fingerprint and remember need idempotent"));
+        }
         let AcquireOptions {
             ttl,
             wait,
@@ -113,6 +137,9 @@ impl Leases {
             standby,
             retries,
             retry_delay,
+            idempotent: _,
+            fingerprint: _,
+            remember: _,
         } = options;
         let (client, rules) = (&self.client, if job == Some(true) { Rules::All } else { Rules::Http });
         let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
@@ -189,7 +216,7 @@ impl Leases {
             owner.host = parse_label("holder", &holder)?;
         }
         let (owner, received, mode) = (Arc::new(owner), client.clock().now(), (shared, slots.unwrap_or(0)));
-        Ok(Request { name, lock, owner, ttl, wait, received, job, id: None, mode })
+        Ok(Request { name, lock, owner, ttl, wait, received, job, idempotent: None, id: None, mode })
     }
 
     /// Returns the run of a request that is a job, and the configuration of its lock if that applies too.

@@ -7,9 +7,11 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
+use leasehold::jobs::idempotent::lock_name;
+use leasehold::jobs::idempotent::stored::MAX_RESULT_BYTES;
 use leasehold::{Code, LockName, Owner};
 use leasehold_query::view;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_decode_str, utf8_percent_encode};
@@ -17,10 +19,12 @@ use serde::de::DeserializeOwned;
 
 use super::App;
 use crate::access::{Caller, Right};
+use crate::leases::handle::Handle;
 use crate::net::{Peer, Phase};
 use crate::problem::{Problem, Result};
 
 const MAX_BODY_BYTES: usize = 16 << 10;
+const MAX_RESULT_BODY_BYTES: usize = MAX_BODY_BYTES + MAX_RESULT_BYTES;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_NAME: HeaderName = HeaderName::from_static("lock-name");
 /// A path segment that leaves the name to that header, where no proxy or browser changes it.
@@ -36,6 +40,8 @@ pub(super) struct Call {
     pub(super) segment: String,
     head: Box<Parts>,
     body: Bytes,
+    /// Whether the body was too large, and only its start was kept.
+    pub(super) is_cut: bool,
 }
 
 impl FromRequest<Arc<App>> for Call {
@@ -54,29 +60,42 @@ impl FromRequest<Arc<App>> for Call {
         };
         let peer: Arc<Peer> = head.extensions.remove().unwrap_or_default();
         peer.set_phase(Phase::Open);
-        let body = tokio::time::timeout(BODY_TIMEOUT.min(app.options.header_timeout), read_body(body)).await;
-        let body = body.map_err(|_| {
-            Problem::new(StatusCode::REQUEST_TIMEOUT, Code::LIMIT, "the body did not arrive in time")
-        })??;
+        let mut bytes = Vec::new();
+        let read = read_body(body, head.method == Method::DELETE && has_idempotent_lease(&head), &mut bytes);
+        let read = tokio::time::timeout(BODY_TIMEOUT.min(app.options.header_timeout), read).await;
+        let is_cut = bytes.len() > MAX_RESULT_BODY_BYTES;
+        if !is_cut {
+            read.map_err(|_| {
+                Problem::new(StatusCode::REQUEST_TIMEOUT, Code::LIMIT, "the body did not arrive in time")
+            })??;
+        }
         peer.set_phase(Phase::Working);
-        Ok(Self { app: app.clone(), caller, peer, segment, head: Box::new(head), body })
+        Ok(Self { app: app.clone(), caller, peer, segment, head: Box::new(head), body: bytes.into(), is_cut })
     }
 }
 
-async fn read_body(body: Body) -> Result<Bytes> {
+fn has_idempotent_lease(head: &Parts) -> bool {
+    let lease = head.headers.get("lease").and_then(|value| value.to_str().ok());
+    lease.is_some_and(|lease| Handle::parse(lease).is_ok_and(|handle| handle.is_idempotent()))
+}
+
+/// Reads the body into `bytes`. One that may have a result is never too large, because its work is done and must be
+/// marked. What exceeds the limit is read and dropped, so that its sender gets to read the response.
+async fn read_body(body: Body, has_result: bool, bytes: &mut Vec<u8>) -> Result<()> {
     let too_large =
         || Problem::new(StatusCode::PAYLOAD_TOO_LARGE, Code::LIMIT, "the body is larger than 16 KiB");
-    if hyper::body::Body::size_hint(&body).lower() > MAX_BODY_BYTES as u64 {
+    if !has_result && hyper::body::Body::size_hint(&body).lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
     }
-    let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+    let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
         bytes.extend_from_slice(&chunk.map_err(|_| Problem::invalid("the body is incomplete"))?);
-        if bytes.len() > MAX_BODY_BYTES {
+        if !has_result && bytes.len() > MAX_BODY_BYTES {
             return Err(too_large());
         }
+        bytes.truncate(MAX_RESULT_BODY_BYTES + 1);
     }
-    Ok(bytes.into())
+    Ok(())
 }
 
 impl Call {
@@ -86,6 +105,22 @@ impl Call {
         let is_internal = text.starts_with("lh:") || view::is_hidden(text);
         let is_raw = (right != Right::Lock || self.app.options.raw_names) && !is_internal;
         let name = if is_raw { LockName::parse(text)? } else { LockName::parse_plain(text)? };
+        self.permitted(right, name)
+    }
+
+    /// Returns the lock of the idempotency key in the path, which may be any text, if the caller may acquire it.
+    pub(super) fn name_of_key(&self) -> Result<LockName> {
+        self.permitted(Right::Lock, lock_name(&self.segment)?)
+    }
+
+    /// Returns the lock of a renewal or a release. The path of an idempotent lease may have its name or its key.
+    pub(super) fn name_of_lease(&self) -> Result<LockName> {
+        let is_key = LockName::parse_plain(&self.segment).is_err() && has_idempotent_lease(&self.head);
+        if is_key { self.name_of_key() } else { self.name(Right::Lock) }
+    }
+
+    fn permitted(&self, right: Right, name: LockName) -> Result<LockName> {
+        let text = name.as_str();
         let checked = self.caller.require(right, text).and_then(|()| self.app.leases.check_store(text));
         checked.map_err(|problem| problem.about(&name)).map(|()| name)
     }
@@ -119,9 +154,14 @@ impl Call {
         Ok(values)
     }
 
+    /// Returns the body without a byte order mark and surrounding white space.
+    pub(super) fn text(&self) -> &[u8] {
+        self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body).trim_ascii()
+    }
+
     /// Parses the body as a JSON object, whatever its content type. An empty body counts as an empty object.
     pub(super) fn json<T: DeserializeOwned>(&self, example: &str) -> Result<T> {
-        let text = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body).trim_ascii();
+        let text = self.text();
         let parsed = match text.first() {
             None => serde_json::from_slice(b"{}").map_err(|error| error.to_string()),
             Some(b'{') => serde_json::from_slice(text).map_err(|error| error.to_string()),

@@ -10,7 +10,7 @@ use leasehold::LockName;
 use super::App;
 use super::call::{Call, answer};
 use super::events::{Sender, event, stream};
-use super::lease::{Granted, Held, parse_request, until_refused};
+use super::lease::{Granted, Held, name_to_acquire, parse_request, until_refused};
 use crate::access::{Caller, Right};
 use crate::leases::Acquired;
 use crate::leases::request::Request;
@@ -20,7 +20,7 @@ use crate::problem::{Problem, Result};
 const MIN_ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn hold(call: Call) -> Result<Response> {
-    let name = call.name(Right::Lock)?;
+    let name = name_to_acquire(&call)?;
     Ok(answer(&name, start(call, &name).await))
 }
 

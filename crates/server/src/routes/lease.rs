@@ -2,17 +2,20 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use leasehold::bindings::detached::Validity;
+use leasehold::jobs::idempotent::stored::{Value, including_null};
 use leasehold::{BootTime, Code, LockName, Token};
 use leasehold_query::breaks;
 use leasehold_query::format::millis;
 use leasehold_query::json::{FencingToken, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::App;
 use super::call::{Call, answer, parse_bool};
+use super::result::BrokenBody;
 use crate::access::Right;
 use crate::leases::Acquired;
 use crate::leases::handle::Handle;
@@ -81,18 +84,54 @@ pub(super) struct Valid {
 }
 
 /// The options of a release.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReleaseOptions {
     /// Whether the job succeeded. It records a run in the history, and is required after `once`, `once_key` or `overdue`.
     succeeded: Option<bool>,
     /// Why the job failed, for the history. Its first line is kept, up to 200 bytes.
     error: Option<String>,
+    /// What the work returned, after an acquire with `idempotent`: any JSON, up to 64 KiB. It implies `succeeded`.
+    #[serde(default, deserialize_with = "including_null")]
+    #[schemars(with = "Option<serde_json::Value>")]
+    result: Option<Box<RawValue>>,
+}
+
+/// What the body of a release says.
+struct Outcome {
+    succeeded: Option<bool>,
+    error: Option<String>,
+    result: Option<Value>,
+}
+
+impl Outcome {
+    fn parse(call: &Call, is_idempotent: bool) -> Result<Self> {
+        match call.json(r#"{"succeeded":true}"#) {
+            Ok(ReleaseOptions { succeeded, error, result }) => {
+                Ok(Self { succeeded, error, result: result.map(|json| Value::Json(json.get().to_owned())) })
+            }
+            Err(problem) => {
+                let broken = BrokenBody::read(call.text()).filter(|_| is_idempotent).ok_or(problem)?;
+                let result = if call.is_cut { Value::TooLarge } else { Value::Unencodable };
+                Ok(Self { succeeded: broken.succeeded, error: None, result: Some(result) })
+            }
+        }
+    }
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NoOptions {}
+
+/// Returns the lock of an acquire or a hold.
+pub(super) fn name_to_acquire(call: &Call) -> Result<LockName> {
+    #[derive(Deserialize)]
+    struct Kind {
+        idempotent: bool,
+    }
+    let is_idempotent = serde_json::from_slice(call.text()).is_ok_and(|kind: Kind| kind.idempotent);
+    if is_idempotent { call.name_of_key() } else { call.name(Right::Lock) }
+}
 
 /// Parses an acquire or a hold.
 pub(super) fn parse_request(call: &Call, name: &LockName) -> Result<Request> {
@@ -106,7 +145,7 @@ pub(super) fn parse_request(call: &Call, name: &LockName) -> Result<Request> {
 }
 
 pub(super) async fn acquire(call: Call) -> Result<Response> {
-    let name = call.name(Right::Lock)?;
+    let name = name_to_acquire(&call)?;
     let request = parse_request(&call, &name).and_then(|mut request| {
         let key = call.header("idempotency-key")?;
         key.map(|key| call.app.leases.set_key(&mut request, key.as_bytes(), &call.caller)).transpose()?;
@@ -167,7 +206,7 @@ fn handle(call: &Call) -> Result<Handle> {
 }
 
 pub(super) async fn renew(call: Call) -> Result<Response> {
-    let name = call.name(Right::Lock)?;
+    let name = call.name_of_lease()?;
     let result = async {
         let unchangeable =
             |problem: Problem| problem.hint("a renewal has no options: it gives the ttl of the acquire");
@@ -182,17 +221,27 @@ pub(super) async fn renew(call: Call) -> Result<Response> {
 }
 
 pub(super) async fn release(call: Call) -> Result<Response> {
-    let name = call.name(Right::Lock)?;
+    let name = call.name_of_lease()?;
     let result = async {
         let [in_query] = call.query(["succeeded"])?;
-        let ReleaseOptions { succeeded, error } = call.json(r#"{"succeeded":true}"#)?;
+        let handle = handle(&call);
+        let is_idempotent = handle.as_ref().is_ok_and(Handle::is_idempotent);
+        let Outcome { succeeded, error, result } = Outcome::parse(&call, is_idempotent)?;
         let succeeded = match (succeeded, parse_bool("succeeded", in_query.as_deref())?) {
             (Some(one), Some(other)) if one != other => {
                 return Err(Problem::invalid("the body and the query disagree"));
             }
             (one, other) => one.or(other),
         };
-        let (app, name, handle) = (call.app.clone(), name.clone(), handle(&call)?);
+        let handle = handle?;
+        if is_idempotent {
+            return Box::pin(super::result::release(&call, &name, handle, succeeded, result)).await;
+        }
+        if result.is_some() {
+            return Err(Problem::invalid("a result needs an acquire with idempotent"));
+        }
+        let app = call.app.clone();
+        let name = name.clone();
         let release = async move {
             let released = app.leases.release(&name, &handle, succeeded, error).await;
             if released.as_ref().is_err_and(Problem::is_lost)
@@ -204,11 +253,11 @@ pub(super) async fn release(call: Call) -> Result<Response> {
             released
         };
         if succeeded.is_none() {
-            return release.await.map(|()| StatusCode::NO_CONTENT);
+            return release.await.map(|()| StatusCode::NO_CONTENT.into_response());
         }
         // A finished job must be marked even if its client does not wait for the response.
         let released = tokio::spawn(release).await.map_err(|_| Problem::stopping())?;
-        released.map(|()| StatusCode::NO_CONTENT)
+        released.map(|()| StatusCode::NO_CONTENT.into_response())
     };
     Ok(answer(&name, result.await))
 }

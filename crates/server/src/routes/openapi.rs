@@ -12,6 +12,7 @@ use super::inspect::{Locks, Runs};
 use super::jobs::Jobs;
 use super::lease::{Granted, Held, ReleaseOptions, Valid};
 use super::overview::{Checks, Overview, SampledLocks};
+use super::result::DoneWithoutResult;
 use crate::leases::request::AcquireOptions;
 use crate::problem::ProblemDetails;
 
@@ -52,7 +53,11 @@ struct Operation<'a> {
 
 impl Api {
     fn leases(&mut self) {
-        let (busy, lost) = ("The lock is held, in cooldown, paused or done.", "The lease has ended.");
+        let (busy, lost) = (
+            "The lock is held, in cooldown, paused or done. An idempotent key that is done has its `result`.",
+            "The lease has ended.",
+        );
+        let reused = "The idempotent key was used with another fingerprint.";
         let lease = ("header", "Lease", "The `lease` of the acquire's response.");
         self.add("post", "/v1/locks/{name}", "acquire", "Acquires a lock.")
             .parameter(
@@ -62,7 +67,8 @@ impl Api {
             .body::<AcquireOptions>(false)
             .json::<Granted>(201)
             .problem(409, busy)
-            .problem(410, "The lease of this Idempotency-Key has ended.");
+            .problem(410, "The lease of this Idempotency-Key has ended.")
+            .problem(422, reused);
         self.add("put", "/v1/locks/{name}/lease", "renew", "Renews a lease for its TTL.")
             .required(lease)
             .json::<Valid>(200)
@@ -71,6 +77,7 @@ impl Api {
             .required(lease)
             .parameter(("query", "succeeded", "The same as in the body."), json!({"type": "boolean"}))
             .body::<ReleaseOptions>(false)
+            .json::<DoneWithoutResult>(200)
             .respond(204, json!({"description": "Released."}))
             .problem(410, lost);
         self.responses.subschema_for::<Held>();
@@ -81,7 +88,8 @@ impl Api {
                 "text/event-stream",
                 "The events `held` (Granted), `renewed` (Held), and `lost` or `error` (ProblemDetails).",
             )
-            .problem(409, busy);
+            .problem(409, busy)
+            .problem(422, reused);
         self.add(
             "get",
             "/v1/leader/{name}",

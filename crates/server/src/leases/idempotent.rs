@@ -1,0 +1,108 @@
+//! Takes the library's steps of an idempotent call for a lease that only the store knows.
+
+use std::time::Duration;
+
+use leasehold::bindings::detached;
+use leasehold::config::exact;
+use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
+use leasehold::jobs::idempotent::{Fingerprint, job_options};
+use leasehold::jobs::{JobSettings, Rules, Runner, Warning};
+use leasehold::markers::token_of;
+use leasehold::{Code, Error, LockName, Marker, Owner};
+use leasehold_query::format::host_of;
+use serde::{Deserialize, Serialize};
+
+use super::Leases;
+use super::handle::Handle;
+use super::request::{AcquireOptions, Request, duration};
+use crate::problem::{Problem, Result};
+
+/// What an idempotent acquire has besides its job. The lease's handle carries it to the release.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Idempotent {
+    fingerprint: Option<Fingerprint>,
+}
+
+impl Idempotent {
+    /// Adds the stored result to the refusal of a key that is done, or says why the caller gets none.
+    pub(super) fn replay(&self, name: &LockName, marker: &Marker, done: Problem) -> Problem {
+        match Replay::of_marker(name.as_str(), marker, self.fingerprint.as_ref()) {
+            Ok(replay) => done.with_result(replay),
+            Err(error) if error.code() == Code::NO_RESULT => done.because(&error),
+            Err(error) => error.into(),
+        }
+    }
+}
+
+impl Leases {
+    /// Validates an acquire with `idempotent`.
+    pub(super) fn idempotent_request(
+        &self,
+        name: LockName,
+        options: AcquireOptions,
+        owner: Owner,
+    ) -> Result<Request> {
+        let AcquireOptions { ttl, wait, note, holder, fingerprint, remember, .. } = options.clone();
+        let plain = AcquireOptions { ttl, wait, note, holder, ..AcquireOptions::default() };
+        let idempotent = options.idempotent;
+        if options != (AcquireOptions { idempotent, fingerprint, remember, ..plain.clone() }) {
+            return Err(Problem::invalid(
+                "idempotent can be combined only with fingerprint, remember, ttl, wait, note and holder",
+            ));
+        }
+        let file = self.config.lock(name.as_str());
+        let ttl = plain.ttl.clone().or_else(|| file.ttl.as_ref().map(|ttl| exact(ttl.value)));
+        let has_wait = plain.wait.is_some();
+        let request = self.request(name, AcquireOptions { ttl, ..plain }, owner)?;
+        let remember = options.remember.map(|text| duration("remember", &text)).transpose()?;
+        let job = job_options(has_wait.then_some(request.wait), remember, request.ttl, &file);
+        let settings = JobSettings::resolve(job, &file, Rules::Once).map_err(Error::from)?;
+        settings.check().map_err(Error::from)?;
+        let fingerprint =
+            options.fingerprint.map(|text| Fingerprint::new(request.name.as_str(), text.as_bytes()));
+        Ok(request.into_idempotent(settings, Idempotent { fingerprint }, &self.client))
+    }
+
+    /// Marks the key as done with this value, even if the lease has ended, and releases the lease. Returns why later
+    /// callers get no result, if they do not. After an error of the store, the client can repeat the release.
+    pub(crate) async fn store_result(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        caller: &Owner,
+        value: Value,
+    ) -> Result<Option<Missing>> {
+        let client = &self.client;
+        let saved = handle.job.as_deref().cloned().unwrap_or_default();
+        let job = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()))?;
+        // The renewal keeps the lease while the marker is written.
+        let entry = match detached::renew(client, name, handle.id, None).await {
+            Ok((entry, _)) => Some(entry),
+            Err(Error::Lost(_)) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let owner = entry.as_ref().map_or(caller, |entry| &entry.owner);
+        let runner = Runner { owner, token: handle.token, retry_for: Duration::ZERO };
+        let stored = Stored::new(handle.idempotent.as_ref().and_then(|call| call.fingerprint.clone()), value);
+        let warning = job.mark_done(client, runner, stored.text()).await?;
+        // The result is stored, so a lease that cannot be released keeps nobody waiting for longer than its TTL.
+        drop(self.release_claim(name, handle, None).await);
+        match warning {
+            // The client has repeated its release.
+            Some(Warning::RanTwice(first)) if token_of(&first) == Some(handle.token) => {
+                Ok(Stored::missing_from(&first))
+            }
+            Some(Warning::RanTwice(first)) => {
+                let detail =
+                    format!("{} has stored its result first, so the work ran twice", host_of(&first.by));
+                self.warn(name, Some(Warning::RanTwice(first)));
+                Err(Problem::lost(detail).hint("check for duplicate effects"))
+            }
+            warning => {
+                let is_refused = matches!(warning, Some(Warning::WithoutResult(_)));
+                self.warn(name, warning);
+                Ok(stored.missing().or(is_refused.then_some(Missing::NoRoom)))
+            }
+        }
+    }
+}

@@ -1,0 +1,159 @@
+"""Idempotent acquires: a result at the release, which a repeated acquire gets."""
+
+import json
+import subprocess
+
+import pytest
+from api import acquire, enqueue, expect, history, next_event, path, post, problem, refused, release, renew, status
+from guide import DEFAULT_URL, adapt, block
+from stores import on_stores
+from support import TIMEOUT, until
+
+RECEIPT = {"receipt": "top-secret", "lines": [1, None]}
+LIMIT = 64 << 10
+
+
+def begin(server, key, headers=None, **fields):
+    return expect(post(server, key, headers, idempotent=True, **fields), 201)
+
+
+def repeat(server, key, headers=None, **fields):
+    return refused(server, key, "done", headers, idempotent=True, **fields)
+
+
+@on_stores()
+def test_waiters_and_later_requests_on_any_server_get_the_result(serve, store, name):
+    server = serve(store=store)
+    other = serve(store=store)
+    lease = begin(server, name, fingerprint="49.90")
+    refused(other, name, "held", idempotent=True, wait="0s")
+    # It has the default wait.
+    waiter = enqueue(other, name, idempotent=True, wait=None)
+    expect(renew(other, lease), 200)
+    expect(release(other, lease, {"result": RECEIPT}), 204)
+    assert problem(waiter.response(), 409)["result"] == RECEIPT
+    assert repeat(server, name, fingerprint="49.90")["result"] == RECEIPT
+    assert "result" not in problem(post(server, name, idempotent=True, fingerprint="4.99"), 422, "LH0071")
+    # The first response to the release may have been lost.
+    expect(release(server, lease, {"result": RECEIPT}), 204)
+    until(lambda: status(server, name)["state"] == "free")
+
+
+def test_a_result_is_returned_as_it_was_sent(serve):
+    server = serve()
+    largest = json.dumps("x" * (LIMIT - 2))
+    for index, text in enumerate(["null", '{"b": 1.10,\n"a":123456789012345678901234567890}', largest]):
+        expect(release(server, begin(server, f"k{index}"), f'{{"result":{text}}}'), 204)
+        assert f'"result":{text}' in post(server, f"k{index}", idempotent=True).text
+    expect(release(server, begin(server, "none"), {"succeeded": True}), 204)
+    assert repeat(server, "none")["result"] is None
+
+
+@pytest.mark.parametrize(
+    ("result", "why"),
+    [
+        pytest.param(json.dumps("x" * (LIMIT - 1)), "larger than 64 KiB", id="one byte more"),
+        pytest.param(json.dumps(["x"] * 1_000_000), "larger than 64 KiB", id="megabytes"),
+        pytest.param("[NaN]", "encoded as JSON", id="not JSON"),
+    ],
+)
+def test_a_result_that_cannot_be_stored_still_marks_the_key(serve, result, why):
+    server = serve()
+    lease = begin(server, "k", fingerprint="1")
+    for _ in range(2):
+        assert why in expect(release(server, lease, f'{{"result":{result}}}'), 200)["detail"]
+    body = repeat(server, "k")
+    assert body["code"] == "LH0072" and why in body["detail"] and "result" not in body
+    problem(post(server, "k", idempotent=True, fingerprint="2"), 422)
+
+
+def test_a_failure_or_an_unclear_release_stores_nothing(serve):
+    server = serve()
+    lease = begin(server, "k")
+    too_large = "x" * 200_000
+    for body in [
+        None,
+        {"result": 1, "succeeded": False},
+        {"result": 1, "sucseeded": True},
+        {"succeeded": False, "result": too_large},
+        {"error": too_large},
+    ]:
+        problem(release(server, lease, body), 400)
+    expect(release(server, lease, {"succeeded": False}), 204)
+    expect(release(server, begin(server, "k"), {"result": 2}), 204)
+    assert repeat(server, "k")["result"] == 2
+
+
+def test_work_is_marked_after_its_lease_has_ended_unless_another_was_first(serve):
+    server = serve()
+    late = begin(server, "late", ttl="1s")
+    second = begin(server, "twice", ttl="1s")
+    expect(release(server, begin(server, "twice"), {"result": "takeover"}), 204)
+    assert "ran twice" in problem(release(server, second, {"result": "late"}), 410)["detail"]
+    assert repeat(server, "twice")["result"] == "takeover"
+    problem(renew(server, late), 410)
+    expect(release(server, late, {"result": "late"}), 204)
+    assert repeat(server, "late")["result"] == "late"
+
+
+def test_a_key_is_any_text_and_is_forgotten_in_time(serve):
+    server = serve()
+    key = "charge:Zoë / " + "x" * 1000
+    lease = begin(server, key, remember="1s")
+    assert lease["name"].startswith("charge:Zo@sha256=")
+    expect(renew(server, lease), 200)
+    expect(release(server, lease | {"name": key}, {"result": 1}), 204)
+    assert problem(post(server, key, idempotent=True), 409)["result"] == 1
+    until(lambda: post(server, key, idempotent=True).status == 201)
+
+
+def test_a_closed_hold_stores_nothing_and_a_later_hold_gets_the_result(serve):
+    server = serve()
+    with server.send("POST", path("k", "/hold"), {"idempotent": True}) as hold:
+        assert next_event(hold)[0] == "held"
+    expect(release(server, begin(server, "k"), {"result": 1}), 204)
+    kind, body = next_event(server.send("POST", path("k", "/hold"), {"idempotent": True}))
+    assert (kind, body["reason"], body["result"]) == ("error", "done", 1)
+
+
+def test_options_that_do_not_fit_are_refused(serve):
+    server = serve()
+    for fields in [{"once": "daily"}, {"job": True}, {"slots": 2}, {"remember": "0s"}, {"remember": "long"}]:
+        problem(post(server, "k", idempotent=True, **fields), 400)
+    for fields in [{"fingerprint": "1"}, {"remember": "1h"}]:
+        problem(post(server, "k", **fields), 400)
+    lease = acquire(server, "k", once_key="done")
+    problem(release(server, lease, {"succeeded": True, "result": 1}), 400)
+    problem(release(server, lease, {"result": "x" * 20_000}), 413)
+
+
+def test_only_an_idempotent_acquire_with_the_right_gets_the_result(serve, cli, tmp_path):
+    rights = {"shop": 'lock = ["charge:*"]', "viewer": 'read = ["*"]', "ci": 'lock = ["deploy:*"]'}
+    tokens = tmp_path / "tokens.toml"
+    tokens.touch(0o600)
+    entries = [f'[[token]]\nname = "{user}"\nsecret = "{user * 16}"\n{line}\n' for user, line in rights.items()]
+    tokens.write_text("".join(entries))
+    shop, viewer, ci = ({"Authorization": f"Bearer {user * 16}"} for user in rights)
+    server = serve("--auth-file", tokens, "--access-log", "-vv")
+    for key in ["charge:1", "charge:a b"]:
+        lease = begin(server, key, shop)
+        problem(release(server, lease, {"result": 1}, viewer), 403)
+        expect(release(server, lease, {"result": RECEIPT}, shop), 204)
+        assert problem(post(server, key, shop, idempotent=True), 409)["result"] == RECEIPT
+        for headers in [viewer, ci]:
+            assert "top-secret" not in str(problem(post(server, key, headers, idempotent=True), 403))
+    assert "result" not in refused(server, "charge:1", "done", shop, once_key="done")
+    routes = ["/v1/locks?all=true", "/v1/jobs", "/v1/overview", "/v1/overview/locks", "/v1/overview/locks/charge:1"]
+    for route in [*routes, path("charge:1"), path("charge:1", "/history"), "/metrics"]:
+        response = server.request("GET", route, None, viewer)
+        assert response.status == 200 and "top-secret" not in response.text, response
+    assert "top-secret" not in server.stdout() + server.stderr()
+
+
+def test_the_guide_s_sample_charges_once_and_leaves_no_history(serve):
+    server = serve()
+    script = adapt(block("sh", "idempotent", "idempotent.md"), {DEFAULT_URL: server.url})
+    command = ["env", "no_proxy=*", "bash", "-e", "-o", "pipefail", "-c", script]
+    run = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
+    assert run.stdout.split() == ['{"receipt":4711}']
+    assert history(server, "charge:10017") == []
