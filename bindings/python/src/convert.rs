@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::bindings::leases::reason_name;
 use leasehold::config::parse_duration;
-use leasehold::{Busy, Cooldown, Entry, Error, Holder, LockMode, LockName, LostReason, Snapshot};
+use leasehold::{Busy, Code, Cooldown, Entry, Error, Holder, LockMode, LockName, LostReason, Snapshot};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::call::PyCallArgs;
 use pyo3::exceptions::{PyTypeError, PyValueError};
@@ -159,6 +159,8 @@ pub(crate) fn to_exception(py: Python<'_>, error: &Error) -> PyErr {
                 "StoreError"
             }
             Error::Unsupported(_) => "Unsupported",
+            _ if error.code() == Code::FINGERPRINT => "FingerprintMismatch",
+            _ if error.code() == Code::NO_RESULT => "ResultUnavailable",
             Error::Name(_) | Error::Config(_) => "ConfigError",
             _ => "LeaseholdError",
         };

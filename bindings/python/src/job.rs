@@ -80,11 +80,11 @@ fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResul
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
 pub(crate) struct Job {
-    client: Py<Client>,
+    pub(crate) client: Py<Client>,
     /// The method of the client that described the job.
     #[pyo3(get)]
     method: String,
-    description: Arc<Description>,
+    pub(crate) description: Arc<Description>,
 }
 
 #[pymethods]
@@ -140,7 +140,7 @@ impl Job {
     }
 }
 
-enum Begun {
+pub(crate) enum Begun {
     Run(JobRun),
     Skipped(Skipped),
     OnceSkipped(Skipped),
@@ -179,7 +179,7 @@ pub(crate) struct JobRun {
 }
 
 impl JobRun {
-    fn new(name: String, run: Run) -> Self {
+    pub(crate) fn new(name: String, run: Run) -> Self {
         let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
         Self {
             name,

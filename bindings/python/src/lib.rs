@@ -4,7 +4,10 @@
 //! a Python object, so the engine's threads never need the GIL.
 
 // Layers, from top to bottom. A module imports only from those below it.
+mod schedule;
+
 mod election;
+mod idempotent;
 mod job;
 mod lock;
 mod sim;
@@ -36,12 +39,15 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Scope>()?;
     module.add_class::<election::Election>()?;
     module.add_class::<election::Term>()?;
+    module.add_class::<idempotent::Idempotent>()?;
+    module.add_class::<idempotent::IdempotentRun>()?;
     module.add_class::<job::Job>()?;
     module.add_class::<job::JobRun>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
     module.add_class::<notifier::Caller>()?;
     module.add_class::<notifier::Notifier>()?;
+    module.add_class::<schedule::Schedule>()?;
     module.add_class::<sim::Sim>()?;
     module.add_class::<takeover::Takeover>()?;
     module.add_class::<timed::TimedLease>()?;

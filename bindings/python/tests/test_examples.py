@@ -184,6 +184,33 @@ def test_preloaded_gunicorn_workers_exclude_each_other(start, balance, monkeypat
     output(master)
 
 
+def test_fifty_requests_with_one_key_on_two_instances_charge_once(start, balance, name, monkeypatch):
+    monkeypatch.setenv("LEASEHOLD_STORE", REDIS)
+    monkeypatch.setenv("LEASEHOLD_NAMESPACE", name)
+    with contextlib.ExitStack() as stack:
+        client = stack.enter_context(leasehold.connect(REDIS, namespace=name))
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2)]
+        instances = [
+            start(f"uvicorn fastapi_payments:app --no-access-log --fd {each.fileno()}", pass_fds=[each.fileno()])
+            for each in listeners
+        ]
+
+        def post(index, amount=5):
+            connection = http.client.HTTPConnection(*listeners[index % 2].getsockname(), timeout=TIMEOUT)
+            stack.callback(connection.close)
+            connection.request("POST", f"/accounts/17/charges?amount={amount}", headers={"Idempotency-Key": "order-1"})
+            return connection
+
+        # The first request stays in its work until the other instance waits for it.
+        with client.lock(LOCK):
+            requests = [post(index) for index in range(50)]
+            until(lambda: len(waiters(client, LOCK) | waiters(client, "charge:17:order-1")) == len(instances))
+        responses = [request.getresponse() for request in requests]
+        [(status, body)] = {(response.status, response.read()) for response in responses}
+        assert (status, json.loads(body)["balance"], balance.read_text()) == (200, -5, "-5")
+        assert post(0, amount=6).getresponse().status == 422
+
+
 def test_a_second_django_command_is_refused(start, client, blocked_balance, tmp_path):
     (tmp_path / "settings.py").write_text("INSTALLED_APPS = ['shop']")
     command = "django pay_bonus 17 --settings settings"

@@ -170,8 +170,19 @@ def test_a_name_that_repeats_the_key_prefix_gets_one_warning(options, lock, warn
     assert caplog.text.count(f"name the lock x{name};") == len(caplog.records) == warnings
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/guide/python.md", "docs/guide/jobs.md"])
-def test_the_samples_run(page, tmp_path):
+@pytest.mark.parametrize(
+    "page",
+    [
+        "README.md",
+        "docs/guide/python.md",
+        "docs/guide/jobs.md",
+        "docs/guide/idempotent.md",
+        "docs/reference/older-apis.md",
+    ],
+)
+def test_the_samples_run(page, url, tmp_path, monkeypatch):
+    # The default store of root is outside its home, and would keep the markers of an earlier run.
+    monkeypatch.setenv("LEASEHOLD_STORE", url)
     samples = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
     assert samples
     subprocess.run([sys.executable, "-c", "\n".join(samples)], cwd=tmp_path, check=True, timeout=TIMEOUT)

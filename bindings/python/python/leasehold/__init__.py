@@ -14,20 +14,24 @@
 from leasehold import aio
 from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._fence import fence, fence_table
+from leasehold._idempotent import IdempotentLease, IdempotentOptions
 from leasehold._jobs import JobOptions, OnlyOneOptions
 from leasehold._names import Name
 from leasehold._native import VERSION
 from leasehold._sync.client import Client, RwLock, Scope, connect
 from leasehold._sync.election import Election, Term
+from leasehold._sync.idempotent import Idempotent
 from leasehold._sync.job import Job, JobRun, Once
 from leasehold._sync.lock import Lease, LeaseSet, Lock, OptionalLock
 from leasehold._sync.takeover import Takeover
 from leasehold.errors import (
     Busy,
     ConfigError,
+    FingerprintMismatch,
     ForkedLease,
     LeaseholdError,
     LeaseLost,
+    ResultUnavailable,
     StaleToken,
     StoreError,
     TimedOut,
@@ -47,8 +51,12 @@ __all__ = [
     "Duration",
     "Election",
     "Entry",
+    "FingerprintMismatch",
     "ForkedLease",
     "Holder",
+    "Idempotent",
+    "IdempotentLease",
+    "IdempotentOptions",
     "InProgress",
     "Job",
     "JobLease",
@@ -65,6 +73,7 @@ __all__ = [
     "OnlyOneOptions",
     "OptionalLock",
     "Ran",
+    "ResultUnavailable",
     "RwLock",
     "Scope",
     "Skipped",

@@ -165,3 +165,10 @@ def next_attempt(
         # The caller never sees this exception if a later attempt is made.
         logger.warning("attempt %d of %s has failed; standing by for the next", run.attempt, run.name, exc_info=error)
     return call
+
+
+def outlast(run: _native.JobRun, error: Exception) -> None:
+    """Logs the failure of a scheduled run, so that its loop goes on. Raises an error that has replaced an interrupt."""
+    if _is_stop(error):
+        raise error
+    logger.error("attempt %d of %s has failed", run.attempt, run.name, exc_info=error)

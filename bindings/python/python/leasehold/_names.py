@@ -65,7 +65,7 @@ class Named(Generic[_T]):
                 _warn_of_placeholder(name, function)
         if not self.is_computed:
             return lambda args, kwargs: self
-        parts = [name if isinstance(name, str) else _adapt(name, function) for name in self._names]
+        parts = [name if isinstance(name, str) else adapt(name, function) for name in self._names]
 
         def build(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Named[_T]:
             names = ([part] if isinstance(part, str) else self._checked(part(args, kwargs)) for part in parts)
@@ -117,7 +117,7 @@ def _warn_of_placeholder(name: str, function: Callable[..., object]) -> None:
             )
 
 
-def _adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCall[_T]:
+def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCall[_T]:
     """Returns what calls `compute` with those arguments of a call of `function` that it asks for."""
     if any(is_kind(compute) for is_kind in (inspect.iscoroutinefunction, inspect.isasyncgenfunction)):
         raise TypeError("the function that computes a name must not be an `async def`")

@@ -65,3 +65,11 @@ class ConfigError(LeaseholdError, ValueError):
 
 class StaleToken(LeaseholdError):
     """A newer holder has already written to the protected resource."""
+
+
+class FingerprintMismatch(LeaseholdError):
+    """An idempotency key was used before with another fingerprint. The work was not run."""
+
+
+class ResultUnavailable(LeaseholdError):
+    """The work for an idempotency key is done and was not repeated, but its result was not stored."""

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _native
 from leasehold._base import Duration, LockOptions
+from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
 from leasehold._names import Name, Named, Names, check_name
 from leasehold._sync.election import Election
+from leasehold._sync.idempotent import Idempotent
 from leasehold._sync.job import Job, Once, Runner
 from leasehold._sync.lock import Lease, LeaseSet, Lock
 from leasehold._sync.takeover import Takeover
@@ -111,6 +113,10 @@ class Client(_Locks, _base.BaseClient):
     def job(self, name: Name, **options: Unpack[JobOptions]) -> Job:
         """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
         return Job(_jobs.describe(self._client, "job", name, options))
+
+    def idempotent(self, key: Name, **options: Unpack[IdempotentOptions]) -> Idempotent:
+        """Describes work that one caller does for a key, and whose result every caller gets. A key is any text."""
+        return Idempotent(self._client, key, options)
 
     def only_one(
         self, name: Name, **options: Unpack[OnlyOneOptions]

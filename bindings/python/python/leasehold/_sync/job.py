@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import inspect
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _native
+from leasehold._base import Duration
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
@@ -35,8 +37,8 @@ class JobRun(_base.JobLease):
         self._ignore_release()
 
 
-def _complete(value: object) -> None:
-    """Waits for work that a function has left to a future. An interrupt cancels it, unless it has started."""
+def complete(value: object) -> object:
+    """Returns the result of work that was left to a future. An interrupt cancels it, unless it has started."""
     while isinstance(future := value, concurrent.futures.Future):
         try:
             value = check_result(future.result())
@@ -44,6 +46,25 @@ def _complete(value: object) -> None:
             future.cancel()
     if inspect.isawaitable(value):
         raise TypeError(f"the function returned a {type(value).__name__}, which needs a client from `leasehold.aio`")
+    return value
+
+
+@contextlib.contextmanager
+def _stopped_by(schedule: _native.Schedule, stop: threading.Event | None) -> Iterator[None]:
+    """Stops the schedule when the event is set. Only another thread can wait for that meanwhile."""
+    has_ended = threading.Event()
+
+    def watch(stop: threading.Event) -> None:
+        while not has_ended.is_set():
+            if stop.wait(1):
+                return schedule.stop()
+
+    if stop is not None:
+        threading.Thread(target=watch, args=(stop,), name="leasehold-stop", daemon=True).start()
+    try:
+        yield
+    finally:
+        has_ended.set()
 
 
 class Runner(Generic[_S]):
@@ -87,7 +108,7 @@ class Runner(Generic[_S]):
         try:
             value = check_result(job(lease))
             if method == "job":
-                _complete(value)
+                complete(value)
         except BaseException as error:
             with _jobs.ending(method, run, error) as end:
                 wait(end)
@@ -118,6 +139,40 @@ class Job(Runner[Skipped]):
     ``sys.exit(0)`` is a success, unless a signal handler called it. A run lasts until a returned future is done.
     A function cannot be interrupted, so a long one should watch `JobRun.lost`.
     """
+
+    def schedule(
+        self, job: Callable[[], object], *, catch_up: Duration | None = None, stop: threading.Event | None = None
+    ) -> None:
+        """Calls `job` at each firing of the period, on one of the hosts that schedule it. The others stand by.
+
+        It returns once `stop` is set or the client is closed, after a run in progress has ended. An `Exception` of the
+        job is logged, and an outage of the store is waited out. `KeyboardInterrupt` and `SystemExit` end the loop.
+
+        Args:
+            job: The work.
+            catch_up: For how long the latest firing is still run if every host has missed it. The default is a minute.
+            stop: An event that ends the loop.
+
+        Raises:
+            ConfigError: The job has no period.
+        """
+        check_function(job, is_async=False)
+        self.schedule_with_lease(lambda _: job(), catch_up=catch_up, stop=stop)
+
+    def schedule_with_lease(
+        self, job: Callable[[JobRun], object], *, catch_up: Duration | None = None, stop: threading.Event | None = None
+    ) -> None:
+        """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
+        check_function(job, is_async=False)
+        if stop is not None and inspect.iscoroutinefunction(stop.wait):
+            raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
+        schedule = wait(_native.Schedule.of(self._named.fixed, catch_up))
+        with _stopped_by(schedule, stop):
+            while not (stop is not None and stop.is_set()) and (run := wait(schedule.next_run())) is not None:
+                try:
+                    self._perform("job", run, job)
+                except Exception as error:
+                    _jobs.outlast(run, error)
 
 
 class Once(Runner[AlreadyDone | InProgress]):

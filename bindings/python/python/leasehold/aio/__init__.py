@@ -3,6 +3,7 @@
 from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
 from leasehold.aio._election import Election, Term
 from leasehold.aio._fence import fence
+from leasehold.aio._idempotent import Idempotent
 from leasehold.aio._job import Job, JobRun, Once
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
 from leasehold.aio._takeover import Takeover
@@ -10,6 +11,7 @@ from leasehold.aio._takeover import Takeover
 __all__ = [
     "Client",
     "Election",
+    "Idempotent",
     "Job",
     "JobRun",
     "Lease",

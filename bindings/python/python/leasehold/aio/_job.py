@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _native
+from leasehold._base import Duration
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._names import Named
 from leasehold.aio._lock import LossWatcher, LostEvent, OnLost, check_on_lost
@@ -36,10 +37,11 @@ class JobRun(_base.JobLease):
         self._ignore_release()
 
 
-async def _complete(value: object) -> None:
-    """Waits for work that a function has left to a future."""
+async def complete(value: object) -> object:
+    """Returns the result of work that was left to a future."""
     while isinstance(value, asyncio.Future | concurrent.futures.Future):
         value = check_result(await asyncio.wrap_future(value))
+    return value
 
 
 def _cancellations() -> int:
@@ -97,7 +99,7 @@ class Runner(Generic[_S]):
             # A plain function has done its work by now, so it must be marked as done too.
             value = check_result(await result if inspect.isawaitable(result) else result)
             if method == "job":
-                await _complete(value)
+                await complete(value)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
             run.end("GeneratorExit", True).cancel()
@@ -131,6 +133,50 @@ class Runner(Generic[_S]):
 
 class Job(Runner[Skipped]):
     """A job, as `leasehold.Job` is. A loss or `at_most` cancels its function, and `run` then raises `LeaseLost`."""
+
+    async def schedule(
+        self,
+        job: Callable[[], Awaitable[object]],
+        *,
+        catch_up: Duration | None = None,
+        stop: asyncio.Event | None = None,
+    ) -> None:
+        """Awaits `job` at each firing of the period, as `leasehold.Job.schedule` calls it.
+
+        Setting `stop` or closing the client lets a run in progress finish. Cancelling the task cancels that run, and
+        another host takes it over.
+        """
+        check_function(job, is_async=True)
+        await self.schedule_with_lease(lambda _: job(), catch_up=catch_up, stop=stop)
+
+    async def schedule_with_lease(
+        self,
+        job: Callable[[JobRun], Awaitable[object]],
+        *,
+        catch_up: Duration | None = None,
+        stop: asyncio.Event | None = None,
+    ) -> None:
+        """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
+        check_function(job, is_async=True)
+        if stop is not None and not inspect.iscoroutinefunction(stop.wait):
+            raise TypeError("stop must be an asyncio.Event")
+        stop = stop or asyncio.Event()
+        schedule = await wait(_native.Schedule.of(self._named.fixed, catch_up))
+        stopper = asyncio.create_task(stop.wait())
+        stopper.add_done_callback(lambda _: schedule.stop())
+        earlier_cancellations = _cancellations()
+        try:
+            while not stop.is_set() and (run := await wait(schedule.next_run())) is not None:
+                try:
+                    await self._perform("job", run, job)
+                except Exception as error:
+                    _jobs.outlast(run, error)
+                # The job may have swallowed a cancellation, or turned it into another exception.
+                if _cancellations() > earlier_cancellations:
+                    raise asyncio.CancelledError
+        finally:
+            if not stopper.get_loop().is_closed():
+                stopper.cancel()
 
 
 class Once(Runner[AlreadyDone | InProgress]):

@@ -1,0 +1,71 @@
+"""Idempotent calls."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import ParamSpec, TypeVar, cast
+
+from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, replay
+from leasehold._sync.job import complete
+from leasehold._sync.wait import wait
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+class Idempotent(BaseIdempotent):
+    """The work for a key: one caller does it, and every caller gets its result. It can decorate a function."""
+
+    def run(self, work: Callable[_P, _R], /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
+        """Returns the stored result, or else calls `work` and stores its result. An exception is not stored.
+
+        Every caller, the first too, gets the value as decoded from JSON. If that is over 64 KiB or the value is not
+        JSON, the key is still done and only the first caller gets it. Finished work is marked even if its lease was
+        lost.
+
+        Raises:
+            Busy: Another caller was still working when the wait ran out.
+            FingerprintMismatch: The key was used with another fingerprint.
+            ResultUnavailable: The work is done, but its result was not stored.
+            StoreError: The store failed before the work.
+        """
+        check_function(work, is_async=False)
+        return _call(self._requests_of(work)(args, kwargs), lambda _: work(*args, **kwargs))
+
+    def run_with_lease(self, work: Callable[[IdempotentLease], _R]) -> _R:
+        """Like `run`, for work that takes its lease, to check it or to read its token."""
+        check_function(work, is_async=False)
+        return _call(self._fixed_request(), work)
+
+    def forget(self) -> bool:
+        """Removes the stored result, so that the next caller does the work. Returns whether the key was done."""
+        return wait(self._named.fixed.forget())
+
+    def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
+        """Decorates a function, so that each call goes through `run`."""
+        check_decorated(work, is_async=False)
+        request_for = self._requests_of(work)
+
+        @self._named.wraps(work)
+        def run(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+            return _call(request_for(args, kwargs), lambda _: work(*args, **kwargs))
+
+        return run
+
+
+def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
+    key, fingerprint = request
+    run = wait(key.begin(fingerprint))
+    if isinstance(run, str):
+        return cast(_R, replay(key, run))
+    try:
+        result = Result(complete(check_result(work(IdempotentLease(run.lease())))))
+    except BaseException:
+        wait(run.fail())
+        raise
+    try:
+        result.encode()
+    finally:
+        wait(run.finish(result.json))
+    return cast(_R, result.value)

@@ -1,0 +1,70 @@
+"""Idempotent calls."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, ParamSpec, TypeVar, cast
+
+from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, replay
+from leasehold.aio._job import complete
+from leasehold.aio._wait import wait
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+class Idempotent(BaseIdempotent):
+    """The work for a key, as `leasehold.Idempotent` is. A lost lease does not cancel it."""
+
+    async def run(self, work: Callable[_P, Awaitable[_R]], /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
+        """Returns the stored result, or else awaits `work` and stores its result, as `leasehold.Idempotent.run` does.
+
+        A cancellation during the work stores nothing. After the work, its result is stored in the background.
+        """
+        check_function(work, is_async=True)
+        return await _call(self._requests_of(work)(args, kwargs), lambda _: work(*args, **kwargs))
+
+    async def run_with_lease(self, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
+        """Like `run`, for work that takes its lease, to check it or to read its token."""
+        check_function(work, is_async=True)
+        return await _call(self._fixed_request(), work)
+
+    async def forget(self) -> bool:
+        """Removes the stored result, so that the next caller does the work. Returns whether the key was done."""
+        return await wait(self._named.fixed.forget())
+
+    def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
+        """Decorates an `async def`, so that each call goes through `run`."""
+        check_decorated(work, is_async=True)
+        request_for = self._requests_of(work)
+
+        @self._named.wraps(work)
+        async def run(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+            return await _call(request_for(args, kwargs), lambda _: work(*args, **kwargs))
+
+        return run
+
+
+async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
+    key, fingerprint = request
+    run = await wait(key.begin(fingerprint))
+    if isinstance(run, str):
+        return cast(_R, replay(key, run))
+    try:
+        returned = work(IdempotentLease(run.lease()))
+        # A plain function has done its work by now, so it must be marked as done too.
+        result = Result(await complete(check_result(await returned if inspect.isawaitable(returned) else returned)))
+    except GeneratorExit:
+        # A coroutine that is being closed cannot wait. The engine releases a dropped lease in the background.
+        run.fail().cancel()
+        raise
+    except BaseException:
+        await wait(run.fail())
+        raise
+    try:
+        result.encode()
+    finally:
+        await wait(run.finish(result.json))
+    return cast(_R, result.value)

@@ -1,0 +1,127 @@
+//! Idempotent calls. Python runs the work between `begin` and `finish`, and encodes its result.
+
+use std::ops::ControlFlow;
+
+use leasehold::bindings::idempotent::{Description, Options, Run, Value};
+use leasehold::bindings::leases;
+use leasehold::bindings::lock::Setting;
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::call::Call;
+use crate::client::Client;
+use crate::convert::{ToPython, duration, to_exception};
+use crate::lease::Lease;
+use crate::process::Owned;
+
+fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
+    let mut options = Options::default();
+    for (option, value) in given {
+        match option.extract::<&str>()? {
+            "wait" | "remember" | "ttl" | "note" if value.is_none() => {}
+            "wait" => options.wait = Some(duration(&value)?),
+            "remember" => options.remember = Some(duration(&value)?),
+            "ttl" => options.lock.push(Setting::Ttl(duration(&value)?)),
+            "note" => options.lock.push(Setting::Note(value.extract()?)),
+            option => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{option}'"))),
+        }
+    }
+    Ok(options)
+}
+
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Idempotent {
+    client: Py<Client>,
+    description: Description,
+}
+
+#[pymethods]
+impl Idempotent {
+    #[new]
+    fn new(client: Py<Client>, key: String, options: &Bound<'_, PyDict>) -> PyResult<Self> {
+        let description = Description::new(key, read_options(options)?);
+        Ok(Self { client, description: description.map_err(|error| to_exception(options.py(), &error))? })
+    }
+
+    /// The result is an `IdempotentRun` if the caller should do the work, and otherwise the stored JSON.
+    fn begin(&self, py: Python<'_>, fingerprint: Option<&[u8]>) -> Call {
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone().with_fingerprint(fingerprint.map(<[u8]>::to_vec));
+        Call::new(async move {
+            Ok(match description.begin(connection.client().await?).await? {
+                ControlFlow::Continue(run) => {
+                    Begun::Run(IdempotentRun { name: description.name().to_owned(), run: Owned::new(run) })
+                }
+                ControlFlow::Break(replay) => Begun::Replay(replay.json().to_owned()),
+            })
+        })
+    }
+
+    /// Returns the exception for a stored result that Python cannot decode.
+    fn undecodable(&self, py: Python<'_>) -> PyErr {
+        to_exception(py, &self.description.undecodable())
+    }
+
+    fn forget(&self, py: Python<'_>) -> Call {
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
+        Call::new(async move { description.forget(connection.client().await?).await })
+    }
+}
+
+enum Begun {
+    Run(IdempotentRun),
+    Replay(String),
+}
+
+impl ToPython for Begun {
+    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        match self {
+            Self::Run(run) => Ok(Py::new(py, run)?.into_any()),
+            Self::Replay(json) => json.to_python(py),
+        }
+    }
+}
+
+/// A call whose work this caller does. If it is dropped, nothing is stored.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct IdempotentRun {
+    name: String,
+    run: Owned<Run>,
+}
+
+#[pymethods]
+impl IdempotentRun {
+    /// Returns a handle that does not release the lease. Fails if that has already ended.
+    fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
+        let views = self.run.read(py, Run::leases).and_then(|views| leases::check(&views).map(|()| views));
+        views.map(|views| Lease::of_job(&self.name, views)).map_err(|lost| to_exception(py, &lost.into()))
+    }
+
+    /// Marks the key as done. `json` is `None` for a value that could not be encoded.
+    fn finish(&self, py: Python<'_>, json: Option<String>) -> Call {
+        let run = self.run.take(py).inspect_err(|lost| {
+            tracing::warn!(name = %self.name, %lost, "this process cannot mark the work as done");
+        });
+        Call::new(async move {
+            if let Ok(Some(run)) = run {
+                run.finish(json.map_or(Value::Unencodable, Value::Json)).await;
+            }
+            Ok(())
+        })
+    }
+
+    /// Releases the lease, and stores nothing. In a forked child it does nothing.
+    fn fail(&self, py: Python<'_>) -> Call {
+        let run = self.run.take(py);
+        Call::new(async move {
+            if let Ok(Some(run)) = run {
+                run.fail().await;
+            }
+            Ok(())
+        })
+    }
+}
