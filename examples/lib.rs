@@ -13,5 +13,13 @@ mod library {}
 mod jobs {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/guide/idempotent.md")]
+mod idempotent {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/reference/older-apis.md")]
+mod older_apis {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/guide/fencing.md")]
 mod fencing {}
