@@ -4,7 +4,20 @@ import json
 import subprocess
 
 import pytest
-from api import acquire, enqueue, expect, history, next_event, path, post, problem, refused, release, renew, status
+from api import (
+    acquire,
+    expect,
+    history,
+    next_event,
+    path,
+    post,
+    problem,
+    refused,
+    release,
+    renew,
+    start_waiting,
+    status,
+)
 from guide import DEFAULT_URL, adapt, block
 from stores import on_stores
 from support import TIMEOUT, until
@@ -25,15 +38,16 @@ def repeat(server, key, headers=None, **fields):
 def test_waiters_and_later_requests_on_any_server_get_the_result(serve, store, name):
     server = serve(store=store)
     other = serve(store=store)
-    lease = begin(server, name, fingerprint="49.90")
-    refused(other, name, "held", idempotent=True, wait="0s")
+    # ZooKeeper refuses a long TTL.
+    lease = begin(server, name, ttl=None, fingerprint="49.90")
+    refused(other, name, "held", idempotent=True, ttl=None, wait="0s")
     # It has the default wait.
-    waiter = enqueue(other, name, idempotent=True, wait=None)
+    waiter = start_waiting(other, name, idempotent=True, ttl=None, wait=None)
     expect(renew(other, lease), 200)
     expect(release(other, lease, {"result": RECEIPT}), 204)
     assert problem(waiter.response(), 409)["result"] == RECEIPT
-    assert repeat(server, name, fingerprint="49.90")["result"] == RECEIPT
-    assert "result" not in problem(post(server, name, idempotent=True, fingerprint="4.99"), 422, "LH0071")
+    assert repeat(server, name, ttl=None, fingerprint="49.90")["result"] == RECEIPT
+    assert "result" not in problem(post(server, name, idempotent=True, ttl=None, fingerprint="4.99"), 422, "LH0071")
     # The first response to the release may have been lost.
     expect(release(server, lease, {"result": RECEIPT}), 204)
     until(lambda: status(server, name)["state"] == "free")

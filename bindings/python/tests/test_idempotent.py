@@ -186,13 +186,10 @@ def test_a_waiter_takes_over_from_a_crashed_caller(python, store, name):
     first = python(script, store)
     assert first.stdout.readline() == "started\n"
     with leasehold.connect(store) as client, ThreadPoolExecutor() as pool:
-        ttl = client.inspect(name).holders[0].left
         # They have the default wait.
         waiters = [pool.submit(client.idempotent(name, ttl="2s").run, time.monotonic) for _ in range(3)]
         first.send_signal(signal.SIGKILL)
-        killed = time.monotonic()
         [started] = {waiter.result() for waiter in waiters}
-    print(f"taken over after {started - killed:.2f} s, with {ttl:.2f} s left on the lease")
     assert output(python(script, store)) == [str(started)]
 
 

@@ -1,7 +1,7 @@
 //! The secret with which a client renews and releases its lease: `v1.ID.TOKEN`, and `.JOB` for a job.
 //!
 //! A client can edit it, so only the id has any authority. The token is for metrics, and the job has the options that
-//! the client asked for.
+//! the client asked for. An idempotent key can be marked after its lease has ended, which needs only the right to lock it.
 
 use std::fmt;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use leasehold::Code;
 use leasehold::blocking::{Idempotent, Leasehold};
 
-use crate::test_env::{TestEnv, stderr, stdout};
+use crate::test_env::{TestEnv, code, stderr, stdout};
 
 fn call(handle: &Idempotent, value: &str) -> leasehold::Result<String> {
     handle.run(|_| Ok::<_, ()>(value.to_owned())).map(Result::unwrap)
@@ -37,15 +37,16 @@ fn every_caller_gets_the_result_and_no_command_shows_it() {
     assert_eq!(reused.unwrap_err().code(), Code::FINGERPRINT);
 
     for line in [
-        "status charge:1 --once done",
-        "--json status charge:1 --once done",
+        "status charge:1",
+        "--json status charge:1",
         "--json history charge:1",
         "--json list --all",
         "-vv run charge:1 --once done -- echo receipt",
         "--json forget charge:1 --once done",
     ] {
         let output = env.leasehold(line.split(' ')).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        // `status` exits with 1 for a free lock.
+        assert_eq!(code(output.status), i32::from(line.contains("status")), "{output:?}");
         assert!(!stdout(&output).contains("receipt") && !stderr(&output).contains("receipt 0"), "{output:?}");
     }
     assert_eq!(call(&second.idempotent("charge:1"), "again").unwrap(), "again");
