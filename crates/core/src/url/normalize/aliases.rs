@@ -1,6 +1,7 @@
 //! Other clients' names for the URL schemes.
 
 use crate::url::redact::is_quotable;
+use crate::url::suggest::closest;
 use crate::url::{Scheme, UrlError};
 
 /// SQLAlchemy's drivers. Any other suffix may change the meaning, as in `mysql+srv`, so it is refused.
@@ -44,6 +45,32 @@ pub(super) fn known() -> String {
     format!("known: {}", names.join(" "))
 }
 
+/// Suggests the scheme that `name` is close to. A name with a `+` may ask for something that this scheme lacks, such as TLS.
+fn for_misspelling(name: &str) -> Option<String> {
+    let parts = |name: &str| name.matches('+').count();
+    let names = Scheme::ALL.iter().map(|scheme| scheme.as_str());
+    let alike: Vec<_> = names.filter(|known| parts(known) == parts(name)).collect();
+    let is_typo = |known: &&str| known.len().abs_diff(name.len()) <= 2;
+    closest(name, &alike).filter(is_typo).map(|scheme| format!("did you mean {scheme}:?"))
+}
+
+/// Suggests a scheme for an address that has none, by its last port. `rest` follows the address's first colon.
+fn for_address(rest: &str) -> Option<String> {
+    let hosts = rest.rsplit('@').next()?.split(['/', '?']).next()?;
+    let port: u16 = hosts.rsplit(':').next()?.parse().ok()?;
+    let example = match port {
+        6379 => "redis://host:6379",
+        26379 => "redis+sentinel://host:26379/master",
+        5432 | 6432 => "postgres://user@host/database",
+        3306 => "mysql://user@host/database",
+        2379 => "etcd://host:2379",
+        2181 => "zookeeper://host:2181",
+        27017 => "mongodb://host/database",
+        _ => return Some("begin the address with its store's scheme, as in redis://host:port".to_owned()),
+    };
+    Some(format!("begin the address with a scheme; for this port, write {example}"))
+}
+
 /// Returns the error for the scheme `name`, which `rest` follows.
 pub(super) fn unknown(name: &str, rest: &str, is_jdbc: bool) -> UrlError {
     let help = match name {
@@ -59,7 +86,8 @@ pub(super) fn unknown(name: &str, rest: &str, is_jdbc: bool) -> UrlError {
         _ if name.len() == 1 && rest.starts_with(['\\', '/']) && !rest.starts_with("//") => {
             "for a file, write sqlite: before its path".to_owned()
         }
-        _ => known(),
+        _ if rest.starts_with("//") => for_misspelling(name).unwrap_or_else(known),
+        _ => for_address(rest).or_else(|| for_misspelling(name)).unwrap_or_else(known),
     };
     // Without the slashes, the name may be part of a login.
     if rest.starts_with("//") && is_quotable(name, name) {
