@@ -12,6 +12,7 @@ mod replace;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod script_lease;
+pub(crate) mod start_hint;
 pub(crate) mod store_timeout;
 pub(crate) mod systemd;
 pub(crate) mod traces;

@@ -10,6 +10,7 @@ use leasehold::Code;
 use leasehold_query::format::command_line;
 
 use crate::output::error::Failure;
+use crate::runner::start_hint;
 
 /// The subcommands that run a command.
 const SUBCOMMANDS: [&str; 3] = ["run", "lead", "elect"];
@@ -48,10 +49,16 @@ fn check_subcommand(name: &str, parser: &Command, argv: &[OsString]) -> Option<F
     let typed = command_line(argv.iter().map(OsString::as_os_str));
     let before = argv[1..at_command].iter().map(OsString::as_os_str);
     let after = argv[at_command..].iter().map(OsString::as_os_str);
-    let corrected = command_line(before.chain([OsStr::new("--")]).chain(after));
+    let is_line = matches!(&argv[at_command..], [word] if start_hint::is_shell_line(word));
+    let (flag, message) = if is_line {
+        ("-c", "missing -c before the shell line")
+    } else {
+        ("--", "missing -- before the command")
+    };
+    let corrected = command_line(before.chain([OsStr::new(flag)]).chain(after));
     let typed = typed.split_once(' ').map_or("", |(_, rest)| rest);
     Some(
-        Failure::usage(Code::DASHES, "missing -- before the command")
+        Failure::usage(Code::DASHES, message)
             .row("you typed", format!("leasehold {typed}"))
             .row("you mean", format!("leasehold {corrected}")),
     )
@@ -179,6 +186,18 @@ mod tests {
         assert!(text.contains("leasehold run demo -- COMMAND"), "{text}");
         assert!(error_text("leasehold lead a --slots 2 b").unwrap().contains("lead a --slots 2 -- b"));
         assert!(error_text("leasehold run demo --").unwrap().contains("leasehold run demo -- COMMAND"));
+    }
+
+    #[test]
+    fn suggests_the_shell_flag_for_a_quoted_line() {
+        let suggestion = |words: &[&str]| {
+            let argv: Vec<_> = ["leasehold"].iter().chain(words).map(OsString::from).collect();
+            let text = check(&crate::cli::args::Cli::command(), &argv).unwrap().text(false);
+            text.lines().find_map(|line| line.split_once("you mean")).unwrap().1.trim().to_owned()
+        };
+        assert_eq!(suggestion(&["run", "l", "cat -v f"]), "leasehold run l -c 'cat -v f'");
+        assert_eq!(suggestion(&["lead", "l", "--ttl", "9s", "a|b"]), "leasehold lead l --ttl 9s -c 'a|b'");
+        assert_eq!(suggestion(&["run", "l", "echo", "a b"]), "leasehold run l -- echo 'a b'");
     }
 
     #[test]

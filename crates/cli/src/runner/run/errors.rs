@@ -9,6 +9,7 @@ use leasehold_query::format::{self, humanize};
 
 use crate::output::error::Failure;
 use crate::output::exit;
+use crate::runner::start_hint;
 
 pub(super) fn lost_failure(name: &LockName, token: Option<Token>, ran: Duration, reason: &str) -> Failure {
     let token = token.map_or_else(String::new, |token| format!(" (token {token})"));
@@ -27,15 +28,8 @@ pub(super) fn not_started(command: &[OsString], error: &io::Error) -> Failure {
         _ => (exit::NOT_EXECUTABLE, format!("cannot be executed ({reason})")),
     };
     let failure = Failure::new(Code::NOT_STARTED, exit, format!("{program}: {what}"));
-    let exists = command.first().is_some_and(|word| std::path::Path::new(word).is_file());
-    match exit {
-        exit::NOT_FOUND if exists => {
-            failure.hint("the file exists: check that the interpreter on its #! line is installed")
-        }
-        exit::NOT_FOUND => failure.hint("use an absolute path; cron has a short PATH"),
-        _ => failure.hint("chmod +x makes a script executable"),
-    }
-    .row("effect", super::NOT_RUN)
+    let word = command.first().map(OsString::as_os_str).unwrap_or_default();
+    failure.hint(start_hint::hint(word, error.kind())).row("effect", super::NOT_RUN)
 }
 
 pub(super) fn bug(message: &str) -> Failure {

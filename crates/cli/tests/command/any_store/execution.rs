@@ -26,8 +26,9 @@ fn check_01_failed_start_releases_the_lock() {
     let orphan = env.write("orphan", "#!/nonexistent/interpreter\n");
     std::fs::set_permissions(&orphan, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
     for (command, expected, message) in [
-        ("/nonexistent/command", 127, "not found"),
+        ("/nonexistent/command", 127, "this host has no such file"),
         ("no-such-command-anywhere", 127, "not found"),
+        ("cat -v f", 127, "with -c"),
         (plain.to_str().unwrap(), 126, "chmod +x"),
         (orphan.to_str().unwrap(), 127, "interpreter"),
     ] {

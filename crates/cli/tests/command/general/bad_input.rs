@@ -45,6 +45,7 @@ const TABLE: &[(&str, i32, &[&str])] = &[
     ("run a --config /nonexistent.toml", 78, &["LH0080", "/nonexistent.toml"]),
     ("run a -s nowhere", 78, &["LH0080", "unknown store \"nowhere\""]),
     ("run a -s nosuch://h", 78, &["LH0102", "known: sqlite:"]),
+    ("run a -s cache:6379", 78, &["LH0102", "write redis://host:6379"]),
     ("run a -s sqlite:x?mode=ro", 78, &["LH0102", "has no option \"mode\"", "known: group"]),
     ("run a -s mysql://h", 78, &["LH0102"]),
     ("!run a", 64, &["LH0002", "you mean    leasehold run a -- COMMAND"]),
