@@ -205,13 +205,22 @@ pub async fn read(
     index.jobs(client, config, &names).await
 }
 
-/// Returns the matching jobs that run even while they are paused: those in the list, and others that have run lately.
-pub async fn ignoring_pauses(
+/// The jobs that a pause matches: those in the list, and others that have run lately.
+#[derive(Debug)]
+pub struct Affected {
+    /// Whether there is any.
+    pub is_any: bool,
+    /// Those that run even while they are paused.
+    pub ignoring: Vec<LockName>,
+}
+
+/// Finds the jobs that a pause with this pattern matches.
+pub async fn affected_by_pause(
     client: &Leasehold,
     config: &Config,
     store: &StoreUrl,
     pattern: &Pattern,
-) -> Result<Vec<LockName>> {
+) -> Result<Affected> {
     let listed = read(client, config, store, std::slice::from_ref(pattern)).await?;
     let mut others = BTreeSet::new();
     if is_name(pattern) {
@@ -227,9 +236,20 @@ pub async fn ignoring_pauses(
     }
     let names = others.iter().map(|name| ledger::full_name(client, name)).collect::<Result<_, _>>()?;
     let states = client.read_ledger(ReadStates { names, markers: false }).await?;
+    let is_any = !listed.is_empty() || states.iter().any(|state| state.history.first_ago.is_some());
     let others = others.into_iter().zip(states).filter(|(_, state)| state.history.ignores_pauses);
     let listed = listed.into_iter().filter(|job| job.ignores_pauses).map(|job| job.name);
-    Ok(listed.chain(others.map(|(name, _)| name)).collect())
+    Ok(Affected { is_any, ignoring: listed.chain(others.map(|(name, _)| name)).collect() })
+}
+
+/// Says why a run has failed.
+pub fn describe_failure(run: &EndedRun) -> &str {
+    match run.reason.as_deref() {
+        Some(EndedRun::AT_MOST) => "timed out",
+        Some(EndedRun::VANISHED) => "vanished without a result",
+        Some("lost") => "lost its lease",
+        reason => reason.unwrap_or("?"),
+    }
 }
 
 /// Says when a job with a limit is or was overdue: `in 3h05m (limit 26h)`.
@@ -258,9 +278,7 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
     let notes = [
         job.pause.as_ref().map(|pause| format!("{}{ignored}", pauses::describe(pause, clock))),
         describe_overdue(job).filter(|_| !job.is_paused()).map(|text| format!("overdue {text}")),
-        failure.map(|run| {
-            format!("failed {} on {}: {}", ago(run.ago), run.host, run.reason.as_deref().unwrap_or("?"))
-        }),
+        failure.map(|run| format!("failed {} on {}: {}", ago(run.ago), run.host, describe_failure(run))),
         job.last_attempt.as_ref().and_then(|last| format::attempt(last.number, last.is_takeover)),
     ];
     [
@@ -268,7 +286,17 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
         state,
         job.schedule.as_ref().map_or_else(dash, |once| once.spec.period().to_string()),
         job.last_success.as_ref().map_or_else(|| "never".to_owned(), |run| ago(run.ago)),
-        job.next_due.and_then(utc_minutes).unwrap_or_else(dash),
+        describe_next_due(job).unwrap_or_else(dash),
         notes.into_iter().flatten().collect::<Vec<_>>().join(" · "),
     ]
+}
+
+/// A job may run at any time of its period, so a start in the past says nothing while the job is healthy.
+fn describe_next_due(job: &JobStatus) -> Option<String> {
+    let due = job.next_due?;
+    match job.state() {
+        JobState::Paused if due <= job.at => None,
+        JobState::New | JobState::Ok if due <= job.at => Some("this period".to_owned()),
+        _ => utc_minutes(due),
+    }
 }

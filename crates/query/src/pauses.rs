@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::Pattern;
-use leasehold::jobs::pauses::MAX_CACHE_AGE;
+use leasehold::jobs::pauses::{MAX_CACHE_AGE, remember};
 pub use leasehold::jobs::pauses::{longest, name, note, paused_by, read};
 use leasehold::{Clock, Error, ErrorDetail, Leasehold, Marker, MarkerKind, MarkerOutcome, Note, Owner};
 use serde_json::json;
@@ -37,8 +37,16 @@ pub async fn write(
     note: &Note,
 ) -> Result<(), WriteFailed> {
     replace_marker(client, by, pattern, duration, note).await?;
+    remember(client, pattern, duration).await;
     tokio::time::sleep(MAX_CACHE_AGE).await;
     Ok(())
+}
+
+/// Ends the pause with this exact pattern, and returns whether there was one.
+pub async fn resume(client: &Leasehold, pattern: &Pattern) -> Result<bool, Error> {
+    remember(client, pattern, Duration::ZERO).await;
+    let key = pattern.as_str().to_owned();
+    client.with_ledger(DeleteMarker { kind: MarkerKind::Pause, name: name(client)?, key }).await
 }
 
 async fn replace_marker(

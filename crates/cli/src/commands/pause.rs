@@ -65,7 +65,16 @@ struct Paused {
     /// `None` if the holders could not be listed.
     held: Option<Vec<(String, String)>>,
     names: Vec<String>,
-    ignored_by: Vec<LockName>,
+    /// `None` if the jobs could not be read.
+    jobs: Option<jobs::Affected>,
+}
+
+impl Paused {
+    /// Returns whether it is certain that the pattern matches nothing that the store knows.
+    fn matches_nothing(&self) -> bool {
+        let is_unheld = self.held.as_ref().is_some_and(Vec::is_empty);
+        is_unheld && self.names.is_empty() && self.jobs.as_ref().is_some_and(|jobs| !jobs.is_any)
+    }
 }
 
 /// Pauses all matching locks for a given time. Current holders may finish.
@@ -89,23 +98,21 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
             let names =
                 if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
             // The pause is in effect even if this fails.
-            let ignored_by = match held {
-                Ok(_) => jobs::ignoring_pauses(client, config, &store.url, &pattern).await.unwrap_or_else(
-                    |error| {
-                        printer.warn(format_args!(
-                            "{shown} is paused, but may match jobs that ignore pauses: {error}"
-                        ));
-                        Vec::new()
-                    },
-                ),
-                Err(_) => Vec::new(),
-            };
-            Ok(Paused { held: held.ok(), names, ignored_by })
+            let mut jobs = None;
+            if held.is_ok() {
+                match jobs::affected_by_pause(client, config, &store.url, &pattern).await {
+                    Ok(affected) => jobs = Some(affected),
+                    Err(error) => printer.warn(format_args!(
+                        "{shown} is paused, but may match jobs that ignore pauses: {error}"
+                    )),
+                }
+            }
+            Ok(Paused { held: held.ok(), names, jobs })
         };
     let (stores, paused) = multi_store::for_each_store(&pattern, "paused", global, printer, pause_in).await?;
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
-    let ignored_by: Vec<_> =
-        paused.iter().flat_map(|paused| &paused.ignored_by).map(LockName::as_str).collect();
+    let affected = paused.iter().filter_map(|paused| paused.jobs.as_ref());
+    let ignored_by: Vec<_> = affected.flat_map(|jobs| &jobs.ignoring).map(LockName::as_str).collect();
     if !ignored_by.is_empty() {
         let verb = if ignored_by.len() == 1 { "ignores" } else { "ignore" };
         let names = sanitize(&ignored_by.join(", "));
@@ -129,6 +136,9 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
             if names.is_empty() { String::new() } else { format!(": {}", sanitize(&names.join(" "))) };
         let mut text =
             format!("paused {shown} until {}{names}\n{}", until(left, &clock), store_lines(&stores));
+        if paused.iter().all(Paused::matches_nothing) {
+            text.push_str("  it matches no known job or lock; check its spelling against leasehold jobs\n");
+        }
         for (name, line) in held {
             let effect = if ignored_by.contains(&name.as_str()) {
                 ""

@@ -5,7 +5,7 @@ use leasehold::config::Pattern;
 use leasehold::{Clock, Leasehold, Marker, MarkerKind};
 use leasehold_query::format::sanitize;
 use leasehold_query::json::{self, V1, Version};
-use leasehold_query::ledger::{DeleteMarker, ListMarkers};
+use leasehold_query::ledger::ListMarkers;
 use leasehold_query::pauses::{self, describe};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -42,9 +42,8 @@ pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) 
     let shown = pattern.as_str();
     let resume_in = async |client: &Leasehold, _: &_, _: &_| -> Result<(bool, Vec<Marker>), Failure> {
         let (kind, name) = (MarkerKind::Pause, pauses::name(client)?);
-        let existed =
-            client.with_ledger(DeleteMarker { kind, name: name.clone(), key: shown.to_owned() }).await;
-        let existed = existed
+        let existed = pauses::resume(client, &pattern)
+            .await
             .map_err(|error| write_failure(&error, "the pause may or may not have ended; run this again"))?;
         let rest = client.read_ledger(ListMarkers { kind, name }).await.unwrap_or_else(|error| {
             printer

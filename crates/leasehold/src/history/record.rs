@@ -88,7 +88,8 @@ impl fmt::Display for Leftovers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { command_exit, count, names } = self;
         let processes = if *count == 1 { "process" } else { "processes" };
-        write!(f, "command ended ({command_exit}) but left {count} {processes}: {names}")
+        let separator = if names.is_empty() { "" } else { ": " };
+        write!(f, "command ended ({command_exit}) but left {count} {processes}{separator}{names}")
     }
 }
 
@@ -152,6 +153,11 @@ impl RecordText {
         !matches!(self.outcome.as_deref(), None | Some("ok" | "resigned" | "skipped" | "busy" | "timed_out"))
     }
 
+    /// Returns whether this is a skip because of a pause.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.reason.as_deref() == Some("paused")
+    }
+
     /// Returns whether its writer had a period or an overdue limit.
     pub(crate) fn shows_a_job(&self) -> bool {
         self.overdue_ms.is_some() || self.slot.as_deref().is_some_and(is_dated)
@@ -195,6 +201,14 @@ mod tests {
         assert_eq!(RecordText::of(&record), text);
         let later = Record { text: r#"{"outcome":"ok","token":null,"new":[1]}"#.to_owned(), ..record };
         assert!(RecordText::of(&later).is_success());
+    }
+
+    #[test]
+    fn leftovers_without_names_have_no_list() {
+        let text =
+            |names: &str| Leftovers { command_exit: 143, count: 1, names: names.to_owned() }.to_string();
+        assert_eq!(text(""), "command ended (143) but left 1 process");
+        assert_eq!(text("sleep (7)"), "command ended (143) but left 1 process: sleep (7)");
     }
 
     #[test]

@@ -65,6 +65,11 @@ pub struct EndedRun {
 }
 
 impl EndedRun {
+    /// The reason of a run that has reached its time limit.
+    pub const AT_MOST: &str = "at-most";
+    /// The reason of a run that has left no result.
+    pub const VANISHED: &str = "vanished";
+
     /// Describes the run of a record of age `ago`.
     #[must_use]
     pub fn of(text: &RecordText, ago: Duration) -> Self {
@@ -73,7 +78,7 @@ impl EndedRun {
             (Some("failed"), Some(error), ..) => Some(error.clone()),
             (Some("failed"), _, Some(code), _) => Some(format!("exit {code}")),
             (Some("failed"), _, _, Some(signal)) => Some(format!("signal {signal}")),
-            (Some("at_most"), ..) => Some("at-most".to_owned()),
+            (Some("at_most"), ..) => Some(Self::AT_MOST.to_owned()),
             (Some(outcome), ..) => Some(outcome.replace('_', " ")),
         };
         let retry_within = text.retry_within_ms.map(Duration::from_millis);
@@ -97,6 +102,10 @@ pub struct History {
     pub ok: Option<EndedRun>,
     /// The last failed run among the recent records.
     pub failed: Option<EndedRun>,
+    /// The age of the newest run among the recent records, whatever its outcome.
+    pub last_run_ago: Option<Duration>,
+    /// The age of the newest of the recent records that is a skip because of a pause.
+    pub paused_ago: Option<Duration>,
     /// The number of skips since the last successful run.
     pub skips: u64,
     /// The hosts that skipped.
@@ -132,6 +141,9 @@ impl History {
         history.overdue_limit = limit.map(Duration::from_millis);
         history.has_slot = texts.iter().any(|(.., text)| text.slot.is_some());
         let mut runs = texts.iter().rev().filter(|(_, record, _)| record.kind == RecordKind::Run);
+        history.last_run_ago = runs.clone().next().map(|(_, record, _)| record.age);
+        let paused = texts.iter().rev().find(|(.., text)| text.is_paused());
+        history.paused_ago = paused.map(|(_, record, _)| record.age);
         history.ignores_pauses =
             runs.clone().next().is_some_and(|(.., text)| text.ignores_pauses == Some(true));
         history.failed =

@@ -4,9 +4,11 @@
 //! the jobs that only the configuration or older versions' records show, and those versions' runs.
 
 mod days;
+pub(crate) mod deadline;
 pub(crate) mod entry;
 mod search;
 pub(crate) mod status;
+mod vanished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +21,9 @@ use leasehold_core::{
 
 use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
 pub use self::search::{newest_records, search_history, search_history_under};
-pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt};
+pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
+use self::vanished::Verdict;
+use super::pauses::past::PastPauses;
 use super::{JobOptions, JobSettings, Rules, pauses};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
@@ -40,6 +44,8 @@ pub struct Index {
     indexed: BTreeSet<LockName>,
     configured: BTreeSet<LockName>,
     remembered: BTreeMap<LockName, JobStatus>,
+    /// Whether the reader repeats its reads.
+    repeats: bool,
 }
 
 impl Index {
@@ -61,13 +67,14 @@ impl Index {
             }
         };
         let configured = config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok());
-        Ok(Self { indexed: indexed.collect(), configured: configured.collect(), remembered: BTreeMap::new() })
+        Ok(Self { indexed: indexed.collect(), configured: configured.collect(), ..Self::default() })
     }
 
     /// Adds the jobs of an earlier read. One that the store has lost since, or never let the reader write, stays a job.
     #[must_use]
     pub fn remember(self, jobs: &[JobStatus]) -> Self {
-        Self { remembered: jobs.iter().map(|job| (job.name.clone(), job.clone())).collect(), ..self }
+        let remembered = jobs.iter().map(|job| (job.name.clone(), job.clone())).collect();
+        Self { remembered, repeats: true, ..self }
     }
 
     /// Returns the names, in order.
@@ -86,7 +93,8 @@ impl Index {
         names: &BTreeSet<LockName>,
     ) -> Result<Vec<JobStatus>> {
         let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
-        let (pauses, mut jobs) = (pauses::read(client).await?, Vec::new());
+        let (pauses, past_pauses) = read_pauses(client).await?;
+        let mut jobs = Vec::new();
         for batch in names.chunks(BATCH_SIZE) {
             let found = match read_all(client, batch).await {
                 Err(Error::Unsupported(_)) => break,
@@ -95,15 +103,19 @@ impl Index {
             let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
             for (name, found) in batch.iter().zip(found) {
                 let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
-                let is_configured = self.configured.contains(&name.short);
-                let earlier = self.remembered.get(&name.short);
-                let Some((job, facts)) = found.status(name, &file, is_configured, earlier, now) else {
-                    continue;
+                let reader = Reader {
+                    file: &file,
+                    is_configured: self.configured.contains(&name.short),
+                    earlier: self.remembered.get(&name.short),
+                    repeats: self.repeats,
+                    past_pauses: &past_pauses,
+                    now,
                 };
+                let Some((job, facts)) = found.status(name, reader) else { continue };
                 if !facts.is_empty() || !self.indexed.contains(&name.short) {
                     writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
                 }
-                jobs.push(JobStatus { pause: pauses::longest(&pauses, name.short.as_str()).cloned(), ..job });
+                jobs.push(job.with_pause(&pauses));
             }
             if !writes.is_empty()
                 && let Err(error) = client.with_ledger(WriteAll(writes)).await
@@ -118,17 +130,22 @@ impl Index {
 /// Reads one job. Returns `None` if it is not a job, or is retired. It writes nothing.
 pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> Result<Option<JobStatus>> {
     let names = Names::new(client, name)?;
-    let (mut found, pauses) =
-        match try_join(read_all(client, std::slice::from_ref(&names)), pauses::read(client)).await {
+    let (mut found, (pauses, past_pauses)) =
+        match try_join(read_all(client, std::slice::from_ref(&names)), read_pauses(client)).await {
             Err(Error::Unsupported(_)) => return Ok(None),
             read => read?,
         };
-    let (file, is_configured) =
-        (config.lock(name.as_str()), config.named_jobs().any(|other| other == name.as_str()));
-    let job = found
-        .pop()
-        .and_then(|found| found.status(&names, &file, is_configured, None, client.clock().wall_micros()));
-    Ok(job.map(|(job, _)| JobStatus { pause: pauses::longest(&pauses, name.as_str()).cloned(), ..job }))
+    let file = config.lock(name.as_str());
+    let reader = Reader {
+        file: &file,
+        is_configured: config.named_jobs().any(|other| other == name.as_str()),
+        earlier: None,
+        repeats: false,
+        past_pauses: &past_pauses,
+        now: client.clock().wall_micros(),
+    };
+    let job = found.pop().and_then(|found| found.status(&names, reader));
+    Ok(job.map(|(job, _)| job.with_pause(&pauses)))
 }
 
 /// Removes a job from the list until it runs again, and returns whether it was there. Its history stays.
@@ -158,6 +175,29 @@ pub async fn retired(client: &Leasehold, names: &[LockName]) -> Result<Vec<LockN
     Ok(retired)
 }
 
+/// Returns the current pauses and the past ones. In this order, a pause that is ending is among one of them.
+async fn read_pauses(client: &Leasehold) -> Result<(Vec<Marker>, PastPauses)> {
+    let current = pauses::read(client).await?;
+    let past = match markers::list(client, MarkerKind::Job, &pauses::past::name(client)?).await {
+        Err(error) if error.is_retryable() || error.outcome_unknown() => return Err(error),
+        // Past pauses that cannot be read must not hide the jobs.
+        read => read.unwrap_or_default(),
+    };
+    Ok((current, PastPauses::of(&past, client.clock().wall_micros())))
+}
+
+/// What a reader knows of a job, besides what the store has under its name.
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    file: &'a LockSettings,
+    is_configured: bool,
+    /// The job as of its last read.
+    earlier: Option<&'a JobStatus>,
+    repeats: bool,
+    past_pauses: &'a PastPauses,
+    now: u64,
+}
+
 /// Everything that the store has about a name.
 struct Found {
     entry: Entry,
@@ -168,6 +208,8 @@ struct Found {
     is_marked_by_holder: bool,
     /// Whether the run that started last still holds the lock. It is looked up only after a failure with a retry left.
     is_running: bool,
+    /// Whether the lock is known to have no holder. It is looked up if the run that started last has no result.
+    is_free: bool,
 }
 
 impl Found {
@@ -183,21 +225,16 @@ impl Found {
     }
 
     /// Returns the job, and the facts that its entry lacks.
-    fn status(
-        self,
-        name: &Names,
-        file: &LockSettings,
-        is_configured: bool,
-        earlier: Option<&JobStatus>,
-        now: u64,
-    ) -> Option<(JobStatus, Vec<Dated>)> {
+    fn status(self, name: &Names, reader: Reader<'_>) -> Option<(JobStatus, Vec<Dated>)> {
+        let Reader { file, is_configured, earlier, repeats, past_pauses, now } = reader;
+        let storage = self.storage(earlier);
         let marked = self.unrecorded_marker().filter(|_| !marks_at_start(file));
         let marked = marked.map(|marker| EndedRun {
             ago: marker.age,
             host: host_of(&marker.by).to_owned(),
             ..EndedRun::default()
         });
-        let Self { mut entry, mut history, markers, is_marked_by_holder: _, is_running } = self;
+        let Self { mut entry, mut history, markers, is_marked_by_holder: _, is_running, is_free } = self;
         history.ok = newer(history.ok.take(), marked);
         entry.complete(&mut history);
         let mut facts = Vec::new();
@@ -216,17 +253,46 @@ impl Found {
             let definition = infer(&history, &markers, Some(file).filter(|_| has_rule), now);
             let definition = definition.map(|new| earlier.iter().fold(new, Definition::over)).or(earlier)?;
             facts.push(Fact::Known(definition).dated(first_seen));
+        } else if let Some(earlier) = earlier.filter(|job| has_restarted(&entry, job, now)) {
+            let definition = entry.definition.clone()?.over(&recall(earlier, &mut history, now));
+            facts.push(Fact::Known(definition).dated(history.first_ago.unwrap_or_default()));
         }
         for (run, listed) in [(&history.ok, &entry.succeeded), (&history.failed, &entry.failed)] {
             let is_new =
                 |run: &EndedRun| listed.as_ref().is_none_or(|listed| run.ago + AGE_TOLERANCE < listed.ago);
             facts.extend(run.clone().filter(is_new).map(|run| entry.end(run, now)));
         }
+        let verdict =
+            if is_free { vanished::judge(&entry, &history, earlier, repeats, now) } else { Verdict::Fine };
+        let mut missing_since = None;
+        match verdict {
+            Verdict::Fine => {}
+            Verdict::Missing(since) => missing_since = Some(since),
+            Verdict::Probable(run) => history.failed = Some(run),
+            Verdict::Certain(run) => {
+                // A reader that may not write must come to the same verdict next time.
+                missing_since = earlier.and_then(|job| job.missing_since);
+                facts.push(entry.end(run, now));
+            }
+        }
         facts.iter().for_each(|fact| entry.add(String::new(), fact.clone(), Duration::ZERO));
         entry.complete(&mut history);
-        let job =
-            JobStatus::new(name.short.clone(), (&entry, entry.definition.as_ref()?), &history, file, now);
-        Some((JobStatus { is_running, ..job }, facts))
+        let definition = entry.definition.as_ref()?;
+        let mut job =
+            JobStatus::new(name.short.clone(), (&entry, definition), &history, file, past_pauses, now);
+        job.is_running = is_running;
+        job.missing_since = missing_since;
+        job.storage = storage;
+        Some((job, facts))
+    }
+
+    fn storage(&self, earlier: Option<&JobStatus>) -> Storage {
+        let was_stored = earlier.is_some_and(|job| job.storage == Storage::Stored);
+        match (&self.entry.definition, self.entry.retired, self.history.first_ago) {
+            (Some(_), _, _) => Storage::Stored,
+            (None, None, None) if was_stored => Storage::Lost,
+            (None, _, _) => Storage::Absent,
+        }
     }
 
     /// Returns whether its last run failed with a retry left.
@@ -252,6 +318,14 @@ fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now
     definition.overdue_ms = definition.overdue_ms.or(history.overdue_limit.map(millis));
     let is_job = definition.period.is_some() || definition.overdue_ms.is_some();
     is_job.then_some(Definition { ignores_pauses: history.ignores_pauses, is_inferred: true, ..definition })
+}
+
+/// Returns whether a job has begun a new entry since an earlier read, because the store has lost the old one.
+fn has_restarted(entry: &Entry, earlier: &JobStatus, now: u64) -> bool {
+    let elapsed = Duration::from_micros(now.saturating_sub(earlier.at));
+    let is_new =
+        |age: Duration| age < elapsed + AGE_TOLERANCE && age + AGE_TOLERANCE < earlier.first_seen + elapsed;
+    entry.retired.is_none() && entry.first_seen.is_some_and(is_new)
 }
 
 /// Adds to the history what an earlier read knew of a job, and returns the definition that it had.
@@ -282,9 +356,14 @@ async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Found>> {
         .iter()
         .map(|name| &name.short)
         .zip(&mut all)
-        .filter(|(_, found)| found.unrecorded_marker().is_some() || found.may_be_retrying())
+        .filter(|(_, found)| {
+            let has_open_start = vanished::open_start(&found.entry, &found.history).is_some();
+            has_open_start || found.unrecorded_marker().is_some() || found.may_be_retrying()
+        })
         .unzip();
     for (found, snapshot) in suspects.into_iter().zip(client.inspect_many(&names).await?) {
+        found.is_free =
+            snapshot.as_ref().is_ok_and(|lock| lock.holders.iter().all(|holder| holder.has_expired()));
         let holders = snapshot.map(|lock| lock.holders).unwrap_or_default();
         let marked_by = found.markers.first().and_then(markers::token_of);
         found.is_marked_by_holder = holders.iter().any(|holder| holder.token == marked_by);
@@ -323,6 +402,7 @@ async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
         markers,
         is_marked_by_holder: false,
         is_running: false,
+        is_free: false,
     })
 }
 

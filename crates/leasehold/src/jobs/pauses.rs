@@ -1,11 +1,14 @@
 //! Reads pauses. They are markers under one name per namespace, with a pattern as their key.
 
+pub(crate) mod past;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{Error, LockName, Marker, MarkerKind, NameError, Result};
 use serde_json::Value;
 
+pub use self::past::remember;
 use crate::client::Leasehold;
 use crate::client::shared_read::SharedRead;
 use crate::config::Pattern;

@@ -7,11 +7,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use leasehold::config::{Pattern, exact};
 use leasehold::history::RecordText;
-use leasehold::{Code, Error, LockName, Marker, MarkerKind, Note, Owner, Token, bindings};
+use leasehold::{Code, LockName, Marker, Note, Owner, Token, bindings};
 use leasehold_query::format::micros;
 use leasehold_query::json::{FencingToken, Time};
-use leasehold_query::ledger::{self, DeleteMarker};
-use leasehold_query::pauses;
+use leasehold_query::{ledger, pauses};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -190,9 +189,7 @@ pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
     let (pattern, client) = (call.pause_pattern()?, &call.app.client);
     let ResumeOptions { note, by } = call.json(r#"{"note":"done"}"#)?;
     let (actor, key) = (call.actor(by, note)?, pattern.as_str().to_owned());
-    let name = pauses::name(client).map_err(Error::from)?;
-    let was_paused =
-        client.with_ledger(DeleteMarker { kind: MarkerKind::Pause, name, key: key.clone() }).await?;
+    let was_paused = pauses::resume(client, &pattern).await?;
     if was_paused {
         call.log(&actor, &format!("resumed {key}"));
         call.record_pause("resumed", &pattern, &actor).await?;

@@ -1,5 +1,7 @@
 //! `pause` and `resume`: no new run starts, current runs may finish, and the reason is visible.
 
+use std::time::Duration;
+
 use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 
 fn run_ok(env: &TestEnv, args: &[&str]) -> String {
@@ -90,4 +92,37 @@ fn pause_is_per_namespace() {
     };
     assert!(!run("prod", "in-prod"));
     assert!(run("test", "in-test"));
+}
+
+#[test]
+fn pause_says_when_it_matches_nothing() {
+    let env = TestEnv::new();
+    run_ok(&env, &["run", "report:daily", "--overdue", "1h", "--no-history", "--", "true"]);
+    run_ok(&env, &["run", "plain", "--", "true"]);
+    for (pattern, is_unknown) in [("reprot:*", true), ("reprot", true), ("report:*", false), ("plain", false)]
+    {
+        let text = run_ok(&env, &["pause", pattern, "--for", "1h"]);
+        assert_eq!(text.contains("matches no known job"), is_unknown, "{pattern}: {text}");
+    }
+}
+
+#[test]
+fn paused_job_is_not_overdue_until_it_has_had_a_chance() {
+    let env = TestEnv::new();
+    let overdue_at = || {
+        let job: serde_json::Value =
+            serde_json::from_str(&run_ok(&env, &["jobs", "demo", "--json"])).unwrap();
+        job["overdue_at"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap()
+    };
+    run_ok(&env, &["run", "demo", "--overdue", "1h", "--", "true"]);
+    let before = overdue_at();
+    run_ok(&env, &["pause", "de*", "--for", "1h"]);
+    let paused_for = Duration::from_secs(1) + 3 * env.capabilities.resolution;
+    std::thread::sleep(paused_for);
+    run_ok(&env, &["resume", "de*"]);
+    assert!(overdue_at() > before + paused_for / 4, "the limit counts from the end of the pause");
+
+    run_ok(&env, &["pause", "demo", "--for", "1h"]);
+    let output = env.leasehold(["run", "demo", "--overdue", "1ms", "--", "true"]).output().unwrap();
+    assert_eq!((code(output.status), stderr(&output)), (0, String::new()));
 }

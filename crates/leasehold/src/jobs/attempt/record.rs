@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture, join, join3};
 use leasehold_core::{
-    Code, Error, Ledger, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId, RecordKind, Result,
+    Code, Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId, RecordKind,
+    Result,
 };
 
 use super::Attempt;
@@ -17,9 +18,10 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::exact;
 use crate::history::{History, RecordText, millis};
+use crate::jobs::list::deadline::overdue_at;
 use crate::jobs::list::entry::{self, Entry, Names};
-use crate::jobs::list::status::allowed_gap;
-use crate::jobs::{JobSettings, Recording};
+use crate::jobs::pauses::past::{Excuses, PastPauses};
+use crate::jobs::{JobSettings, Recording, pauses};
 
 /// Each host raises the overdue warning at most once in this interval.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -93,6 +95,9 @@ impl Attempt {
     ) -> Result<Option<Overdue>> {
         // A run that has lost its lease has had no release.
         self.withdraw_statement(client).now_or_never();
+        if kind == RecordKind::Skip && self.is_provisional() {
+            return Ok(None);
+        }
         let own = self.state().own.as_ref().map(|own| own.stored.clone()).filter(|_| kind == RecordKind::Run);
         let text = own.into_iter().fold(text, |text, own| self.with_attempt(text, own.count, own.end));
         self.record_as(client, owner, kind, text).await
@@ -125,6 +130,8 @@ impl Attempt {
         let request = WriteRecord {
             kind,
             name,
+            pauses: pauses::name(client)?,
+            past_pauses: pauses::past::name(client)?,
             by: owner.id(),
             text,
             settings,
@@ -142,6 +149,8 @@ impl Attempt {
 struct WriteRecord {
     kind: RecordKind,
     name: Names,
+    pauses: LockName,
+    past_pauses: LockName,
     by: String,
     text: RecordText,
     settings: JobSettings,
@@ -172,8 +181,7 @@ impl AsyncLedger<Option<Overdue>> for WriteRecord {
             if let Some(listed) = listed {
                 listed.complete(&mut history);
             }
-            let since = history.since_last_success().unwrap_or_default();
-            let is_overdue = allowed_gap(self.settings.once.as_ref(), limit, since, self.now) < since;
+            let is_overdue = self.is_overdue(ledger, limit, &history).await;
             // The stamp only limits repeats. Without it the alarm is still raised.
             let is_reported = is_overdue && self.is_first_warning(ledger).await.unwrap_or(true);
             Ok(is_reported.then_some(Overdue { limit, history }))
@@ -221,6 +229,26 @@ impl WriteRecord {
         let known = Entry::of(&entry?);
         let facts = known.on_record(&self.settings, self.kind, &self.text, self.now);
         entry::Write { name: self.name.clone(), by: self.by.clone(), known, facts }.run(ledger).await
+    }
+
+    /// Reads the pauses only for a job that is past its limit. If they cannot be read, they excuse nothing.
+    async fn is_overdue(&self, ledger: &dyn Ledger, limit: Duration, history: &History) -> bool {
+        let is_past = |excuses: &Excuses| {
+            overdue_at(self.settings.once.as_ref(), limit, history, excuses, self.now) < self.now
+        };
+        if self.text.is_paused() || !is_past(&Excuses::default()) {
+            return false;
+        }
+        if !self.settings.respects_pauses {
+            return true;
+        }
+        let name = self.name.short.as_str();
+        let current = ledger.marks(MarkerKind::Pause, &self.pauses).await.unwrap_or_default();
+        if pauses::longest(&current, name).is_some() {
+            return false;
+        }
+        let past = ledger.marks(MarkerKind::Job, &self.past_pauses).await.unwrap_or_default();
+        is_past(&PastPauses::of(&past, self.now).excuses(name, history, self.now))
     }
 
     async fn is_first_warning(&self, ledger: &dyn Ledger) -> Result<bool, Error> {

@@ -17,12 +17,16 @@ use serde::{Deserialize, Serialize};
 use super::days::Days;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
+use crate::config::period::Zone;
 use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
 use crate::jobs::attempt::statement::Statement;
 use crate::jobs::{JobSettings, OnceSettings};
+use crate::markers::{OnceSpec, PeriodSlot, Relation};
 
 /// The most keys that one marker names. Any others wait for a later marker.
 const MAX_REPLACED: usize = 64;
+/// The wall-clock time at which two periods are compared. Any would do, and this one is in 2026.
+const COMPARED_AT: u64 = 1_780_000_000_000_000;
 
 /// Returns the names under which a namespace has its index. Several keep each read and write small.
 pub(super) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<LockName, NameError>> {
@@ -36,7 +40,7 @@ fn index_name(client: &Leasehold, part: &str) -> Result<LockName, NameError> {
 /// Where a job is stored.
 #[derive(Debug, Clone)]
 pub(crate) struct Names {
-    pub(super) short: LockName,
+    pub(crate) short: LockName,
     pub(crate) full: LockName,
     index: LockName,
     key: String,
@@ -57,6 +61,7 @@ pub(crate) struct Definition {
     pub(super) period: Option<String>,
     pub(super) tz: Option<String>,
     pub(super) tolerance_ms: u64,
+    /// Zero if a change of the period has dropped the limit, which recent history records may still have.
     pub(super) overdue_ms: Option<u64>,
     pub(super) ignores_pauses: bool,
     /// Whether a reader of the list inferred it, from the configuration or from older versions' records.
@@ -87,10 +92,19 @@ impl Definition {
             (self.period, self.tz, self.tolerance_ms) =
                 (old.period.clone(), old.tz.clone(), old.tolerance_ms);
         }
-        if self.period == old.period || old.period.is_none() {
-            self.overdue_ms = self.overdue_ms.or(old.overdue_ms);
-        }
+        self.overdue_ms =
+            self.overdue_ms.or_else(|| if self.keeps_period_of(old) { old.overdue_ms } else { Some(0) });
         self
+    }
+
+    /// Returns whether both have the same firings, however they are spelt, or the old one has no period.
+    fn keeps_period_of(&self, old: &Self) -> bool {
+        let slot = |job: &Self| {
+            let spec: OnceSpec = job.period.as_ref()?.parse().ok()?;
+            Some(spec.slot(COMPARED_AT, &Zone::default()))
+        };
+        let is_same = |(new, old): (PeriodSlot, PeriodSlot)| new.relation_to(&old.work()) == Relation::Same;
+        self.period == old.period || old.period.is_none() || slot(self).zip(slot(old)).is_some_and(is_same)
     }
 }
 
@@ -207,7 +221,7 @@ impl Entry {
     }
 
     /// Returns the fact that adds the job to the list or changes its definition, unless the list has that.
-    fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
+    pub(crate) fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
         let definition = self.definition.iter().fold(Definition::of(settings), Definition::over);
         (self.definition.as_ref() != Some(&definition))
             .then(|| Fact::Known(definition).dated(self.first_seen.unwrap_or(started)))

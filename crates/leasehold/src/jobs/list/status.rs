@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
-use super::AGE_TOLERANCE;
 use super::entry::{Definition, Entry};
-use crate::config::period::{Period, timestamp};
+use super::{AGE_TOLERANCE, deadline};
+use crate::config::period::timestamp;
 use crate::config::{LockSettings, OnceAfter};
 use crate::history::{EndedRun, History, micros};
-use crate::jobs::OnceSettings;
+use crate::jobs::pauses::past::{Excuses, PastPauses};
+use crate::jobs::{OnceSettings, pauses};
 
 /// The number of days in [`JobStatus::days`].
 pub const DAYS: u64 = 30;
-/// How many firings of a cron expression are compared to find its usual interval.
-const FIRINGS: usize = 8;
 
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +52,17 @@ pub struct LastAttempt {
     pub is_takeover: bool,
 }
 
+/// What a read has found of a job's entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Storage {
+    /// The store has it.
+    Stored,
+    /// The store lacks it.
+    Absent,
+    /// The store had it at the last read, and now has neither that nor any history of the job.
+    Lost,
+}
+
 /// A job in the list. Ages and times are as of [`at`](Self::at); times are wall-clock microseconds.
 #[derive(Debug, Clone)]
 pub struct JobStatus {
@@ -72,6 +82,10 @@ pub struct JobStatus {
     pub last_attempt: Option<LastAttempt>,
     /// Whether that run is known to hold the lock.
     pub(super) is_running: bool,
+    /// Since when that run has had neither the lock nor a result, in the reads of one reader.
+    pub(super) missing_since: Option<u64>,
+    /// How its entry in the store was found.
+    pub storage: Storage,
     /// The last successful run.
     pub last_success: Option<EndedRun>,
     /// The last failed run.
@@ -85,6 +99,8 @@ pub struct JobStatus {
     pub late_at: Option<u64>,
     /// When it is overdue unless it succeeds.
     pub overdue_at: Option<u64>,
+    /// When it would be overdue if it had not been paused.
+    unexcused_at: Option<u64>,
     /// The matching pause that ends last.
     pub pause: Option<Marker>,
     /// Whether it runs even while it is paused.
@@ -100,6 +116,7 @@ impl JobStatus {
         (entry, definition): (&Entry, &Definition),
         history: &History,
         file: &LockSettings,
+        past_pauses: &PastPauses,
         at: u64,
     ) -> Self {
         let recorded = (definition.overdue_ms.map(Duration::from_millis), history.overdue_limit);
@@ -115,8 +132,15 @@ impl JobStatus {
         };
         let counted_from = before(history.ok.as_ref().map_or(first_seen, EndedRun::started_ago));
         let next_due = next_start(counted_from.saturating_add(definition.tolerance_ms.saturating_mul(1000)));
-        let since = history.since_last_success().unwrap_or_default();
-        let allowed = overdue_limit.map(|limit| allowed_gap(schedule.as_ref(), limit, since, at));
+        let excuses = if definition.ignores_pauses {
+            Excuses::default()
+        } else {
+            past_pauses.excuses(name.as_str(), history, at)
+        };
+        let overdue_at = |excuses: &Excuses| {
+            overdue_limit.map(|limit| deadline::overdue_at(schedule.as_ref(), limit, history, excuses, at))
+        };
+        let after_whole_period = |resumed: u64| next_start(resumed).and_then(next_start);
         let starts = [&history.ok, &history.failed]
             .into_iter()
             .flatten()
@@ -142,17 +166,25 @@ impl JobStatus {
                 })
             }),
             is_running: false,
+            missing_since: None,
+            storage: Storage::Stored,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
             skips: history.skips,
             next_due: if is_due_already { Some(counted_from) } else { next_due },
-            late_at: next_due.and_then(next_start),
-            overdue_at: allowed.map(|allowed| before(since).saturating_add(micros(allowed))),
+            late_at: next_due.and_then(next_start).map(|late| excuses.extend(late, after_whole_period)),
+            overdue_at: overdue_at(&excuses),
+            unexcused_at: overdue_at(&Excuses::default()),
             pause: None,
             ignores_pauses: definition.ignores_pauses,
             days: (0..DAYS).rev().map(day).collect(),
             schedule,
         }
+    }
+
+    /// Adds the one of the current pauses that applies.
+    pub(super) fn with_pause(self, current: &[Marker]) -> Self {
+        Self { pause: pauses::longest(current, self.name.as_str()).cloned(), ..self }
     }
 
     /// Returns whether it is paused and obeys pauses.
@@ -165,6 +197,12 @@ impl JobStatus {
     #[must_use]
     pub fn is_overdue(&self) -> bool {
         !self.is_paused() && self.overdue_at.is_some_and(|due| due < self.at)
+    }
+
+    /// Returns whether it is past its limit, and only a pause keeps it from being overdue.
+    #[must_use]
+    pub fn is_excused(&self) -> bool {
+        !self.is_overdue() && self.unexcused_at.is_some_and(|due| due < self.at)
     }
 
     /// Returns whether a whole period has passed without a success, and it is not paused. A job with an overdue limit
@@ -222,31 +260,4 @@ fn schedule(definition: &Definition) -> Option<OnceSettings> {
         tolerance: Duration::from_millis(definition.tolerance_ms),
         old_zone: None,
     })
-}
-
-/// Returns how long a job may go without a success, if its last one was `since` before the wall-clock time `now`.
-///
-/// That is its limit, unless its cron expression does not fire in all that time, as at night or on a weekend. It then
-/// gets as long after its next firing as it usually does.
-pub(crate) fn allowed_gap(
-    once: Option<&OnceSettings>,
-    limit: Duration,
-    since: Duration,
-    now: u64,
-) -> Duration {
-    let Some(OnceSettings { spec, zone, .. }) =
-        once.filter(|once| matches!(once.spec.period(), Period::Cron(_)))
-    else {
-        return limit;
-    };
-    let last = timestamp(now.saturating_sub(micros(since)));
-    let times = std::iter::successors(Some(last), |time| spec.period().next_start(*time, zone));
-    let times: Vec<_> = times.take(FIRINGS + 2).collect();
-    let mut gaps = times.windows(2).map(|pair| pair[1].duration_since(pair[0]).unsigned_abs());
-    match (gaps.next(), gaps.min()) {
-        (Some(until_next), Some(usual)) if until_next >= limit && limit >= usual => {
-            until_next + (limit - usual)
-        }
-        _ => limit,
-    }
 }

@@ -117,7 +117,7 @@ fn an_unreadable_pause_or_marker_fails_every_kind_of_run_on_redis() {
 
     store.run(&["acquire", "held", "--ttl", "10m"]);
     store.run(&["pause", "x", "--for", "10m"]);
-    corrupt("*pauses*", "x");
+    corrupt("*:m:pause", "x");
     for (name, flags) in
         [("free", &[][..]), ("held", &[]), ("free", &["--wait", "1m", "--store-down", "skip"])]
     {

@@ -1,0 +1,59 @@
+//! Finds a run that has started, holds no lock and has left no result, as when its host or its HTTP client has died.
+//!
+//! A run writes its result after its release, so for a moment every run looks like that. A reader that repeats its reads
+//! therefore believes it only at a later one, and then stores the failure. A single read stores nothing.
+
+use std::time::Duration;
+
+use super::entry::Entry;
+use super::{AGE_TOLERANCE, JobStatus};
+use crate::history::{EndedRun, History, micros};
+use crate::jobs::attempt::START_ALLOWANCE;
+
+/// How long a result may take to follow its release.
+const RESULT_DELAY: Duration = Duration::from_secs(5);
+
+/// What a read has found out about the run that started last.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// It is running, has a result, or is too young to tell.
+    Fine,
+    /// It has been missing since this wall-clock time, which is too short a while.
+    Missing(u64),
+    /// It has vanished, as far as a single read can tell.
+    Probable(EndedRun),
+    /// It has vanished.
+    Certain(EndedRun),
+}
+
+/// Returns the age and host of the run that started last, unless its end is known.
+pub(super) fn open_start<'a>(entry: &'a Entry, history: &History) -> Option<&'a (Duration, String)> {
+    let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
+    let newest = ends.into_iter().flatten().map(|run| run.ago).chain(history.last_run_ago).min();
+    // A start is written in the background, and may arrive after the end.
+    entry.started.as_ref().filter(|(ago, _)| newest.is_none_or(|end| end > *ago + AGE_TOLERANCE))
+}
+
+/// Judges a job whose lock has no holder. `earlier` is its last read, and `repeats` whether more will follow.
+pub(super) fn judge(
+    entry: &Entry,
+    history: &History,
+    earlier: Option<&JobStatus>,
+    repeats: bool,
+    now: u64,
+) -> Verdict {
+    let Some((ago, host)) = open_start(entry, history).cloned() else { return Verdict::Fine };
+    // Its end is unknown, so it is dated at its start.
+    let run = EndedRun { ago, host, reason: Some(EndedRun::VANISHED.to_owned()), ..EndedRun::default() };
+    if !repeats {
+        return if ago < RESULT_DELAY { Verdict::Fine } else { Verdict::Probable(run) };
+    }
+    let started = now.saturating_sub(micros(ago));
+    let since = earlier.and_then(|job| job.missing_since).filter(|since| *since >= started).unwrap_or(now);
+    if now.saturating_sub(since) < micros(RESULT_DELAY) {
+        return Verdict::Missing(since);
+    }
+    let has_attempts = entry.last_run.as_ref().is_some_and(|run| run.count.is_some());
+    let takeover_within = Duration::from_micros(since - started) + START_ALLOWANCE;
+    Verdict::Certain(EndedRun { retry_within: has_attempts.then_some(takeover_within), ..run })
+}

@@ -1,0 +1,238 @@
+//! Alerts after a pause, a change of period, a death and a loss of data: none is false, and none is missing.
+
+use std::time::Duration;
+
+use leasehold::config::Pattern;
+use leasehold::history::RecordText;
+use leasehold::jobs::list::{Index, JobState, JobStatus, Storage};
+use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, Runner, pauses};
+use leasehold::{Ledger as _, Marker, MarkerKind, RecordKind, Token};
+
+use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl World {
+    async fn state_in(&self, time: Duration) -> JobState {
+        self.clock.advance(time);
+        self.job().await.state()
+    }
+
+    /// Pauses as `leasehold pause` does, for ten days.
+    async fn begin_pause(&self, pattern: &str) {
+        self.pause(pattern).await;
+        pauses::remember(&self.client, &Pattern::parse(pattern).unwrap(), 10 * DAY).await;
+    }
+
+    async fn resume(&self, pattern: &str) {
+        pauses::remember(&self.client, &Pattern::parse(pattern).unwrap(), Duration::ZERO).await;
+        self.resume_as_older_version(pattern).await;
+    }
+
+    async fn resume_as_older_version(&self, pattern: &str) {
+        assert!(self.store.unmark(MarkerKind::Pause, &name(Marker::PAUSES), pattern).await.unwrap());
+    }
+
+    async fn pause_for(&self, pattern: &str, time: Duration) {
+        self.begin_pause(pattern).await;
+        self.clock.advance(time);
+        self.resume(pattern).await;
+    }
+
+    fn attempt(&self, options: JobOptions) -> Attempt {
+        let settings = JobSettings::resolve(options, &self.config.lock("a"), Rules::All).unwrap();
+        Attempt::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
+    }
+
+    /// Records a skip of a job with a limit of one hour, and returns whether it warns.
+    async fn skip_warns(&self, reason: &str) -> bool {
+        let attempt = self.attempt(JobOptions { overdue: Some(HOUR), ..JobOptions::default() });
+        let outcome = Some("skipped".to_owned());
+        let text = RecordText { outcome, reason: Some(reason.to_owned()), ..RecordText::default() };
+        attempt.record(&self.client, self.client.owner(), RecordKind::Skip, text).await.unwrap().is_some()
+    }
+
+    /// Starts a run that holds no lock and never ends.
+    async fn start_and_die(&self, options: JobOptions) {
+        let runner = Runner { owner: self.client.owner(), token: Token::new(9).unwrap(), retry_for: SECOND };
+        assert!(self.attempt(options).start(&self.client, runner, || true).await.unwrap().is_none());
+    }
+
+    /// Reads the job as a server does, which remembers its last read.
+    async fn sample(&self, earlier: Option<JobStatus>) -> JobStatus {
+        let index = Index::read(&self.client, &self.config, None).await.unwrap().remember(earlier.as_slice());
+        let names = index.names().cloned().collect();
+        index.jobs(&self.client, &self.config, &names).await.unwrap().pop().unwrap()
+    }
+
+    /// Returns a world with the same time and an empty store.
+    fn after_data_loss(&self) -> Self {
+        let world = Self::new();
+        world.clock.advance(Duration::from_micros(self.clock.wall_micros() - world.clock.wall_micros()));
+        world
+    }
+}
+
+#[tokio::test]
+async fn a_run_does_not_warn_during_a_pause_or_right_after_it() {
+    let world = World::new();
+    succeed(&world.client.job("a").overdue(HOUR)).await;
+    world.begin_pause("*").await;
+    world.clock.advance(DAY);
+    assert!(!world.skip_warns("busy").await);
+    assert!(!world.skip_warns("paused").await);
+    world.clock.advance(DAY);
+    world.resume("*").await;
+    world.clock.advance(59 * MINUTE);
+    assert!(!world.skip_warns("busy").await);
+    world.clock.advance(2 * MINUTE);
+    assert!(world.skip_warns("busy").await);
+}
+
+#[tokio::test]
+async fn after_a_pause_a_job_has_until_its_next_run_can_have_ended() {
+    // The pause ends at midnight. The cron job fires at 2:00, and its limit allows it two hours more.
+    for (period, allowed) in [("0 2 * * *", 4 * HOUR), ("daily", 26 * HOUR)] {
+        for expires in [false, true] {
+            let world = World::new();
+            world.clock.advance(2 * HOUR);
+            succeed(&world.client.job("a").period(period).tz("UTC").overdue(26 * HOUR)).await;
+            world.clock.advance(22 * HOUR);
+            world.begin_pause("a*").await;
+            world.clock.advance(if expires { 10 * DAY } else { 5 * DAY });
+            if !expires {
+                world.resume("a*").await;
+            }
+            assert_eq!(world.state_in(allowed - MINUTE).await, JobState::Ok, "{period}");
+            assert!(world.job().await.is_excused());
+            assert_eq!(world.state_in(2 * MINUTE).await, JobState::Overdue, "{period}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn after_a_pause_a_job_is_late_only_after_a_whole_period() {
+    let world = World::new();
+    succeed(&world.client.job("a").period("hourly")).await;
+    world.pause_for("a", DAY + 30 * MINUTE).await;
+    assert_eq!(world.state_in(89 * MINUTE).await, JobState::Ok);
+    assert_eq!(world.state_in(2 * MINUTE).await, JobState::Late);
+}
+
+#[tokio::test]
+async fn a_failure_after_a_pause_ends_its_excuse() {
+    let world = World::new();
+    let job = world.client.job("a").overdue(HOUR);
+    succeed(&job).await;
+    world.pause_for("a", DAY).await;
+    world.clock.advance(MINUTE);
+    fail(&job).await;
+    assert_eq!(world.state_in(SECOND).await, JobState::Overdue);
+}
+
+#[tokio::test]
+async fn pauses_do_not_hide_a_dead_job() {
+    let world = World::new();
+    succeed(&world.client.job("a").overdue(26 * HOUR)).await;
+    for state in [JobState::Ok, JobState::Overdue, JobState::Overdue] {
+        world.clock.advance(DAY);
+        world.pause_for("*", MINUTE).await;
+        world.pause_for("other", MINUTE).await;
+        assert_eq!(world.state_in(MINUTE).await, state);
+    }
+}
+
+#[tokio::test]
+async fn a_pause_that_is_extended_counts_from_its_beginning() {
+    let world = World::new();
+    succeed(&world.client.job("a").overdue(HOUR)).await;
+    world.begin_pause("a").await;
+    world.clock.advance(DAY);
+    world.resume_as_older_version("a").await;
+    world.pause_for("a", DAY).await;
+    assert_eq!(world.state_in(MINUTE).await, JobState::Ok);
+}
+
+#[tokio::test]
+async fn a_skip_shows_the_pause_of_an_older_version() {
+    let world = World::new();
+    let job = world.client.job("a").overdue(HOUR);
+    succeed(&job).await;
+    world.pause("a").await;
+    world.clock.advance(DAY);
+    assert_eq!(succeed(&job).await, "paused");
+    world.resume_as_older_version("a").await;
+    assert_eq!(world.state_in(59 * MINUTE).await, JobState::Ok);
+    assert_eq!(world.state_in(2 * MINUTE).await, JobState::Overdue);
+}
+
+#[tokio::test]
+async fn a_pause_does_not_excuse_a_job_that_ignores_it() {
+    let world = World::new();
+    world.client.once_per("hourly", "a").run(async |_| Ok::<(), ()>(())).await.unwrap();
+    world.pause_for("a", DAY).await;
+    assert_eq!(world.state_in(MINUTE).await, JobState::Late);
+}
+
+#[tokio::test]
+async fn a_limit_survives_another_spelling_but_not_another_period() {
+    let world = World::new();
+    let job = world.client.job("a").tz("UTC");
+    succeed(&job.clone().period("hourly").overdue(2 * HOUR)).await;
+    for (period, limit) in
+        [("0 * * * *", Some(2 * HOUR)), ("1h", Some(2 * HOUR)), ("daily", None), ("daily", None)]
+    {
+        world.clock.advance(DAY);
+        succeed(&job.clone().period(period)).await;
+        assert_eq!(world.job().await.overdue_limit, limit, "{period}");
+    }
+    assert_eq!(world.state_in(3 * HOUR).await, JobState::Ok);
+    succeed(&job.period("daily").overdue(26 * HOUR)).await;
+    assert_eq!(world.job().await.overdue_limit, Some(26 * HOUR));
+}
+
+#[tokio::test]
+async fn a_run_that_leaves_no_result_has_failed() {
+    let world = World::new();
+    world.start_and_die(JobOptions { overdue: Some(DAY), ..JobOptions::default() }).await;
+    assert_eq!(world.state_in(SECOND).await, JobState::New);
+    assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
+    let first = world.sample(None).await;
+    assert_eq!(first.state(), JobState::New, "its result may be on the way");
+    world.clock.advance(5 * SECOND);
+    let second = world.sample(Some(first)).await;
+    assert_eq!(second.last_failure.unwrap().reason.as_deref(), Some("vanished"));
+    assert_eq!(world.sample(None).await.state(), JobState::Failed, "the failure is stored");
+    succeed(&world.client.job("a").overdue(DAY)).await;
+    assert_eq!(world.state_in(MINUTE).await, JobState::Ok);
+}
+
+#[tokio::test]
+async fn a_standby_has_time_to_take_over_a_vanished_run() {
+    let world = World::new();
+    let once = Some("daily".parse().unwrap());
+    world.start_and_die(JobOptions { once, standby: Some(HOUR), ..JobOptions::default() }).await;
+    world.clock.advance(10 * MINUTE);
+    let first = world.sample(None).await;
+    world.clock.advance(MINUTE);
+    let second = world.sample(Some(first)).await;
+    assert!(second.is_retrying() && !second.has_failed());
+    assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
+}
+
+#[tokio::test]
+async fn an_overdue_job_stays_overdue_if_it_fails_right_after_a_loss_of_data() {
+    let world = World::new();
+    succeed(&world.client.job("a").overdue(HOUR)).await;
+    world.clock.advance(DAY);
+    let before = world.sample(None).await;
+
+    let emptied = world.after_data_loss();
+    assert_eq!(emptied.sample(Some(before.clone())).await.storage, Storage::Lost);
+
+    let emptied = world.after_data_loss();
+    fail(&emptied.client.job("a").overdue(HOUR)).await;
+    emptied.clock.advance(SECOND);
+    assert_eq!(emptied.sample(Some(before)).await.state(), JobState::Overdue);
+    assert_eq!(emptied.state_in(SECOND).await, JobState::Overdue, "other readers see it too");
+}
