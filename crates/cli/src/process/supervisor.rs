@@ -237,6 +237,8 @@ impl Supervisor<'_> {
                 state.kill(child, self.clock.now());
                 true
             }
+            // They have exited already, and the guard is about to say so.
+            (Some(_), _) if names.is_empty() => true,
             (Some(_), _) => {
                 self.printer.notice(
                     "",

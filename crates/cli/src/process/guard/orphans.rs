@@ -87,13 +87,19 @@ pub(crate) fn stop_signal(child: Pid) -> Option<i32> {
     waitid(WaitId::Pid(child), options).ok()??.stopping_signal()
 }
 
-/// Returns the number of leftover processes and some of their names, excluding `guard`.
+/// Returns the number of leftover processes and some of their names, excluding `guard`. There are no names if all have
+/// exited since they were found.
 pub(crate) fn describe(left: &[Pid], guard: Option<Pid>, command: Pid) -> (u32, String) {
     if left.is_empty() {
         return (0, String::new());
     }
     let roots = Roots { except: guard, ..Roots::own() };
     let (live_pids, names) = roots.describe(Some(command.as_raw_nonzero().get()));
-    // An exiting process is no longer listed, but may have left children of its own.
-    (live_pids.max(1), names)
+    if live_pids > 0 {
+        return (live_pids, names);
+    }
+    // An exiting process is no longer listed, but may have left children of its own. Nor is one that `/proc` hides.
+    let mut pids = left.iter().map(|pid| pid.as_raw_nonzero().get());
+    let hidden = pids.find(|pid| !processes::is_zombie(*pid));
+    (1, hidden.map(|pid| format!("({pid})")).unwrap_or_default())
 }
