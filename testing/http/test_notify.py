@@ -1,20 +1,29 @@
 """`serve --notify-url`."""
 
 import base64
+import contextlib
+import html
 import json
 import queue
+import re
 import signal
+import sqlite3
 import ssl
 import subprocess
 import threading
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from urllib.parse import unquote
 
 import pytest
-from stores import on_stores
+from api import acquire, output, release
+from stores import on_stores, scheme
 from support import TIMEOUT, until
 
 SENDS = "this server sends the notifications"
 HANG = None
+TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\dZ"
 
 
 class Webhook(ThreadingHTTPServer):
@@ -34,6 +43,8 @@ class Webhook(ThreadingHTTPServer):
                     self.send_response(status)
                     self.send_header("Location", "/elsewhere")
                     self.end_headers()
+                    if status >= HTTPStatus.BAD_REQUEST:
+                        self.wfile.write(f"Cannot POST {self.path}\n{'x' * 1000}".encode())
 
             def log_message(self, *_):
                 pass
@@ -73,7 +84,8 @@ def test_a_job_fails_becomes_overdue_and_recovers(serve, cli, webhook):
     run(cli, "healthy", "true")
     run(cli, "backup", "exit 3")
     failed = webhook.next()
-    assert (failed["event"], failed["text"]) == ("failed", "job backup has failed")
+    host = re.escape(failed["job"]["last_failure"]["host"])
+    assert re.fullmatch(f"job backup has failed on {host} at {TIME}: exit 3", failed["text"])
     assert failed["job"]["last_failure"]["reason"] == "exit 3"
     assert failed["path"] == "/s3cret-path?key=s3cret-key"
     assert failed["headers"]["Authorization"] == "Basic " + base64.b64encode(b"ann:s3cret-password").decode()
@@ -86,6 +98,10 @@ def test_a_job_fails_becomes_overdue_and_recovers(serve, cli, webhook):
     events = [failed, overdue, recovered, webhook.next()]
     assert [event["event"] for event in events] == ["failed", "overdue", "recovered", "failed"]
     assert len({event["id"] for event in events}) == 4
+    assert re.match(
+        rf"job backup is overdue since {TIME} \(limit 1s\): it has never succeeded; .*: exit", overdue["text"]
+    )
+    assert re.fullmatch(f"job backup has recovered: it last succeeded on {host} at {TIME}", recovered["text"])
 
 
 def test_one_of_several_servers_sends_and_the_next_goes_on(serve, cli, webhook):
@@ -149,6 +165,8 @@ def test_a_failed_post_is_repeated_and_logged_without_the_url(serve, cli, webhoo
     assert len({webhook.next()["id"] for _ in range(3)}) == 1
     until(lambda: "accepts notifications again" in server.stderr())
     assert server.stderr().count("cannot notify that job a has failed") == 1
+    assert ("Cannot POST /***?key=*** xxx" in server.stderr()) == (status == 500)
+    assert "x" * 200 not in server.stderr()
     assert "s3cret" not in server.stderr() + server.stdout() + cli("list", "--json").stdout
 
 
@@ -188,3 +206,110 @@ def test_an_invalid_url_is_refused_and_not_shown(cli, url):
     assert result.returncode == 64
     assert "http:// or https://" in result.stderr
     assert "s3cret" not in result.stderr
+
+
+def test_an_unknown_format_is_refused(cli):
+    result = cli("serve", "--listen", "127.0.0.1:0", "--notify-format", "irc")
+    assert result.returncode == 64
+    assert "json, slack, discord or teams" in result.stderr
+
+
+def slack_text(body: dict[str, Any]) -> str:
+    [block] = body["blocks"]
+    assert block == {"type": "section", "text": {"type": "plain_text", "text": body["text"], "emoji": False}}
+    assert body["mrkdwn"] is False and not set("<>") & set(body["text"])
+    return html.unescape(body["text"])
+
+
+def discord_text(body: dict[str, Any]) -> str:
+    assert body["allowed_mentions"] == {"parse": []} and body["path"].endswith("&wait=true")
+    assert not set("*[<") & set(re.sub(r"\\.", "", body["content"]))
+    return re.sub(r"\\(.)", r"\1", body["content"])
+
+
+def teams_text(body: dict[str, Any]) -> str:
+    [attachment] = body["attachments"]
+    assert (body["type"], attachment["contentType"]) == ("message", "application/vnd.microsoft.card.adaptive")
+    card = attachment["content"]
+    assert card["type"] == "AdaptiveCard" and "msteams" not in card
+    [text_run] = card["body"][-1]["inlines"]
+    assert text_run["type"] == "TextRun" and "<at>" not in text_run["text"]
+    return text_run["text"]
+
+
+def own_text(body: dict[str, Any]) -> str:
+    assert not set("<>&@[") & set(body["text"])
+    return unquote(body["text"])
+
+
+@pytest.mark.parametrize(
+    ("service", "shown"), [("slack", slack_text), ("discord", discord_text), ("teams", teams_text), ("json", own_text)]
+)
+def test_each_service_shows_the_text_and_mentions_nobody(serve, webhook, service, shown):
+    reason = "<!channel> @everyone <@1> <at>ann</at> [x](y) *é* & more"
+    server = sender(serve, webhook, "--notify-format", service)
+    lease = acquire(server, "a", overdue="1h", holder="web-1")
+    assert release(server, lease, {"succeeded": False, "error": reason}).status == 204
+    body = webhook.next()
+    assert "@everyone" not in str([value for key, value in body.items() if key != "job"])
+    assert re.fullmatch(f"job a has failed on web-1 at {TIME}: {re.escape(reason)}", shown(body).replace("\u200b", ""))
+
+
+def test_a_resumed_job_has_a_chance_and_an_overdue_one_does_not_recover(serve, cli, webhook):
+    sender(serve, webhook)
+    run(cli, "dead", "true", limit="2s")
+    run(cli, "poll", "true", limit="4s")
+    assert cli("pause", "poll", "--for", "1h").returncode == 0
+    assert webhook.next_event() == ("dead", "overdue")
+    assert cli("pause", "dead", "--for", "1h").returncode == 0
+    run(cli, "clock", "true", limit="2s")
+    assert webhook.next_event() == ("clock", "overdue")
+    run(cli, "dead", "true", limit="2s")
+    assert cli("resume", "dead").returncode == cli("resume", "poll").returncode == 0
+    # One sample's notifications are sent in the order of their names.
+    run(cli, "zzz", "false")
+    assert webhook.next_event() == ("zzz", "failed")
+
+
+@on_stores(default_tier=["redis"])
+def test_a_job_whose_client_dies_fails(serve, webhook, store, name):
+    server = serve("--notify-url", webhook.url, "--namespace", name, store=store)
+    acquire(server, "a", once="365d", ttl="1s" if scheme(store) == "redis" else "9s", holder="web-1")
+    assert re.fullmatch(
+        f"job {name}:a has failed on web-1 at {TIME}: vanished without a result", webhook.next()["text"]
+    )
+
+
+def erase(store: str, condition: str) -> None:
+    with contextlib.closing(sqlite3.connect(store.removeprefix("sqlite:"), timeout=TIMEOUT)) as database, database:
+        for table in ["mark", "record"]:
+            database.execute(f"DELETE FROM {table} WHERE {condition}")
+
+
+def test_a_loss_of_data_is_reported_once(serve, cli, webhook):
+    assert cli("run", "report", "--once", "365d", "--", "true").returncode == 0
+    assert cli("pause", "import:*", "--for", "1h", "--note", "migration").returncode == 0
+    servers = [sender(serve, webhook), serve("--notify-url", webhook.url)]
+    until(lambda: all(server.request("GET", "/v1/jobs").json["jobs"] for server in servers))
+    erase(servers[0].store, "true")
+    lost = webhook.next()
+    [pause], [period] = lost["pauses"], lost["periods"]
+    assert (lost["event"], pause["pattern"], pause["note"]) == ("data_lost", "import:*", "migration")
+    assert lost["text"].endswith(f"no longer paused: import:*; done, but may run again: report ({period['slot']})")
+    until(lambda: all("the store has lost its data" in server.stderr() for server in servers))
+    assert servers[1].request("GET", "/v1/overview").json["data_lost_at"]
+    assert [job["state"] for job in output(cli("--json", "jobs"))] == ["ok"]
+    run(cli, "next", "false")
+    assert webhook.next_event() == ("next", "failed")
+
+
+def test_a_partial_loss_names_only_what_is_gone(serve, cli, webhook):
+    for name in ["kept", "lost"]:
+        assert cli("run", name, "--once", "365d", "--", "true").returncode == 0
+    assert cli("pause", "import", "--for", "1h").returncode == 0
+    server = sender(serve, webhook)
+    until(lambda: server.request("GET", "/v1/jobs").json["jobs"])
+    erase(server.store, "name = 'lost'")
+    lost = webhook.next()
+    assert lost["text"].startswith("the store has lost some of its data")
+    assert (lost["pauses"], [period["job"] for period in lost["periods"]]) == ([], ["lost"])

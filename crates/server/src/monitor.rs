@@ -1,10 +1,11 @@
 //! Samples the store for the dashboard, the metrics and the event stream. One task reads the locks for all viewers and
 //! one the jobs, and only while there are any; otherwise it only probes the store now and then. It writes nothing but
-//! what the list of jobs lacks.
+//! what the list of jobs lacks, and the marker by which it notices a [`loss`] of data.
 
 mod demand;
 pub(crate) mod health;
 pub(crate) mod jobs;
+pub(crate) mod loss;
 pub(crate) mod prometheus;
 pub(crate) mod sample;
 mod sampler;
@@ -25,6 +26,7 @@ use self::jobs::JobSampler;
 use self::sample::Sample;
 use self::update::Updates;
 use crate::leases::Leases;
+use crate::options::Log;
 use crate::outage::Use;
 use crate::problem::Problem;
 use crate::stats::Stats;
@@ -51,6 +53,7 @@ pub(crate) struct Monitor {
     config: Arc<Config>,
     leases: Arc<Leases>,
     stats: Arc<Stats>,
+    log: Arc<dyn Log>,
     pub(crate) health: Health,
     jobs: JobSampler,
     demand: Demand,
@@ -69,13 +72,14 @@ impl Monitor {
         (config, store): (Arc<Config>, &StoreUrl),
         leases: Arc<Leases>,
         stats: Arc<Stats>,
+        log: Arc<dyn Log>,
     ) -> Self {
         let health = Health::new(client.clone(), stats.clone());
         let jobs = JobSampler::new(store.clone(), client.clock().clone());
         let demand = Demand::new(client.clock().clone());
         let (latest, recent) = Default::default();
         let updates = broadcast::Sender::new(256);
-        Self { client, config, leases, stats, health, jobs, demand, latest, updates, recent }
+        Self { client, config, leases, stats, log, health, jobs, demand, latest, updates, recent }
     }
 
     /// Keeps the sampler running.

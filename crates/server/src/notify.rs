@@ -1,9 +1,11 @@
-//! Posts to a webhook when a job fails, becomes overdue or recovers.
+//! Posts to a webhook when a job fails, becomes overdue or recovers, and when the store loses its data.
 //!
 //! The servers of a store elect one sender. It compares each sample of the jobs with what the store says has been
 //! reported, and writes to the store only after the webhook has accepted. A sender that dies in between is followed by
 //! one that posts the same notification with the same id.
 
+mod body;
+mod loss;
 mod message;
 mod reported;
 mod rules;
@@ -16,13 +18,14 @@ use std::time::Duration;
 
 use leasehold::jobs::list::JobStatus;
 use leasehold::{Backoff, BootTime, ConfigError, Leasehold, LockName, Result};
+use reqwest::StatusCode;
 
 use self::message::Message;
 use self::reported::Reports;
 use self::rules::Event;
 use self::webhook::Webhook;
 use crate::monitor::Monitor;
-use crate::options::{Log, NotifyUrl};
+use crate::options::{Log, NotifyFormat, NotifyUrl};
 
 /// The lock that the sender holds.
 const ELECTION: &str = "lh:notify";
@@ -47,17 +50,28 @@ pub(crate) struct Notifier {
 struct Failures {
     /// How many have failed since the last success.
     in_a_row: u32,
+    /// The status with which the last of them was refused.
+    status: Option<StatusCode>,
     /// When a job's notification failed for the first and the last time.
     jobs: BTreeMap<LockName, (BootTime, BootTime)>,
 }
 
 impl Notifier {
-    pub(crate) fn new(client: Leasehold, url: &NotifyUrl, log: Arc<dyn Log>) -> Result<Self, ConfigError> {
-        Ok(Self { client, webhook: Webhook::new(url)?, log })
+    pub(crate) fn new(
+        client: Leasehold,
+        url: &NotifyUrl,
+        format: Option<NotifyFormat>,
+        log: Arc<dyn Log>,
+    ) -> Result<Self, ConfigError> {
+        Ok(Self { client, webhook: Webhook::new(url, format)?, log })
+    }
+
+    pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
+        tokio::join!(self.campaign(monitor), self.report_losses(monitor)).0
     }
 
     /// Campaigns forever, and sends while this server is elected.
-    pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
+    async fn campaign(&self, monitor: &Monitor) -> Infallible {
         let (mut failures, mut last_warning) = (Failures::default(), None);
         loop {
             let term = Box::pin(self.lead(monitor, &mut failures)).await;
@@ -132,7 +146,7 @@ impl Notifier {
 
     /// Returns whether the notification needs no further attempt.
     async fn post(&self, job: &JobStatus, event: Event, reports: &Reports, failures: &mut Failures) -> bool {
-        let message = Message::new(&self.client, reports.id(&job.name, event), event, job);
+        let message = Message::of_job(&self.client, reports.id(&job.name, event), event, job);
         let Err(error) = self.webhook.post(&message).await else {
             if std::mem::take(&mut failures.in_a_row) > 0 {
                 self.log.notice("the webhook accepts notifications again");
@@ -140,7 +154,8 @@ impl Notifier {
             failures.jobs.remove(&job.name);
             return true;
         };
-        if failures.in_a_row == 0 {
+        let has_changed = std::mem::replace(&mut failures.status, error.status) != error.status;
+        if failures.in_a_row == 0 || has_changed {
             self.log.warn(&format!("cannot notify that {}: {error}; retrying", message.text));
         }
         failures.in_a_row = failures.in_a_row.saturating_add(1);

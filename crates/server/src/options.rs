@@ -39,6 +39,8 @@ pub struct Options {
     pub access_log: bool,
     /// Where to post when a job fails, becomes overdue or recovers.
     pub notify_url: Option<NotifyUrl>,
+    /// The body to post there. The default depends on the URL.
+    pub notify_format: Option<NotifyFormat>,
 }
 
 impl Options {
@@ -105,6 +107,35 @@ impl FromStr for NotifyUrl {
                 .code(Code::VALUE)
                 .help("give --notify-url or LEASEHOLD_NOTIFY_URL a URL that begins with http:// or https://")
         })
+    }
+}
+
+/// The body of a notification.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NotifyFormat {
+    /// Leasehold's own JSON.
+    Json,
+    /// A message for Slack's incoming webhooks.
+    Slack,
+    /// A message for Discord's webhooks.
+    Discord,
+    /// An Adaptive Card for a workflow of Microsoft Teams.
+    Teams,
+}
+
+impl FromStr for NotifyFormat {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        match text.trim() {
+            "json" => Ok(Self::Json),
+            "slack" => Ok(Self::Slack),
+            "discord" => Ok(Self::Discord),
+            "teams" => Ok(Self::Teams),
+            _ => Err(ConfigError::new("the format of notifications is unknown")
+                .code(Code::VALUE)
+                .help("give --notify-format or LEASEHOLD_NOTIFY_FORMAT json, slack, discord or teams")),
+        }
     }
 }
 

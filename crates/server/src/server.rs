@@ -71,7 +71,10 @@ impl Server {
         fit_limits(&mut options, &*log);
         let tls =
             options.tls.as_ref().map(|(certificate, key)| Certificate::open(certificate, key)).transpose()?;
-        let notifier = options.notify_url.as_ref().map(|url| Notifier::new(client.clone(), url, log.clone()));
+        let notifier = options
+            .notify_url
+            .as_ref()
+            .map(|url| Notifier::new(client.clone(), url, options.notify_format, log.clone()));
         let notifier = notifier.transpose()?;
         let app = Arc::new(App::new(options, client, (Arc::new(config), &store.url), log)?);
         let listener = Listener::bind(&app.options.address)?;

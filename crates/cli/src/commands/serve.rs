@@ -66,10 +66,13 @@ pub(crate) struct ServeArgs {
     /// Close a connection that has not sent the headers of a request within this time
     #[arg(long, value_name = "DUR", default_value = "65s", value_parser = parse_header_timeout)]
     header_timeout: Duration,
-    /// Post JSON here when a job fails, becomes overdue or recovers [env: LEASEHOLD_NOTIFY_URL]
+    /// Post here when a job fails, becomes overdue or recovers [env: LEASEHOLD_NOTIFY_URL]
     // Not parsed by clap, whose errors would show it.
     #[arg(long, value_name = "URL")]
     notify_url: Option<String>,
+    /// The body to post; by default, the URL's host chooses it [env: LEASEHOLD_NOTIFY_FORMAT]
+    #[arg(long, value_name = "json|slack|discord|teams")]
+    notify_format: Option<String>,
     /// Log each request, to stderr or --log
     #[arg(long)]
     access_log: bool,
@@ -90,8 +93,12 @@ impl Log for PrinterLog {
 
 /// Serves until SIGINT or SIGTERM.
 pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
-    let variable = std::env::var_os("LEASEHOLD_NOTIFY_URL").filter(|url| !url.is_empty());
-    let notify_url = args.notify_url.or(variable.map(|url| url.to_string_lossy().into_owned()));
+    let variable = |name: &str| {
+        let value = std::env::var_os(name).filter(|value| !value.is_empty());
+        value.map(|value| value.to_string_lossy().into_owned())
+    };
+    let notify_url = args.notify_url.or_else(|| variable("LEASEHOLD_NOTIFY_URL"));
+    let notify_format = args.notify_format.or_else(|| variable("LEASEHOLD_NOTIFY_FORMAT"));
     let options = Options {
         address: args.listen,
         auth_file: args.auth_file,
@@ -110,6 +117,7 @@ pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) ->
         header_timeout: args.header_timeout,
         access_log: args.access_log,
         notify_url: notify_url.map(|url| url.parse()).transpose()?,
+        notify_format: notify_format.map(|format| format.parse()).transpose()?,
     };
     options.check()?;
     let config = settings::config(global)?;

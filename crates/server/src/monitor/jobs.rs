@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::Monitor;
 use super::demand::Demand;
+use super::loss::{DataLoss, LossDetector};
 use super::sampler::{self, MAX_PAUSE, MIN_PAUSE};
 use crate::outage::Use;
 use crate::problem::{Problem, Result};
@@ -30,6 +31,8 @@ pub(crate) struct JobList {
     pub(crate) interval: Duration,
     /// In name order.
     pub(crate) jobs: Arc<[JobStatus]>,
+    /// The latest loss of data since sampling began.
+    pub(crate) loss: Option<Arc<DataLoss>>,
 }
 
 /// The latest list, and the failure of the attempt after it.
@@ -84,11 +87,12 @@ impl Monitor {
 
     pub(super) async fn sample_jobs(&self) {
         let JobSampler { demand, latest, store: _ } = &self.jobs;
+        let mut detector = LossDetector::default();
         loop {
             demand.wait().await;
             let mut searched = RecordId(0);
             while demand.is_recent() || latest.receiver_count() > 0 {
-                let pause = match self.read_jobs(&mut searched).await {
+                let pause = match self.read_jobs(&mut searched, &mut detector).await {
                     Ok(list) => {
                         self.stats.outages.worked(Use::Jobs);
                         latest.send_replace(LatestJobs { list: Some(list.clone()), failure: None });
@@ -109,17 +113,24 @@ impl Monitor {
     }
 
     /// `searched` is the newest history record that has been searched for the jobs of older versions.
-    async fn read_jobs(&self, searched: &mut RecordId) -> Result<JobList> {
+    async fn read_jobs(&self, searched: &mut RecordId, detector: &mut LossDetector) -> Result<JobList> {
         let (client, config, clock) = (&self.client, &*self.config, self.client.clock());
+        let earlier = self.jobs.known();
         // This also waits out a reconnect, which should not count as the cost of a read.
-        let index = Index::read(client, config, Some(&self.jobs.store)).await?.remember(&self.jobs.known());
+        let index = Index::read(client, config, Some(&self.jobs.store)).await?.remember(&earlier);
         let (before_search, at, is_first) = (clock.now(), clock.wall_micros(), *searched == RecordId(0));
         let mut names = self.search_history(searched).await?;
         // Nor should the long first search.
         let began = if is_first { clock.now() } else { before_search };
         names.extend(index.names().cloned());
         let jobs = index.jobs(client, config, &names).await?;
-        Ok(JobList { at, interval: pause_after(clock.now().since(began)), jobs: jobs.into() })
+        let loss = detector.check(client, &earlier, &jobs).await?.map(Arc::new);
+        if let Some(loss) = &loss {
+            self.log.warn(&loss.to_string());
+            *searched = RecordId(0);
+        }
+        let loss = loss.or_else(|| self.jobs.latest.borrow().list.as_ref()?.loss.clone());
+        Ok(JobList { at, interval: pause_after(clock.now().since(began)), jobs: jobs.into(), loss })
     }
 
     async fn search_history(&self, searched: &mut RecordId) -> Result<BTreeSet<LockName>> {

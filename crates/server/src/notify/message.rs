@@ -1,39 +1,68 @@
-//! The body of a notification.
+//! What a notification says.
 
 use leasehold::Leasehold;
+use leasehold::config::exact;
+use leasehold::history::EndedRun;
 use leasehold::jobs::list::JobStatus;
-use leasehold_query::jobs::JobOutput;
-use leasehold_query::json::{V1, Version};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use serde::Serialize;
+use leasehold_query::format::{micros, sanitize, utc_seconds};
+use leasehold_query::jobs::{JobOutput, describe_failure};
+use leasehold_query::json::V1;
+use serde_json::{Value, json};
 
 use super::rules::Event;
+use crate::monitor::loss::DataLoss;
 
-/// The characters with which chat services mark mentions and links.
-const MARKUP: &AsciiSet = &CONTROLS.add(b'<').add(b'>').add(b'&').add(b'@').add(b'[');
-
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(super) struct Message {
-    v: Version,
     pub(super) id: String,
-    event: Event,
-    /// One line for people.
+    /// One line for people. It has users' text, so each format must escape it.
     pub(super) text: String,
-    namespace: String,
-    job: JobOutput,
+    /// Our own JSON, without `text`.
+    pub(super) json: Value,
 }
 
 impl Message {
-    pub(super) fn new(client: &Leasehold, id: String, event: Event, job: &JobStatus) -> Self {
-        let namespace = client.namespace().to_owned();
-        let name =
-            if namespace.is_empty() { job.name.to_string() } else { format!("{namespace}:{}", job.name) };
-        let what = match event {
-            Event::Failed => "has failed",
-            Event::Overdue => "is overdue",
-            Event::Recovered => "has recovered",
-        };
-        let text = format!("job {} {what}", utf8_percent_encode(&name, MARKUP));
-        Self { v: V1, id, event, text, namespace, job: JobOutput::new(job, client.store()) }
+    pub(super) fn of_job(client: &Leasehold, id: String, event: Event, job: &JobStatus) -> Self {
+        let namespace = client.namespace();
+        let separator = if namespace.is_empty() { "" } else { ":" };
+        let text = sanitize(&format!("job {namespace}{separator}{} {}", job.name, describe(event, job)));
+        let job = JobOutput::new(job, client.store());
+        let json = json!({"v": V1, "id": id, "event": event, "namespace": namespace, "job": job});
+        Self { id, text, json }
+    }
+
+    pub(super) fn of_loss(client: &Leasehold, id: String, loss: &DataLoss) -> Self {
+        let namespace = client.namespace();
+        let text = if namespace.is_empty() { loss.to_string() } else { format!("{namespace}: {loss}") };
+        let json = json!({
+            "v": V1, "id": id, "event": "data_lost", "namespace": namespace, "store": client.store(),
+            "pauses": loss.pauses, "periods": loss.periods,
+        });
+        Self { id, text, json }
+    }
+}
+
+/// Returns a sentence without its subject, which is the job.
+fn describe(event: Event, job: &JobStatus) -> String {
+    let place_and_time = |run: &EndedRun| {
+        let ended = utc_seconds(job.at.saturating_sub(micros(run.ago))).unwrap_or_default();
+        format!("on {} at {ended}", run.host)
+    };
+    let failure =
+        job.last_failure.as_ref().map(|run| format!(" {}: {}", place_and_time(run), describe_failure(run)));
+    let success = match &job.last_success {
+        Some(run) => format!("it last succeeded {}", place_and_time(run)),
+        None => "it has never succeeded".to_owned(),
+    };
+    match event {
+        Event::Failed => format!("has failed{}", failure.unwrap_or_default()),
+        Event::Recovered => format!("has recovered: {success}"),
+        Event::Overdue => {
+            let since = job.overdue_at.and_then(utc_seconds).unwrap_or_default();
+            let limit = exact(job.overdue_limit.unwrap_or_default());
+            let failure = failure.filter(|_| job.has_failed() || job.is_retrying());
+            let failure = failure.map(|text| format!("; its last run failed{text}")).unwrap_or_default();
+            format!("is overdue since {since} (limit {limit}): {success}{failure}")
+        }
     }
 }

@@ -121,15 +121,15 @@ impl Reports {
     }
 }
 
-fn marker_name(client: &Leasehold, part: &str) -> Result<LockName> {
+pub(super) fn marker_name(client: &Leasehold, part: &str) -> Result<LockName> {
     Ok(full_name(client, &LockName::parse(&format!("lh:notify:{part}"))?)?)
 }
 
-fn marker(client: &Leasehold, name: LockName, key: String, text: String) -> Marker {
+pub(super) fn marker(client: &Leasehold, name: LockName, key: String, text: String) -> Marker {
     let by = client.owner().id();
     Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MARKER_LIFETIME, age: Duration::ZERO }
 }
 
-fn hash(text: &str) -> u128 {
+pub(super) fn hash(text: &str) -> u128 {
     digest(&SHA256, text.as_bytes()).as_ref().first_chunk().copied().map_or(0, u128::from_be_bytes)
 }

@@ -45,7 +45,9 @@ impl Reported {
 
 /// Returns the next change of what the webhook knows, and the event to send for it, if any.
 pub(super) fn next(job: &JobStatus, old: Reported) -> Option<(Option<Event>, Reported)> {
-    let (failed, overdue) = (job.has_failed(), job.is_overdue());
+    let failed = job.has_failed();
+    // A pause gives a job more time, but only a success ends an alert.
+    let overdue = job.is_overdue() || (old.overdue && job.is_excused());
     let now = Reported { at: job.at, failure_ms: job.last_failure.as_ref().map(|run| run.ms), ..old };
     if job.is_paused() {
         None

@@ -1,26 +1,51 @@
 //! Posts to the webhook. Its URL is a secret, so no error names any part of it.
 
 use std::error::Error;
+use std::fmt;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use leasehold::{Code, ConfigError};
+use percent_encoding::percent_decode_str;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
-use reqwest::{Client, Url};
+use reqwest::{Client, Response, StatusCode, Url};
 
+use super::body;
 use super::message::Message;
-use crate::options::NotifyUrl;
+use crate::options::{NotifyFormat, NotifyUrl};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How much of a refusal is read. It is far more than is shown, so that no secret is cut in two before it is found.
+const READ_BYTES: usize = 16 << 10;
+const SHOWN_CHARS: usize = 200;
+/// A shorter part of a URL, such as `api` or `v1`, is taken to be no secret unless it is the password.
+const MIN_SECRET_BYTES: usize = 5;
+
+/// Why a post has failed.
+#[derive(Debug)]
+pub(super) struct PostError {
+    /// The response's status, if there was one.
+    pub(super) status: Option<StatusCode>,
+    text: String,
+}
+
+impl fmt::Display for PostError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Webhook {
     client: Client,
     url: NotifyUrl,
+    format: NotifyFormat,
 }
 
 impl Webhook {
-    pub(super) fn new(url: &NotifyUrl) -> Result<Self, ConfigError> {
+    pub(super) fn new(url: &NotifyUrl, format: Option<NotifyFormat>) -> Result<Self, ConfigError> {
         // reqwest uses the process's provider. This fails only if there already is one.
         drop(rustls::crypto::ring::default_provider().install_default());
         let builder = Client::builder()
@@ -36,23 +61,72 @@ impl Webhook {
                 .code(Code::VALUE)
                 .help("install the system's CA certificates, or name a file of them in SSL_CERT_FILE")
         })?;
-        Ok(Self { client, url: url.clone() })
+        let format = format.unwrap_or_else(|| body::detect(&url.0));
+        Ok(Self { client, url: NotifyUrl(body::address(format, &url.0)), format })
     }
 
     /// Makes one attempt, and returns why it failed.
-    pub(super) async fn post(&self, message: &Message) -> Result<(), String> {
+    pub(super) async fn post(&self, message: &Message) -> Result<(), PostError> {
         let request = self.client.post(self.url.0.clone()).header(CONTENT_TYPE, "application/json");
-        let request =
-            request.header("Idempotency-Key", &message.id).body(serde_json::json!(message).to_string());
-        match request.send().await {
-            Ok(response) if response.status().is_success() => Ok(()),
-            Ok(response) => Err(format!("the webhook responded with {}", response.status())),
-            Err(error) if error.is_timeout() => {
-                Err(format!("the webhook did not respond within {}s", TIMEOUT.as_secs()))
-            }
-            Err(error) => Err(describe(error, &self.url.0)),
+        let request = request
+            .header("Idempotency-Key", &message.id)
+            .body(body::build(self.format, message).to_string());
+        let response = request.send().await.map_err(|error| {
+            let text = if error.is_timeout() {
+                format!("the webhook did not respond within {}s", TIMEOUT.as_secs())
+            } else {
+                describe(error, &self.url.0)
+            };
+            PostError { status: None, text }
+        })?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(());
         }
+        let reason = excerpt(&read_start(response).await.unwrap_or_default(), &self.url.0);
+        let separator = if reason.is_empty() { "" } else { ": " };
+        Err(PostError {
+            status: Some(status),
+            text: format!("the webhook responded with {status}{separator}{reason}"),
+        })
     }
+}
+
+async fn read_start(mut response: Response) -> reqwest::Result<String> {
+    let mut bytes = Vec::new();
+    while bytes.len() < READ_BYTES
+        && let Some(chunk) = response.chunk().await?
+    {
+        bytes.extend_from_slice(&chunk);
+    }
+    bytes.truncate(READ_BYTES);
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the start of a response's body as one line. An error page may quote the request, so it is redacted.
+fn excerpt(body: &str, url: &Url) -> String {
+    let body = secrets(url).iter().fold(body.to_owned(), |body, secret| body.replace(secret, "***"));
+    let start: String = body.trim().chars().take(SHOWN_CHARS).collect();
+    start.replace(char::is_control, " ")
+}
+
+/// Returns the parts of a URL as a server may quote them, longest first.
+fn secrets(url: &Url) -> Vec<String> {
+    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let password = url.password().unwrap_or_default();
+    let login = STANDARD.encode(format!("{}:{}", decoded(url.username()), decoded(password)));
+    let query = url.query().unwrap_or_default().split(['&', '=']);
+    let parts =
+        url.path().split('/').chain(query).chain(url.host_str()).chain([url.username(), password, &login]);
+    let mut secrets: Vec<_> = parts.flat_map(|part| [part.to_owned(), decoded(part)]).collect();
+    // JSON and HTML escape some punctuation.
+    let words = secrets.iter().flat_map(|part| part.split(|c: char| !c.is_alphanumeric()));
+    let words: Vec<_> = words.map(str::to_owned).collect();
+    secrets.extend(words);
+    secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
+    secrets.extend(url.password().into_iter().flat_map(|password| [password.to_owned(), decoded(password)]));
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets
 }
 
 /// Returns an error's root cause. That of a wrong certificate names the host.
@@ -61,4 +135,18 @@ fn describe(error: reqwest::Error, url: &Url) -> String {
     let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();
     url.host_str().map_or_else(|| cause.clone(), |host| cause.replace(host, "***"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_excerpt_is_short_and_has_no_part_of_the_url() {
+        let url = "https://ann:pw@chat.example.org/api/t0ken?sig=first%2Fsecond".parse().unwrap();
+        let echo = "Cannot POST /api/t0ken?sig=first%2Fsecond\nfirst\\/second pw YW5uOnB3 chat.example.org";
+        assert_eq!(excerpt(echo, &url), r"Cannot POST /api/***?sig=*** ***\/*** *** *** ***");
+        let long = format!("{}t0ken{}", "é".repeat(198), "x".repeat(500));
+        assert_eq!(excerpt(&long, &url), format!("{}**", "é".repeat(198)));
+    }
 }

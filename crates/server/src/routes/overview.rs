@@ -53,6 +53,8 @@ pub(super) struct Overview<'a> {
     sample: Option<SampleTime>,
     /// The latest read of the list of jobs.
     jobs: Option<SampleTime>,
+    /// When this server last noticed that the store has lost data.
+    data_lost_at: Option<Time>,
     /// Why the store cannot be read.
     error: Option<String>,
     health: Summary,
@@ -129,6 +131,7 @@ pub(super) async fn overview(call: Call) -> Response {
         allow: if call.caller.is_admin_anywhere() { &app.options.actions } else { &[] },
         user: call.caller.user(),
         sample: sample.as_ref().map(|it| SampleTime::new(it.at, it.interval)),
+        data_lost_at: list.as_ref().and_then(|it| Time::from_micros(it.loss.as_ref()?.at)),
         jobs: list.map(|it| SampleTime::new(it.at, it.interval)),
         error: failure.or_else(|| app.monitor.health.failure()).or(jobs_failure).map(|it| it.0.detail),
         health: app.monitor.health.summary(),
