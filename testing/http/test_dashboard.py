@@ -169,6 +169,20 @@ def test_the_jobs_page_shows_the_list_of_jobs(page, serve, cli, tmp_path):
     expect(findings.locator(".name")).to_have_text(["never-ran", "failing", "late"])
 
 
+def test_dead_and_timed_out_jobs_are_counted_and_a_waiting_one_is_not(page, serve, cli):
+    server = serve()
+    assert cli("run", "slow", "--overdue", "1d", "--at-most", "100ms", "--", "sleep", "60").returncode == 124
+    assert cli("run", "waiting", "--once", "1s", "--overdue", "1d", "--", "true").returncode == 0
+    acquire(server, "dead", ttl="1s", once="365d")
+    page.goto(f"{server.url}/#/jobs")
+    expect(row(page, "dead", "Jobs")).to_contain_text(re.compile("failed.*vanished"))
+    expect(row(page, "slow", "Jobs")).to_contain_text(re.compile("failed.*timed out"))
+    expect(row(page, "waiting", "Jobs")).to_contain_text(re.compile("ok.*this period"))
+    expect(page.get_by_role("navigation").get_by_role("link", name="Jobs").locator(".count")).to_have_text("2")
+    page.get_by_role("link", name="slow").click()
+    expect(rows(page, "Runs").locator(".badge")).to_have_text(["timed out"])
+
+
 def test_attempts_and_takeovers_are_shown(page, serve):
     server = serve()
     job = {"once": "0 0 29 2 *", "standby": "10m", "retries": 1, "retry_delay": "5m"}

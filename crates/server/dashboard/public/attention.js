@@ -1,7 +1,7 @@
 // Decides what needs attention.
 
 import { feed, now } from "./feed.js";
-import { HOUR, clock, count, duration, exact, hostOf, outcome, parse, zone } from "./format.js";
+import { DAY, HOUR, clock, count, duration, exact, fullTime, hostOf, outcome, parse, reason, zone } from "./format.js";
 import {
   heldFor,
   isFailure,
@@ -54,8 +54,9 @@ function explain(lock, kind) {
   }
   if (kind === "late" && job) return `A whole period (${job.period}) has passed without a success; ${last}.`;
   if (kind === "failed" && job?.last_failure) {
-    const { host, ms, reason } = job.last_failure;
-    return `The last run failed on ${host} after ${exact(ms)} (${reason}).`;
+    const failure = job.last_failure;
+    if (failure.reason === "vanished") return `The last run on ${failure.host} vanished without a result.`;
+    return `The last run failed on ${failure.host} after ${exact(failure.ms)} (${reason(failure)}).`;
   }
   if (kind === "suspect" && holder) {
     const silent = `${holder.host} has not renewed for ${duration(sinceRenewal(holder))}`;
@@ -82,6 +83,17 @@ export function findingOf(lock) {
 }
 
 /**
+ * Returns a finding for a day after the store has lost data.
+ * @returns {Finding[]}
+ */
+function dataLoss() {
+  const at = parse(feed.overview?.data_lost_at);
+  if (Number.isNaN(at) || now() - at > DAY) return [];
+  const effect = "Pauses may have ended, and finished jobs may run again; the server's log names them.";
+  return [{ name: "store", href: "#/doctor", kind: "lost", text: `Data was lost by ${fullTime(at)}. ${effect}` }];
+}
+
+/**
  * Returns the first findings, most urgent first, and how many there are.
  * @param {LockRow[]} locks
  * @param {number} limit
@@ -97,10 +109,12 @@ export function findings(locks, limit) {
     const text = `${hostOf(by)} lost ${token === null ? "its lease" : `token ${token}`} at ${time}.`;
     lost.set(name, { name, href: lockHref(name), kind: "lost", text });
   }
+  const loss = dataLoss();
   const first = [
+    ...loss,
     ...checks.map(({ name, says }) => ({ name: `doctor: ${name}`, href: "#/doctor", kind: "failed", text: says })),
     ...troubled(locks).slice(0, limit).map(findingOf),
     ...[...lost.values()].reverse(),
   ];
-  return { first: first.slice(0, limit), total: checks.length + listed.size + lost.size };
+  return { first: first.slice(0, limit), total: loss.length + checks.length + listed.size + lost.size };
 }

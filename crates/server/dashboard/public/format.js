@@ -1,6 +1,7 @@
 // Formats numbers, durations and times. Times are in the browser's zone.
 
 export const NONE = "–";
+export const TIMED_OUT = "timed out";
 export const MINUTE = 60_000;
 export const HOUR = 60 * MINUTE;
 export const DAY = 24 * HOUR;
@@ -117,8 +118,15 @@ export const quote = (word) => (/^[\w:.,@/+=-]+$/.test(word) ? word : `'${word.r
  * @param {RecentRun} run
  */
 export function outcome(run) {
+  if (run.outcome === "at_most") return TIMED_OUT;
   return run.outcome === "failed" && run.exit_code ? `exit ${run.exit_code}` : run.outcome.replaceAll("_", " ");
 }
+
+/**
+ * Says why a job's run has failed.
+ * @param {JobRun} run
+ */
+export const reason = (run) => (run.reason === "at-most" ? TIMED_OUT : run.reason);
 
 /**
  * Describes an attempt other than the first: `attempt 2` or `attempt 2, takeover`.

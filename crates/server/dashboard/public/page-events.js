@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { now } from "./feed.js";
-import { DAY, clock, date, dateTime, exact, fullTime, hostOf, number, parse } from "./format.js";
+import { DAY, TIMED_OUT, clock, date, dateTime, exact, fullTime, hostOf, number, parse } from "./format.js";
 import { isFailure, matcher } from "./model.js";
 import { nameParts } from "./names.js";
 import { param } from "./route.js";
@@ -35,7 +35,8 @@ const failed = ({ event, outcome }) => event === "released" && isFailure({ outco
 /** @param {LockEvent} event */
 function details({ event, ms, note, outcome }) {
   const unknown = event === "ended" && "released or expired";
-  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, note ?? outcome ?? unknown]
+  const how = outcome === "at_most" ? TIMED_OUT : (note ?? outcome ?? unknown);
+  return [ms !== null && DURATIONS[event] && `${DURATIONS[event]} ${exact(ms)}`, how]
     .filter(Boolean)
     .join(" · ");
 }

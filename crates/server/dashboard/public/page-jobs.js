@@ -3,7 +3,7 @@
 import { problemsOf, urgency } from "./attention.js";
 import { h } from "./dom.js";
 import { feed, now } from "./feed.js";
-import { attempt, duration, fullTime, number, parse } from "./format.js";
+import { attempt, duration, fullTime, number, parse, reason } from "./format.js";
 import { compareNames, isHeld, matcher, memo, overdueDistance, searchable } from "./model.js";
 import { param } from "./route.js";
 import { table } from "./table.js";
@@ -43,14 +43,20 @@ function jobName({ name, job }) {
 /** @param {JobRow} row */
 function lastFailure({ job: { failed, retrying, last_failure: run } }) {
   if (!(failed || retrying) || !run) return muted();
-  const title = `${run.reason} on ${run.host}, ${fullTime(parse(run.ended_at))}`;
-  return h("span.bad.toned", { title }, run.reason);
+  const title = `${reason(run)} on ${run.host}, ${fullTime(parse(run.ended_at))}`;
+  return h("span.bad.toned", { title }, reason(run));
 }
 
-/** @param {JobRow} row */
-function nextDue({ job: { next_due_at: at } }) {
-  if (!at) return muted();
+/**
+ * A job may run at any time of its period, so a start in the past says nothing while the job is healthy.
+ * @param {JobRow} row
+ */
+function nextDue({ job: { next_due_at: at, state } }) {
   const left = parse(at) - now();
+  if (!at || (left <= 0 && state === "paused")) return muted();
+  if (left <= 0 && ["ok", "new"].includes(state)) {
+    return h("span", { title: `No success yet in the period since ${fullTime(parse(at))}` }, "this period");
+  }
   const text = left > 0 ? `in ${duration(left)}` : `${duration(-left)} ago`;
   return h("time", { datetime: at, title: fullTime(parse(at)) }, text);
 }

@@ -1,7 +1,7 @@
 // The frame around every page: navigation, connection state, theme and sign-in.
 
 import { hasToken, setToken, setting } from "./api.js";
-import { findings } from "./attention.js";
+import { findings, troubled } from "./attention.js";
 import { helpDialog } from "./dialogs.js";
 import { h, redraw } from "./dom.js";
 import { feed, freshness, poll, signOut } from "./feed.js";
@@ -29,6 +29,7 @@ function navigation() {
   /** @type {Record<string, [number, Tone]>} */
   const counts = {
     locks: [findings(allLocks(), 0).total, "bad"],
+    jobs: [troubled(allLocks()).filter((lock) => lock.job).length, "bad"],
     doctor: [checks.length, checks.some(({ health }) => health === "failed") ? "bad" : "warn"],
   };
   return h(
