@@ -33,7 +33,7 @@ spec:
               # A pod that finds the lock held stands by. It exits with 0 once the report is done, and takes over if the
               # holder dies.
               command: ["leasehold", "run", "report:daily", "--once", "daily", "--standby", "2h", "--retries", "2",
-                        "--at-most", "1h", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
+                        "--at-most", "1h", "--overdue", "26h", "--note", "on $(NODE_NAME)", "--", "/opt/app/report.sh"]
               env:
                 - name: NODE_NAME
                   valueFrom:

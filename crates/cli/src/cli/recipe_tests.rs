@@ -135,6 +135,27 @@ fn recipe_command_lines_are_valid() {
     );
 }
 
+/// A job that stops running alerts only if it has a limit.
+#[test]
+fn recipe_jobs_are_monitored() {
+    let directory = recipes_directory();
+    let mut paths = Vec::new();
+    files(&directory, Path::new(""), &mut paths);
+    let mut count = 0;
+    for path in paths {
+        let text = std::fs::read_to_string(directory.join(&path)).unwrap();
+        let is_page = path.extension().is_some_and(|end| end == "md");
+        for line in command_lines(&if is_page { code(&text) } else { text }) {
+            let has = |word: &str| line.iter().any(|found| found == word);
+            if has("run") && has("--") && (has("--once") || has("--at-least") || path.starts_with("cron")) {
+                assert!(has("--overdue"), "{}: {}", path.display(), line.join(" "));
+                count += 1;
+            }
+        }
+    }
+    assert!(count > 0, "no jobs were found");
+}
+
 #[test]
 fn recipe_config_files_are_valid() {
     let (directory, mut paths) = (recipes_directory(), Vec::new());
