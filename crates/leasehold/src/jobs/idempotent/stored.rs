@@ -82,8 +82,10 @@ pub struct Stored {
 }
 
 /// Deserializes an optional field whose value may be `null`.
-pub fn including_null<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Box<RawValue>>, D::Error> {
-    Box::<RawValue>::deserialize(field).map(Some)
+pub fn including_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 impl Stored {
