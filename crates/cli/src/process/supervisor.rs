@@ -239,6 +239,8 @@ impl Supervisor<'_> {
             }
             // They have exited already, and the guard is about to say so.
             (Some(_), _) if names.is_empty() => true,
+            // They are being stopped with the command, which has been announced.
+            (Some(_), _) if matches!(state.stopped, Some((StopReason::AtMost, _))) => true,
             (Some(_), _) => {
                 self.printer.notice(
                     "",

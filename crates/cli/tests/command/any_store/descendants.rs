@@ -207,3 +207,14 @@ fn pid_1_reaps_orphans_and_forwards_signals() {
     assert_eq!(code(running.output().status), 3);
     assert_eq!(env.read("received"), "term\n");
 }
+
+#[test]
+fn processes_that_at_most_is_stopping_are_not_announced_as_leftovers() {
+    let env = TestEnv::new();
+    let script = "(trap '' TERM; exec sleep 60) & wait";
+    let args = ["run", "demo", "--at-most", "500ms", "--grace", "200ms", "-c", script];
+    let output = env.leasehold(args).output().unwrap();
+    assert_eq!(code(output.status), 124, "{output:?}");
+    assert!(!stderr(&output).contains("but left"), "{output:?}");
+    assert!(env.is_free("demo"));
+}
