@@ -23,7 +23,7 @@ use leasehold_core::{
     Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, Op, Owner, Process, Reach,
     ReleaseMode, Result, Store,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::client::builder::Builder;
 use crate::client::key_prefix::KeyPrefix;
@@ -37,6 +37,8 @@ use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, panics, thread};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
+
+const SCHEDULE_TURNS: usize = 16;
 
 /// A client for one store, and the entry point of the library. Cloning is cheap, and clones share one
 /// background thread.
@@ -89,6 +91,8 @@ pub(crate) struct Client {
     pub(crate) runs: Arc<()>,
     /// The renewal ids of the leases that cancelled runs keep until their ending is stored.
     pub(crate) ending_runs: Mutex<BTreeSet<u64>>,
+    /// Limits how many scheduled jobs read the store at once, because thousands may fire together.
+    pub(crate) schedule_turns: Semaphore,
     /// Whether it has left a lease of its own in the store on purpose, without renewing it.
     pub(crate) has_kept_lease: AtomicBool,
     process: Process,
@@ -114,6 +118,7 @@ impl Client {
             seq: AtomicU64::new(1),
             runs: Arc::default(),
             ending_runs: Mutex::default(),
+            schedule_turns: Semaphore::new(SCHEDULE_TURNS),
             has_kept_lease: AtomicBool::new(false),
             process: Process::this(),
         })

@@ -33,6 +33,7 @@ mod pattern;
 pub(crate) mod period;
 mod store;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -116,6 +117,15 @@ impl Config {
     /// because the next one could select a different store.
     pub fn load(flags: Overrides) -> Result<Self, ConfigError> {
         Self::load_with(flags, &|name| std::env::var_os(name))
+    }
+
+    /// Like [`load`](Self::load), with variables that override this process's environment.
+    #[doc(hidden)]
+    pub fn load_with_variables(
+        flags: Overrides,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<Self, ConfigError> {
+        Self::load_with(flags, &|name| variables.get(name).map(OsString::from).or_else(|| std::env::var_os(name)))
     }
 
     fn load_with(flags: Overrides, lookup: Lookup<'_>) -> Result<Self, ConfigError> {

@@ -37,6 +37,8 @@ pub struct Options {
     pub standby: Option<Duration>,
     pub retries: Option<u32>,
     pub retry_delay: Option<Duration>,
+    /// See [`JobOptions::is_listed`].
+    pub is_listed: bool,
     /// The options of the job's lock.
     pub lock: Vec<Setting>,
 }
@@ -68,6 +70,7 @@ impl Options {
             retries: self.retries,
             retry_delay: self.retry_delay,
             excludes_standby: None,
+            is_listed: self.is_listed,
         })
     }
 }
@@ -212,7 +215,7 @@ impl From<Skip> for Skipped {
 
 /// A run that has begun. If it is dropped, it is recorded as failed.
 #[derive(Debug)]
-pub struct Run(JobRun);
+pub struct Run(pub(super) JobRun);
 
 impl Run {
     /// Returns handles that do not release the leases. The job's own comes first.

@@ -13,6 +13,7 @@ use super::wait;
 use crate::config::{OnFail, OnceAfter};
 use crate::jobs::job::JobOutcome;
 use crate::jobs::run::Ending;
+use crate::jobs::schedule::local::StopHandle;
 use crate::primitives::run::call_under;
 
 /// A reusable handle to a job. Blocking version of [`crate::Job`].
@@ -49,6 +50,8 @@ impl Job {
         option at_most(limit: Duration);
         option overdue(limit: Duration);
         option on_fail(on_fail: OnFail);
+        option catch_up(limit: Duration);
+        option stopped_by(handle: &StopHandle);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
         wait forget() -> Result<bool>;
@@ -103,6 +106,21 @@ impl Job {
                 None => return outcome,
             }
         }
+    }
+
+    /// Runs the job at the start of each period, and blocks until the client is closed or the
+    /// [handle](Self::stopped_by) is stopped. Blocking version of [`crate::Job::schedule`].
+    ///
+    /// # Errors
+    ///
+    /// Fails at once if the name or an option is invalid, or the job has no period.
+    pub fn schedule<T, E: fmt::Display>(&self, mut work: impl FnMut(&JobRun) -> Result<T, E>) -> Result<()> {
+        let mut runs = self.0.runs(self.0.firings()?)?;
+        while let Some(run) = wait(runs.next()) {
+            let perform = std::panic::AssertUnwindSafe(|| Self::perform(run, &mut work));
+            runs.log(std::panic::catch_unwind(perform));
+        }
+        Ok(())
     }
 
     fn perform<T, E>(

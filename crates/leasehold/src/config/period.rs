@@ -4,6 +4,7 @@
 mod aligned;
 pub(crate) mod cron;
 pub(crate) mod lookalike;
+pub(crate) mod spring;
 
 use std::fmt;
 use std::str::FromStr;

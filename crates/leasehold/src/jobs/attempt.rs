@@ -19,7 +19,7 @@ mod reads;
 pub(super) mod record;
 mod room;
 pub(super) mod saved;
-mod standby;
+pub(super) mod standby;
 pub(super) mod statement;
 
 use std::fmt;
@@ -31,6 +31,7 @@ use futures_util::future::{join, join3};
 use leasehold_core::{Error, LockName, Marker, MarkerKind, Owner, Result, Token, fault};
 use serde_json::json;
 
+pub(super) use self::counted::START_ALLOWANCE;
 use self::standby::Seen;
 use self::statement::Statement;
 use super::list::entry::{self, Entry};
@@ -167,7 +168,7 @@ pub struct Attempt {
     state: Mutex<State>,
 }
 
-/// Is told of each failed request to change the marker.
+/// Is told of each failed request that is repeated.
 struct RetryListener(Box<dyn Fn(&Error) + Send + Sync>);
 
 impl fmt::Debug for RetryListener {
@@ -200,7 +201,7 @@ impl Attempt {
     #[must_use]
     pub fn new(name: LockName, also: Vec<LockName>, settings: JobSettings, requested_at: u64) -> Self {
         let slot = settings.once.as_ref().map(|once| once.slot(requested_at));
-        let log = |error: &Error| tracing::debug!(target: "leasehold::job", %error, "retrying the marker");
+        let log = |error: &Error| tracing::debug!(target: "leasehold::job", %error, "retrying");
         let attempt = Self {
             marker_name: name.clone(),
             name,
@@ -225,7 +226,7 @@ impl Attempt {
         self
     }
 
-    /// Reports each failed request to change the marker to `listener`, instead of logging it.
+    /// Reports each failed request that is repeated to `listener`, instead of logging it.
     #[must_use]
     pub fn on_retry(self, listener: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         Self { on_retry: RetryListener(Box::new(listener)), ..self }
@@ -397,7 +398,11 @@ impl Attempt {
         }
         let refusal = match checked {
             (Some(refusal), _) => Some(refusal),
-            (None, Some(seen)) => Box::pin(self.start_counted(client, runner, seen, is_held)).await?,
+            (None, Some(seen)) => match Box::pin(self.start_counted(client, runner, seen, is_held)).await? {
+                // Its scheduler stands by instead.
+                Some(Refusal::Postponed) if self.is_scheduled() => Some(Refusal::GaveUp(GiveUp::OutOfTime)),
+                refusal => refusal,
+            },
             (None, None) if self.marks_after(OnceAfter::Start) => {
                 Box::pin(self.mark_started(client, runner, own, is_held)).await?
             }
@@ -454,6 +459,7 @@ impl Attempt {
     /// jobs shows a failure until other work runs under the same name, and an operator who breaks a lease knows of it.
     pub fn warns_of(&self, why: GiveUp) -> bool {
         match why {
+            _ if self.is_provisional() => false,
             GiveUp::NoRetryLeft { .. } => self.settings.recording != Recording::List || self.has_newer_run(),
             GiveUp::Broken => false,
             GiveUp::NoTakeoverLeft { .. } | GiveUp::Superseded | GiveUp::OutOfTime | GiveUp::Unverified => {

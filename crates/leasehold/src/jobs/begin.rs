@@ -9,6 +9,7 @@ use super::job::{Job, Skip};
 use super::leases::Unused;
 use super::once::Remembered;
 use super::run::{JobRun, Recorder, warn};
+use super::schedule::Firing;
 use super::{Attempt, GiveUp, JobSettings, Recording, Refusal, Rules, Runner, lock_mode, pauses};
 use crate::config::period::{Zone, timestamp};
 use crate::config::{LockSettings, Wait};
@@ -34,12 +35,22 @@ pub fn bound_by_attempts(job: Job) -> Job {
 impl Job {
     /// Resolves the settings, and fixes the period.
     pub(super) fn attempt(&self, file: &LockSettings) -> Result<Attempt> {
-        let settings = JobSettings::resolve(self.options.clone()?, file, self.rules)?;
+        self.attempt_for(file, None)
+    }
+
+    /// The period is that of the `firing`, or else the current one.
+    fn attempt_for(&self, file: &LockSettings, firing: Option<&Firing>) -> Result<Attempt> {
+        let options =
+            firing.into_iter().try_fold(self.options.clone()?, |options, it| it.apply_to(options))?;
+        let settings = JobSettings::resolve(options, file, self.rules)?;
         settings.check()?;
         let name = LockName::parse(&self.name)?;
         let also = file.also.iter().filter(|_| self.rules == Rules::All).flat_map(|also| &also.value);
         let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
         also.retain(|other| *other != name);
+        if let Some(firing) = firing {
+            return Ok(firing.attempt(name, also, settings));
+        }
         let attempt = Attempt::new(name, also, settings, self.client.clock().wall_micros());
         // The caller of a direct run may be a task queue's own retry.
         Ok(if self.is_bound { attempt } else { attempt.always_trying() })
@@ -57,7 +68,7 @@ impl Job {
     }
 
     /// Returns the job's own lock.
-    fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
+    pub(super) fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
         let (settings, mut lock) = (attempt.settings(), self.lock.clone());
         if self.rules == Rules::All {
             let mode = lock_mode(file)?;
@@ -79,8 +90,18 @@ impl Job {
 
     /// Takes the job's locks, or returns why it must not run.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Skip, JobRun>> {
-        let (client, file) = (&self.client, self.file());
-        let mut attempt = self.attempt(&file)?;
+        self.begin_for(None).await
+    }
+
+    /// Makes one try for a scheduler.
+    pub(super) async fn begin_firing(&self, firing: &Firing) -> Result<ControlFlow<Skip, JobRun>> {
+        self.begin_for(Some(firing)).await
+    }
+
+    async fn begin_for(&self, firing: Option<&Firing>) -> Result<ControlFlow<Skip, JobRun>> {
+        let client = &self.client;
+        let file = self.file();
+        let mut attempt = self.attempt_for(&file, firing)?;
         let mut lock = self.primary_lock(&attempt, &file)?;
         let once = attempt.settings().once.as_ref();
         if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {

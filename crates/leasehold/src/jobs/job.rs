@@ -11,9 +11,10 @@ use leasehold_core::{Busy, Code, ConfigError, Result};
 use super::nested::Enclosing;
 use super::once::Remembered;
 use super::run::{Ending, JobRun};
+use super::schedule::local::ScheduleOptions;
 use super::{Attempt, JobOptions, Rules};
 use crate::client::Leasehold;
-use crate::config::period::{KEY_FLAG_ADVICE, cron};
+use crate::config::period::{KEY_FLAG_ADVICE, cron, lookalike};
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::markers::OnceSpec;
 use crate::primitives::mutex::Lock;
@@ -40,6 +41,7 @@ pub struct Job {
     pub(super) enclosing: Option<Box<Enclosing>>,
     /// Whether the stored attempts limit even a run that finds the lock free.
     pub(super) is_bound: bool,
+    pub(super) schedule: ScheduleOptions,
 }
 
 /// The result of running a [`Job`].
@@ -130,11 +132,14 @@ pub(crate) fn parse_period(text: &str, example: &str) -> Result<OnceSpec, Config
         return Ok(spec);
     }
     // A traceback shows only the message, so that names the fix too.
-    let (problem, help) = match cron::weekday_advice(text) {
-        Some(advice) => (": its weekday must be a name such as MON", advice.to_owned()),
-        None => ("", format!("write {example}, or hourly, weekly, monthly, a duration or a cron expression")),
+    let error = if lookalike::is_cron_like(text) {
+        let fault = cron::fault(text);
+        ConfigError::new(format!("{text:?} is not a period: {}", fault.problem)).help(fault.advice)
+    } else {
+        ConfigError::new(format!("{text:?} is not a period"))
+            .help(format!("write {example}, or hourly, weekly, monthly, a duration or a cron expression"))
     };
-    Err(ConfigError::new(format!("{text:?} is not a period{problem}")).code(Code::VALUE).help(help))
+    Err(error.code(Code::VALUE))
 }
 
 impl Job {
@@ -148,6 +153,7 @@ impl Job {
             options: Ok(JobOptions::default()),
             enclosing: None,
             is_bound: false,
+            schedule: ScheduleOptions::default(),
         }
     }
 
@@ -352,7 +358,7 @@ impl Job {
     }
 
     /// Does the work of a run that has begun, and finishes it.
-    async fn perform<T, E>(
+    pub(super) async fn perform<T, E>(
         run: JobRun,
         work: impl AsyncFnOnce(&JobRun) -> Result<T, E>,
     ) -> Result<JobOutcome<T, E>> {

@@ -8,7 +8,7 @@ use crate::client::Leasehold;
 use crate::config::period::Zone;
 use crate::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, Wait, exact};
 use crate::history::micros;
-use crate::markers::{OnceSpec, PeriodSlot};
+use crate::markers::{OnceSpec, PeriodSlot, Relation};
 use crate::primitives::mutex::Lock;
 
 /// The delay before the first retry, unless the job sets one.
@@ -35,6 +35,8 @@ pub struct JobOptions {
     pub retry_delay: Option<Duration>,
     /// An option of the front end that rules out the last three, such as `--busy replace`.
     pub excludes_standby: Option<&'static str>,
+    /// Whether the job joins the list of jobs even without a period or an overdue limit.
+    pub is_listed: bool,
 }
 
 /// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
@@ -121,6 +123,12 @@ impl OnceSettings {
     pub fn slot(&self, wall_micros: u64) -> PeriodSlot {
         let at = wall_micros.saturating_add(micros(self.tolerance));
         self.spec.slot(at, &self.zone).with_old_zone(self.old_zone.clone())
+    }
+
+    /// Returns whether a run of one at this time would count for the other.
+    #[must_use]
+    pub fn shares_slot_with(&self, other: &Self, wall_micros: u64) -> bool {
+        self.slot(wall_micros).relation_to(&other.slot(wall_micros).work()) == Relation::Same
     }
 }
 
@@ -305,7 +313,7 @@ impl JobSettings {
             recording: match has_key {
                 Some(true) if rules == Rules::Once => Recording::Off,
                 Some(false) => Recording::List,
-                _ if overdue.is_some() || rules == Rules::ShedLock => Recording::List,
+                _ if options.is_listed || overdue.is_some() || rules == Rules::ShedLock => Recording::List,
                 _ => Recording::History,
             },
             writes_history: !options.no_history.or(value(no_history, true)).unwrap_or(false),

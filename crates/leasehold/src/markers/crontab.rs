@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::config::period::cron::Schedule;
+use crate::config::period::cron::{Schedule, expand_keyword};
 use crate::config::period::{Period, Zone, format_in, timestamp};
 
 const YEAR_SECONDS: i64 = 366 * 86_400;
@@ -23,14 +23,7 @@ pub fn first_skipped_firing(
     keep: Option<Duration>,
     from_micros: u64,
 ) -> Option<String> {
-    let schedule = Schedule::parse(match schedule {
-        "@hourly" => "0 * * * *",
-        "@daily" | "@midnight" => "0 0 * * *",
-        "@weekly" => "0 0 * * 0",
-        "@monthly" => "0 0 1 * *",
-        "@yearly" | "@annually" => "0 0 1 1 *",
-        expression => expression,
-    })?;
+    let schedule = Schedule::parse(expand_keyword(schedule))?;
     let (from, clock) = (timestamp(from_micros), &cron_zone.rules);
     let keep = keep.and_then(|keep| i64::try_from(keep.as_secs()).ok()).unwrap_or(i64::MAX);
     // Starting in the past catches a skip of the very next firing.

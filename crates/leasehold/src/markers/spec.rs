@@ -73,12 +73,15 @@ impl OnceSpec {
         if self.literal || !lookalike::looks_like_schedule(key) {
             return None;
         }
-        let advice = cron::weekday_advice(key).unwrap_or(
+        let fault = lookalike::is_cron_like(key).then(|| cron::fault(key));
+        let problem = fault.as_ref().map_or_else(String::new, |fault| format!(" ({})", fault.problem));
+        let advice = fault.as_ref().map_or(
             "write hourly, daily, weekly, monthly, a duration such as 24h, or a cron expression of five or six fields",
+            |fault| &fault.advice,
         );
         Some(format!(
-            "{key:?} is a constant key, not a schedule: the job runs once and is then skipped until its marker \
-             expires. For a schedule, {advice}"
+            "{key:?} is a constant key, not a schedule{problem}: the job runs once and is then skipped until its \
+             marker expires. For a schedule, {advice}"
         ))
     }
 

@@ -6,6 +6,7 @@ mod list;
 mod periods;
 mod retention;
 mod runs;
+mod schedule;
 mod standby;
 mod zones;
 

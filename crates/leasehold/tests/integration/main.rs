@@ -18,6 +18,8 @@ fn is_for_front_ends(path: &std::path::Path) -> bool {
         "jobs/list",
         "jobs/pauses",
         "jobs/replace",
+        "jobs/schedule/firing",
+        "jobs/schedule/scheduler",
         "jobs/settings",
     ];
     let path = path.to_string_lossy().replace(std::path::MAIN_SEPARATOR, "/");

@@ -65,6 +65,7 @@ fn types_are_send_and_sync() {
     thread_safe::<LockAll>();
     thread_safe::<leasehold::Idempotent>();
     thread_safe::<leasehold::Job>();
+    thread_safe::<leasehold::StopHandle>();
     thread_safe::<leasehold::JobOutcome<u8, u8>>();
     thread_safe::<leasehold::JobRun>();
     thread_safe::<leasehold::Skip>();
@@ -258,6 +259,7 @@ fn election_and_once_futures_are_send() {
     drop(send(job.run(async |run| run.check())));
     let borrowed = String::new();
     drop(send(job.run_retrying(async |run| run.check().map(|_| borrowed.len()))));
+    drop(send(job.schedule(async |run| run.check().map(|_| borrowed.len()))));
     drop(send(job.forget()));
     let once = client.once("y");
     drop(send(once.run(async |run| run.check())));

@@ -9,10 +9,29 @@ use jiff::tz::TimeZone;
 
 use super::DAY;
 
+/// The name and the values of each field.
+const FIELDS: [(&str, &str); 6] = [
+    ("second", "0 to 59"),
+    ("minute", "0 to 59"),
+    ("hour", "0 to 23"),
+    ("day of the month", "1 to 31"),
+    ("month", "1 to 12"),
+    ("day of the week", "SUN to SAT"),
+];
+
 pub(crate) struct Schedule(Cron);
 
 impl Schedule {
     pub(crate) fn parse(expression: &str) -> Option<Self> {
+        Self::build(expression, false)
+    }
+
+    /// Like [`parse`](Self::parse), but a day must match both its day of the month and its weekday.
+    pub(crate) fn with_both_days(expression: &str) -> Option<Self> {
+        Self::build(expression, true)
+    }
+
+    fn build(expression: &str, needs_both_days: bool) -> Option<Self> {
         let fields: Vec<_> = expression.split_whitespace().collect();
         let has_seconds = fields.len() == 6;
         let [minute, hour, day, _, weekday] = fields[usize::from(has_seconds)..] else { return None };
@@ -29,7 +48,7 @@ impl Schedule {
             // This allows `0/15`.
             .sloppy_ranges(has_seconds)
             // Six-field dialects disagree on two restricted day fields. If either is enough, no firing lacks a slot.
-            .dom_and_dow(!has_seconds && either_is_wildcard(day, weekday))
+            .dom_and_dow(needs_both_days || (!has_seconds && either_is_wildcard(day, weekday)))
             .fixed_time_rule(clock_changes)
             .build();
         parser.parse(expression).ok().map(Self)
@@ -63,6 +82,49 @@ pub(crate) fn weekday_advice(text: &str) -> Option<&'static str> {
     Some(
         "write the weekday by name, such as MON or MON-FRI, because 1 is Monday in Spring and Sunday in Quartz",
     )
+}
+
+/// Returns the five fields that a word such as `@weekly` stands for in a crontab. Other text is returned unchanged.
+pub(crate) fn expand_keyword(schedule: &str) -> &str {
+    match schedule {
+        "@hourly" => "0 * * * *",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@weekly" => "0 0 * * 0",
+        "@monthly" => "0 0 1 * *",
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        expression => expression,
+    }
+}
+
+/// Why a text is not a schedule.
+pub(crate) struct Fault {
+    pub(crate) problem: String,
+    pub(crate) advice: String,
+}
+
+/// Finds the fault of a text that is known not to be a usable expression.
+pub(crate) fn fault(expression: &str) -> Fault {
+    let fields: Vec<_> = expression.split_whitespace().collect();
+    let count = fields.len();
+    if !(5..=6).contains(&count) {
+        let problem = format!("it has {count} field{}", if count == 1 { "" } else { "s" });
+        return Fault { problem, advice: "write five fields, or six with the seconds first".to_owned() };
+    }
+    if let Some(advice) = weekday_advice(expression) {
+        return Fault {
+            problem: "its weekday must be a name such as MON".to_owned(),
+            advice: advice.to_owned(),
+        };
+    }
+    for (index, (name, range)) in FIELDS[FIELDS.len() - count..].iter().enumerate() {
+        let mut alone = vec!["*"; count];
+        alone[index] = fields[index];
+        if Schedule::parse(&alone.join(" ")).is_none() {
+            let problem = format!("{} is not a valid {name}", fields[index]);
+            return Fault { problem, advice: format!("write {range}, a range, a list or *") };
+        }
+    }
+    Fault { problem: "it never fires".to_owned(), advice: "write a day that its month has".to_owned() }
 }
 
 fn whole_second(time: Timestamp) -> Timestamp {

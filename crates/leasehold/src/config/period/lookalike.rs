@@ -28,7 +28,7 @@ pub(crate) fn looks_like_template(key: &str) -> bool {
 }
 
 /// A cron expression that is invalid, never fires, or has the wrong number of fields.
-fn is_cron_like(key: &str) -> bool {
+pub(crate) fn is_cron_like(key: &str) -> bool {
     let is_field = |field: &&str| field.chars().all(|c| c.is_ascii_digit() || "*/,-?".contains(c));
     let fields: Vec<_> = key.split_whitespace().collect();
     let leading = fields.iter().copied().take_while(is_field).count();

@@ -44,6 +44,9 @@ impl Attempt {
     /// Returns a warning unless another run is doing the same work, or has done it. A cooldown is no cause for one,
     /// unless a standby has failed to outlast it.
     pub async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
+        if self.is_provisional() {
+            return None;
+        }
         if let Some(holder) = busy.holder.as_ref().filter(|holder| is_dead(holder, client)) {
             let cause = format!("its process {} is gone, so nobody is doing the work", holder.pid);
             return Some(BusyWarning { cause, remedy: Remedy::Standby });

@@ -16,7 +16,7 @@ use crate::jobs::series::{self, Count, End, Found, GiveUp, Stored};
 use crate::markers::{Relation, Remove};
 
 /// How long after its due time an attempt may take to start, before the failure that it follows raises an alert.
-const START_ALLOWANCE: Duration = Duration::from_secs(90);
+pub(in crate::jobs) const START_ALLOWANCE: Duration = Duration::from_secs(90);
 
 /// A run's own attempt.
 #[derive(Debug, Clone)]
@@ -175,7 +175,7 @@ impl Attempt {
 
     /// Returns this run as a standby for the next attempt, if it has failed or lost its lease and an attempt is left.
     pub fn next_attempt(&self) -> Option<Self> {
-        self.retry_delay()?;
+        self.retry_delay().filter(|_| !self.is_scheduled())?;
         let own = self.state().own.clone().filter(|own| own.stored.end != Some(End::Stopped))?;
         let next = Self::new(self.name.clone(), self.also.clone(), self.settings.clone(), self.requested_at);
         next.state().watch.follow(own);

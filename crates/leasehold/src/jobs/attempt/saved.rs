@@ -88,6 +88,7 @@ impl SavedAttempt {
             retries: self.retries,
             retry_delay: duration(self.retry_delay_ms),
             excludes_standby: None,
+            is_listed: false,
         };
         let mut settings = JobSettings::resolve(options, file, Rules::Http)?;
         if let Some(once) = &mut settings.once {

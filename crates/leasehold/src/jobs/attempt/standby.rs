@@ -19,9 +19,36 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_INTERVAL: Duration = Duration::from_secs(45);
 
+/// Who stands by for a run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::jobs) enum Role {
+    /// The run itself.
+    #[default]
+    Own,
+    /// It is a scheduler's standby, which never takes the lock.
+    Scheduler,
+    /// Its scheduler does, so it tries the lock once. Only the last try for a firing reports and records a skip.
+    Try { is_last: bool },
+}
+
+/// What the store knows of a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::jobs) enum Standing {
+    /// It is done, paused or superseded, or its marker may have expired.
+    Settled,
+    /// Its last attempt has not succeeded, and another may follow.
+    Attempted,
+    Untouched,
+}
+
 /// What a standby remembers between its looks.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
+    role: Role,
+    /// How long before it began a success still counts. A scheduled run is for the time since its firing.
+    lateness: Duration,
+    /// The token of the newest attempt at its last look, or 0.
+    newest_token: u64,
     /// When it began to stand by, and the TTL of its lock.
     began: Option<(BootTime, Duration)>,
     /// The number of its looks.
@@ -98,7 +125,10 @@ impl Attempt {
         if !has_standby && self.state().watch.previous.is_none() {
             return self.check(client).await;
         }
-        self.state().watch.began = Some((since, ttl));
+        self.begin_watching(client, ttl, since);
+        if self.is_scheduled() {
+            return Ok(None);
+        }
         let clock = client.clock();
         let ends = since.after(self.settings.standby().unwrap_or_default());
         let has_looked = self.state().watch.looks > 0;
@@ -108,7 +138,7 @@ impl Attempt {
                 client.client.sleep_while_open(time.since(clock.now())).await?;
             }
             self.state().watch.looks += 1;
-            let look = Box::pin(self.look(client, ttl)).await;
+            let look = self.look_in_turn(client, ttl).await;
             let now = clock.now();
             let next_look = self.next_look(now, ttl).min(ends);
             wake_at = Some(match look {
@@ -122,14 +152,77 @@ impl Attempt {
                 // The marker that it waits for may still come.
                 Ok(Look::NotBefore(time)) if now < ends && self.awaits_marker_until(time) => next_look,
                 Ok(Look::NotBefore(_)) => return Ok(Some(Refusal::GaveUp(GiveUp::OutOfTime))),
-                Err(error) if self.stays_after(client, &error) => next_look,
+                Err(error) if self.stays_after(client, &error) => {
+                    self.on_retry.0(&error);
+                    next_look
+                }
                 Err(error) => return Err(error),
             });
         }
     }
 
+    fn begin_watching(&self, client: &Leasehold, ttl: Duration, since: BootTime) {
+        let lateness = self.lateness(client).saturating_sub(client.clock().now().since(since));
+        let watch = &mut self.state().watch;
+        watch.began = Some((since, ttl));
+        if watch.role != Role::Own {
+            watch.lateness = lateness;
+        }
+    }
+
+    pub(in crate::jobs) fn in_role(self, role: Role) -> Self {
+        self.state().watch.role = role;
+        self
+    }
+
+    /// Returns whether a scheduler stands by for this run, which therefore never waits.
+    pub fn is_scheduled(&self) -> bool {
+        matches!(self.state().watch.role, Role::Try { .. })
+    }
+
+    /// Returns whether a skip says nothing about the work, because a scheduler goes on standing by.
+    pub fn is_provisional(&self) -> bool {
+        self.state().watch.role == Role::Try { is_last: false }
+    }
+
+    /// Returns the time since the request, or since the firing.
+    pub(in crate::jobs) fn lateness(&self, client: &Leasehold) -> Duration {
+        Duration::from_micros(client.clock().wall_micros().saturating_sub(self.requested_at))
+    }
+
+    pub(in crate::jobs) fn newest_token(&self) -> u64 {
+        self.state().watch.newest_token
+    }
+
+    /// Looks once, and returns `false` if a try would certainly be skipped.
+    pub(in crate::jobs) async fn may_start_now(&self, client: &Leasehold, ttl: Duration) -> bool {
+        matches!(Box::pin(self.look(client, ttl)).await, Ok(Look::Acquire) | Err(_))
+    }
+
+    /// Reads what has become of the slot, without regard to its lock.
+    pub(in crate::jobs) async fn standing(&self, client: &Leasehold) -> Result<Standing> {
+        let (refusal, seen) = self.check_with_attempts(client, None).await?;
+        if refusal.is_some() {
+            return Ok(Standing::Settled);
+        }
+        let Some(seen) = seen else {
+            let may_have_expired = self.marker_lifetime().is_some_and(|keep| keep <= self.lateness(client));
+            return Ok(if may_have_expired { Standing::Settled } else { Standing::Untouched });
+        };
+        let now = client.clock().now();
+        Ok(match (self.latest(&seen, now), self.next_step(&seen, now)) {
+            (_, Next::Refuse(_)) => Standing::Settled,
+            (Some(found), _) if found.stored.end == Some(End::Succeeded) => Standing::Settled,
+            (Some(_), _) => Standing::Attempted,
+            (None, _) => Standing::Untouched,
+        })
+    }
+
     /// Returns whether the run goes on standing by after this error of its acquire or start.
     pub fn stays_after(&self, client: &Leasehold, error: &Error) -> bool {
+        if self.is_scheduled() {
+            return false;
+        }
         let watch = &mut self.state().watch;
         let Some((standby, (since, _))) = self.settings.standby().zip(watch.began) else { return false };
         let may_pass = match error {
@@ -152,6 +245,12 @@ impl Attempt {
         let doublings = self.state().watch.looks.saturating_sub(1);
         let longest = (ttl / 4).min(self.reread_interval()).clamp(MIN_INTERVAL, MAX_INTERVAL);
         now.after(jitter(FIRST_INTERVAL.saturating_mul(2_u32.saturating_pow(doublings)).min(longest)))
+    }
+
+    async fn look_in_turn(&self, client: &Leasehold, ttl: Duration) -> Result<Look> {
+        let is_scheduler = self.state().watch.role == Role::Scheduler;
+        let _turn = if is_scheduler { client.client.schedule_turns.acquire().await.ok() } else { None };
+        Box::pin(self.look(client, ttl)).await
     }
 
     async fn look(&self, client: &Leasehold, ttl: Duration) -> Result<Look> {
@@ -256,10 +355,11 @@ impl Attempt {
         let mut state = self.state();
         let has_gap = state.reads.has_gap;
         let watch = &mut state.watch;
+        watch.newest_token = newest_token;
         watch.has_newer_run = seen.statements.iter().any(|statement| statement.token > newest_token);
         let latest = match latest {
             Some(Found { stored, marker, .. }) if stored.end == Some(End::Succeeded) => {
-                if watch.began.is_some_and(|(since, _)| marker.age <= now.since(since)) {
+                if watch.began.is_some_and(|(since, _)| marker.age <= now.since(since) + watch.lateness) {
                     return Next::Refuse(Refusal::Done(marker));
                 }
                 // The slot's marker has expired or was deleted before this run came, so it starts afresh.

@@ -1,0 +1,67 @@
+//! What a scheduler tells the run that it starts.
+
+use std::time::Duration;
+
+use leasehold_core::{ConfigError, LockName};
+use serde::{Deserialize, Serialize};
+
+use crate::history::millis;
+use crate::jobs::attempt::standby::Role;
+use crate::jobs::{Attempt, JobOptions, JobSettings, OnceSettings};
+use crate::markers::OnceSpec;
+
+/// One try to start a job for one of its firings. It has the period, so that the run and its scheduler cannot disagree.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Firing {
+    at_micros: u64,
+    once: String,
+    is_key: bool,
+    tz: String,
+    /// How long the scheduler stands by for this firing.
+    standby_ms: u64,
+    /// Whether the scheduler makes no further try.
+    pub(super) is_last: bool,
+}
+
+impl Firing {
+    pub(super) fn new(at_micros: u64, once: &OnceSettings, standby: Duration) -> Self {
+        Self {
+            at_micros,
+            once: once.spec.text(),
+            is_key: once.spec.is_literal(),
+            tz: once.zone.to_string(),
+            standby_ms: millis(standby),
+            is_last: standby.is_zero(),
+        }
+    }
+
+    /// Returns the time of the firing, in wall-clock microseconds.
+    #[must_use]
+    pub fn at(&self) -> u64 {
+        self.at_micros
+    }
+
+    /// Returns whether the scheduler stands by. If so, the caller must wait for this try before it asks for the next.
+    #[must_use]
+    pub fn has_standby(&self) -> bool {
+        self.standby_ms > 0
+    }
+
+    /// Gives a run the period and the standby of its scheduler.
+    pub fn apply_to(&self, options: JobOptions) -> Result<JobOptions, ConfigError> {
+        let once = if self.is_key { OnceSpec::key(&self.once) } else { self.once.parse() };
+        Ok(JobOptions {
+            once: Some(once?),
+            tz: Some(self.tz.parse()?),
+            standby: Some(Duration::from_millis(self.standby_ms)),
+            ..options
+        })
+    }
+
+    /// Creates the run. Its `settings` come from options that this firing was [applied to](Self::apply_to).
+    #[must_use]
+    pub fn attempt(&self, name: LockName, also: Vec<LockName>, settings: JobSettings) -> Attempt {
+        let attempt = Attempt::new(name, also, settings, self.at_micros);
+        if self.has_standby() { attempt.in_role(Role::Try { is_last: self.is_last }) } else { attempt }
+    }
+}

@@ -1,0 +1,183 @@
+//! The times at which a scheduled job fires.
+
+use std::fmt;
+use std::ops::Range;
+
+use jiff::Timestamp;
+use leasehold_core::{Code, ConfigError};
+
+use crate::config::period::{Period, Zone, cron, format_in, spring, timestamp};
+use crate::markers::OnceSpec;
+
+/// A schedule in a time zone. All times are wall-clock microseconds.
+#[derive(Debug, Clone)]
+pub struct Firings {
+    spec: OnceSpec,
+    zone: Zone,
+    /// Whether a day must match both its day of the month and its weekday, as in Spring.
+    needs_both_days: bool,
+}
+
+fn invalid(message: String, help: impl Into<String>) -> ConfigError {
+    ConfigError::new(message).code(Code::VALUE).help(help)
+}
+
+impl Firings {
+    /// Fires at the start of each period. Returns `None` for a constant key.
+    #[must_use]
+    pub fn of_period(spec: &OnceSpec, zone: &Zone) -> Option<Self> {
+        (!spec.is_constant()).then(|| Self { spec: spec.clone(), zone: zone.clone(), needs_both_days: false })
+    }
+
+    /// Parses the schedule of a crontab line: five fields, six with the seconds first, or a word such as `@daily`.
+    pub fn of_crontab(text: &str, zone: &Zone) -> Result<Self, ConfigError> {
+        let expression = cron::expand_keyword(text);
+        if expression.starts_with('@') {
+            let help = "write @hourly, @daily, @weekly, @monthly or @yearly, or five fields";
+            return Err(invalid(format!("{text} is not a schedule"), help));
+        }
+        Self::of_expression(expression, zone).ok_or_else(|| {
+            let fault = cron::fault(expression);
+            invalid(format!("invalid schedule {text:?}: {}", fault.problem), fault.advice)
+        })
+    }
+
+    /// Parses the `cron` attribute of Spring's `@Scheduled`.
+    pub fn of_spring(text: &str, zone: &Zone) -> Result<Self, ConfigError> {
+        let expression = spring::translate(text).ok_or_else(|| {
+            let help = "write six fields with the seconds first, and weekdays from 0 to 7 or by name";
+            invalid(format!("invalid schedule {text:?}"), help)
+        })?;
+        let firings = Self::of_expression(&expression, zone)
+            .map(|firings| Self { needs_both_days: true, ..firings })
+            .filter(|firings| firings.after(0).is_some());
+        firings.ok_or_else(|| {
+            let fault = cron::fault(&expression);
+            invalid(format!("invalid schedule {text:?}: {}", fault.problem), fault.advice)
+        })
+    }
+
+    fn of_expression(expression: &str, zone: &Zone) -> Option<Self> {
+        // Wide spacing must not make the text too long for a period.
+        let spec: OnceSpec = expression.split_whitespace().collect::<Vec<_>>().join(" ").parse().ok()?;
+        Self::of_period(&spec, zone).filter(|_| matches!(spec.period(), Period::Cron(_)))
+    }
+
+    /// Returns the same schedule in another zone.
+    #[must_use]
+    pub fn in_zone(self, zone: Zone) -> Self {
+        Self { zone, ..self }
+    }
+
+    /// Returns a period that begins at each firing.
+    #[must_use]
+    pub fn as_period(&self) -> &OnceSpec {
+        &self.spec
+    }
+
+    /// Returns the zone in which it fires.
+    #[must_use]
+    pub fn zone(&self) -> &Zone {
+        &self.zone
+    }
+
+    /// Returns the first firing after `time`.
+    #[must_use]
+    pub fn after(&self, time: u64) -> Option<u64> {
+        let time = timestamp(time);
+        as_micros(match self.with_both_days() {
+            Some(schedule) => schedule.next(time, &self.zone.rules),
+            None => self.spec.period().next_start(time, &self.zone),
+        })
+    }
+
+    /// Returns the firings after `time`, in order.
+    pub fn all_after(&self, time: u64) -> impl Iterator<Item = u64> {
+        std::iter::successors(self.after(time), |time| self.after(*time))
+    }
+
+    /// Returns the range from the latest firing at or before `time` to the next.
+    pub(super) fn around(&self, time: u64) -> Range<u64> {
+        let latest = match self.with_both_days() {
+            Some(schedule) => schedule.latest(timestamp(time), &self.zone.rules),
+            None => self.spec.period().start(timestamp(time), &self.zone),
+        };
+        as_micros(latest).unwrap_or(0)..self.after(time).unwrap_or(u64::MAX)
+    }
+
+    /// Formats a time as the schedule's zone shows it.
+    #[must_use]
+    pub fn format(&self, time: u64) -> String {
+        format_in(&self.zone.rules, timestamp(time), "%Y-%m-%d %H:%M:%S")
+    }
+
+    fn with_both_days(&self) -> Option<cron::Schedule> {
+        match self.spec.period() {
+            Period::Cron(expression) if self.needs_both_days => cron::Schedule::with_both_days(expression),
+            _ => None,
+        }
+    }
+}
+
+fn as_micros(time: Option<Timestamp>) -> Option<u64> {
+    u64::try_from(time?.as_microsecond()).ok()
+}
+
+impl fmt::Display for Firings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.spec.period(), self.zone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn next_three(firings: &Firings, from: &str) -> Vec<String> {
+        let from = as_micros(from.parse().ok()).unwrap();
+        let times: Vec<_> = firings.all_after(from).take(3).collect();
+        for pair in times.windows(2) {
+            assert_eq!(firings.around(pair[0]), pair[0]..pair[1]);
+            assert_eq!(firings.around(pair[1] - 1000), pair[0]..pair[1]);
+        }
+        times.into_iter().map(|time| firings.format(time)).collect()
+    }
+
+    #[test]
+    fn a_time_that_daylight_saving_skips_or_repeats_fires_once() {
+        let nightly = Firings::of_crontab("30 2 * * *", &"Europe/Berlin".parse().unwrap()).unwrap();
+        assert_eq!(
+            next_three(&nightly, "2027-03-26T12:00:00Z"),
+            ["2027-03-27 02:30:00", "2027-03-28 03:00:00", "2027-03-29 02:30:00"]
+        );
+        assert_eq!(
+            next_three(&nightly, "2027-10-29T12:00:00Z"),
+            ["2027-10-30 02:30:00", "2027-10-31 02:30:00", "2027-11-01 02:30:00"]
+        );
+    }
+
+    #[test]
+    fn each_dialect_has_its_own_days() {
+        let utc = Zone::default();
+        let first =
+            |firings: Result<Firings, _>| next_three(&firings.unwrap(), "2027-01-01T12:00:00Z").remove(0);
+        assert_eq!(first(Firings::of_crontab("@weekly", &utc)), "2027-01-03 00:00:00");
+        assert_eq!(first(Firings::of_crontab("0 0 13 * 5", &utc)), "2027-01-08 00:00:00");
+        assert_eq!(first(Firings::of_spring("0 0 0 13 * 5", &utc)), "2027-08-13 00:00:00");
+    }
+
+    #[test]
+    fn an_invalid_schedule_names_its_fault() {
+        for (text, expected) in [
+            ("0 25 * * *", "25 is not a valid hour"),
+            ("61 0 2 * * *", "61 is not a valid second"),
+            ("0 0 30 2 *", "it never fires"),
+            ("0 0 2 * * 1", "its weekday must be a name"),
+            ("@reboot", "@reboot is not a schedule"),
+            ("daily", "it has 1 field"),
+        ] {
+            let error = Firings::of_crontab(text, &Zone::default()).unwrap_err();
+            assert!(error.message.contains(expected), "{text}: {}", error.message);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Runs a scheduled [`Job`] in this process.
+
+use std::fmt;
+use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leasehold_core::Result;
+use tokio_util::sync::CancellationToken;
+
+use super::scheduler::no_period;
+use super::{Firings, Progress, ScheduledJob, Scheduler};
+use crate::config::period::Zone;
+use crate::jobs::job::{Job, JobOutcome};
+use crate::jobs::run::JobRun;
+
+/// Ends the [schedules](Job::schedule) that were [given](Job::stopped_by) it. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub struct StopHandle(CancellationToken);
+
+impl StopHandle {
+    /// Creates a handle that has not been stopped.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Makes each schedule return. A run in progress is finished first.
+    pub fn stop(&self) {
+        self.0.cancel();
+    }
+}
+
+/// The options of a job that only its schedule uses.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ScheduleOptions {
+    catch_up: Duration,
+    stop: Option<StopHandle>,
+}
+
+/// The runs of a scheduled job.
+#[derive(Debug)]
+pub(crate) struct Runs {
+    job: Job,
+    scheduler: Scheduler,
+    stop: StopHandle,
+}
+
+impl Runs {
+    /// Waits for the next run, and begins it. Returns `None` once the schedule is stopped or the client is closed.
+    pub(crate) async fn next(&mut self) -> Option<JobRun> {
+        let Self { job, scheduler, stop } = self;
+        let begin = async {
+            loop {
+                let firing = scheduler.next_firing().await.ok()?;
+                match Box::pin(job.begin_firing(&firing)).await {
+                    Ok(ControlFlow::Continue(run)) => return Some(run),
+                    Ok(ControlFlow::Break(_)) => {}
+                    Err(error) => {
+                        // A closed client is no failure.
+                        job.client.client.sleep_while_open(Duration::ZERO).await.ok()?;
+                        tracing::warn!(target: "leasehold::job", "{} could not start: {error}", job.name);
+                    }
+                }
+            }
+        };
+        stop.0.run_until_cancelled(begin).await.flatten()
+    }
+
+    /// Logs a run that did not succeed, because no caller gets its outcome.
+    pub(crate) fn log<T, E: fmt::Display>(&self, outcome: std::thread::Result<Result<JobOutcome<T, E>>>) {
+        let name = &self.job.name;
+        match outcome {
+            Ok(Ok(JobOutcome::Ran(Ok(_)) | JobOutcome::Skipped(_))) => {}
+            Ok(Ok(JobOutcome::Ran(Err(error)))) => {
+                tracing::error!(target: "leasehold::job", "{name} failed: {error}")
+            }
+            Ok(Err(error)) => tracing::error!(target: "leasehold::job", "{name} failed: {error}"),
+            Err(_) => tracing::error!(target: "leasehold::job", "{name} panicked"),
+        }
+    }
+}
+
+impl Job {
+    /// Sets how late a [schedule](Self::schedule) may start the latest firing after a time in which no scheduler was up.
+    /// Earlier firings are never caught up, and neither is one from before the schedule was first used. Defaults to zero;
+    /// a firing that is under a minute late always counts.
+    pub fn catch_up(mut self, limit: Duration) -> Self {
+        self.schedule.catch_up = limit;
+        self
+    }
+
+    /// Lets `handle` end the job's [schedule](Self::schedule).
+    pub fn stopped_by(mut self, handle: &StopHandle) -> Self {
+        self.schedule.stop = Some(handle.clone());
+        self
+    }
+
+    /// Runs the job at the start of each [period](Self::period), until the client is closed or the
+    /// [handle](Self::stopped_by) is stopped. Call it on every host: each firing succeeds once.
+    ///
+    /// The hosts that do not run the job stand by until the next firing, or for their [`standby`](Self::standby) if that is
+    /// shorter. They take over a run that dies, and make its [`retries`](Self::retries). An error or a panic of `work`, and
+    /// a store that is down, are logged and do not end the schedule.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// use std::time::Duration;
+    /// use leasehold::{JobRun, StopHandle};
+    ///
+    /// let client = leasehold::Leasehold::memory();
+    /// let stop = StopHandle::new();
+    /// let poll = client.job("poll").period("*/10 * * * * *").catch_up(Duration::from_secs(3600));
+    /// let work = async |run: &JobRun| {
+    ///     println!("polling for {:?}", run.period_start());
+    ///     stop.stop();
+    ///     std::io::Result::Ok(())
+    /// };
+    /// poll.stopped_by(&stop).schedule(work).await
+    /// # });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails at once if the name or an option is invalid, or the job has no period.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future ends the schedule. It cancels a run in progress, which another host then takes over.
+    pub async fn schedule<T, E: fmt::Display>(
+        &self,
+        work: impl AsyncFnOnce(&JobRun) -> Result<T, E> + Clone,
+    ) -> Result<()> {
+        let mut runs = self.runs(self.firings()?)?;
+        while let Some(run) = Box::pin(runs.next()).await {
+            let outcome = Box::pin(AssertUnwindSafe(Self::perform(run, work.clone())).catch_unwind()).await;
+            runs.log(outcome);
+        }
+        Ok(())
+    }
+
+    /// Returns the starts of the job's periods.
+    pub(crate) fn firings(&self) -> Result<Firings> {
+        let attempt = self.attempt(&self.file())?;
+        let once = attempt.settings().once.as_ref();
+        Ok(once.and_then(|once| Firings::of_period(&once.spec, &once.zone)).ok_or_else(no_period)?)
+    }
+
+    /// Returns the firings of a Spring schedule, and the job with that schedule as its period unless it has one.
+    pub(crate) fn with_spring_schedule(self, expression: &str) -> Result<(Self, Firings)> {
+        let file = self.file();
+        let given = self.options.clone()?.tz;
+        let configured = file.tz.map(|tz| tz.value.parse()).transpose()?;
+        let firings = Firings::of_spring(expression, &given.or(configured).unwrap_or_else(Zone::local))?;
+        let job = self.set(|options| {
+            options.tz = Some(firings.zone().clone());
+            if options.once.is_none() && file.once.is_none() {
+                options.once = Some(firings.as_period().clone());
+            }
+        });
+        Ok((job, firings))
+    }
+
+    /// Starts the job's schedule, without a request.
+    pub(crate) fn runs(&self, firings: Firings) -> Result<Runs> {
+        let file = self.file();
+        let attempt = self.attempt(&file)?;
+        let lock = self.primary_lock(&attempt, &file)?;
+        lock.full_name()?;
+        let job = ScheduledJob {
+            name: attempt.name().clone(),
+            also: attempt.names().skip(1).cloned().collect(),
+            settings: attempt.settings().clone(),
+            excludes_standby: false,
+            ttl: lock.options(true)?.ttl,
+            firings,
+            catch_up: self.schedule.catch_up,
+        };
+        let progress = Progress::new(self.client.clock().wall_micros());
+        let warn = |text: &str| tracing::warn!(target: "leasehold::job", "{text}");
+        let scheduler = Scheduler::new(self.client.clone(), job, progress, warn)?;
+        Ok(Runs { job: self.clone(), scheduler, stop: self.schedule.stop.clone().unwrap_or_default() })
+    }
+}
