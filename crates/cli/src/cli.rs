@@ -5,6 +5,7 @@
 pub(crate) mod args;
 mod completions;
 pub(crate) mod dispatch;
+mod help_groups;
 mod man;
 pub(crate) mod missing_separator;
 #[cfg(test)]

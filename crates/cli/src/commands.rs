@@ -5,6 +5,7 @@ pub(crate) mod bench;
 pub(crate) mod break_lease;
 pub(crate) mod check;
 pub(crate) mod config;
+pub(crate) mod cron;
 pub(crate) mod doctor;
 pub(crate) mod explain;
 pub(crate) mod forget;

@@ -1,6 +1,7 @@
 //! What every subcommand needs: global flags, settings and a connection to the store.
 
 pub(crate) mod connect;
+pub(crate) mod crontab;
 pub(crate) mod followed;
 pub(crate) mod global;
 pub(crate) mod leases;

@@ -12,7 +12,8 @@ use leasehold_query::format::command_line;
 
 use crate::cli::args::Cli;
 use crate::cli::{missing_separator, usage};
-use crate::commands::doctor::{crontab, shell_words};
+use crate::commands::doctor::crontab;
+use crate::context::crontab::shell_words::Script;
 pub use crate::process::guard::fuzz::frames;
 use crate::runner::control::server;
 
@@ -64,14 +65,15 @@ pub fn shell_lines(input: &[u8]) {
         parser: usage::parse_invocation,
     };
     for (line, problems) in crontab::lines(&text, None, &host) {
-        assert!(line <= text.split('\n').count());
+        assert!(line <= text.split(['\n', '\r']).count());
         assert!(problems.iter().all(|problem| !problem.message.is_empty() && !problem.fix.is_empty()));
     }
     let words: Vec<OsString> =
         text.split('\n').filter(|word| !word.contains("://")).map(OsString::from).collect();
     let written = command_line(words.iter().map(OsString::as_os_str));
-    let read = shell_words::commands(&written);
-    let read: Vec<&str> = read.iter().flatten().map(|word| word.text.as_str()).collect();
+    let read = Script::parse(&written).commands;
+    let read: Vec<&str> =
+        read.iter().flat_map(|command| &command.words).map(|word| word.text.as_str()).collect();
     assert!(
         read.iter().copied().eq(words.iter().filter_map(|word| word.to_str())),
         "{written:?} is read as {read:?}"

@@ -10,6 +10,7 @@ use crate::commands::bench::{BENCH_HELP, BenchArgs};
 use crate::commands::break_lease::{BREAK_HELP, BreakArgs};
 use crate::commands::check::{CHECK_HELP, CheckArgs};
 use crate::commands::config::ConfigArgs;
+use crate::commands::cron::{CRON_HELP, CronArgs};
 use crate::commands::doctor::{DOCTOR_HELP, DoctorArgs};
 use crate::commands::explain::ExplainArgs;
 use crate::commands::forget::{FORGET_HELP, ForgetArgs};
@@ -55,6 +56,9 @@ pub(crate) enum Command {
     )]
     #[command(after_help = RUN_HELP)]
     Run(Box<RunArgs>),
+    /// Run the jobs of a crontab, each firing on one host
+    #[command(after_help = CRON_HELP)]
+    Cron(CronArgs),
     /// Run a command on one elected leader; other hosts stand by
     #[command(
         override_usage = "leasehold lead [OPTIONS] <NAME> -- <COMMAND> [ARGS]...\n       leasehold lead [OPTIONS] <NAME> -c <SHELL LINE>"

@@ -13,8 +13,8 @@ use crate::commands::lead::{self, hooks};
 #[cfg(feature = "top")]
 use crate::commands::top;
 use crate::commands::{
-    bench, break_lease, check, config, doctor, explain, forget, history, init, jobs, list, pause, prune,
-    release, renew, resume, run, status, torture, watch,
+    bench, break_lease, check, config, cron, doctor, explain, forget, history, init, jobs, list, pause,
+    prune, release, renew, resume, run, status, torture, watch,
 };
 use crate::context::settings;
 use crate::output::error::Failure;
@@ -98,6 +98,7 @@ fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure
         Command::Init(args) => block_on(init::init(args, &global, printer)),
         Command::Config(args) => config::config(args, &global, printer),
         Command::Run(args) => block_on(run::run(*args, &global, argv, printer)),
+        Command::Cron(args) => block_on(cron::cron(args, &global, usage::parse_run, printer)),
         Command::Lead(args) => block_on(lead::lead(*args, &global, argv, printer)),
         Command::Acquire(args) => block_on(acquire::acquire(args, &global, printer)),
         Command::Try(args) => block_on(acquire::try_acquire(args, &global, printer)),

@@ -19,6 +19,7 @@ use crate::commands::bench::results::BenchOutput;
 use crate::commands::break_lease::BreakOutput;
 use crate::commands::check::CheckOutput;
 use crate::commands::config::SettingOutput;
+use crate::commands::cron::check::CronOutput;
 use crate::commands::doctor::DoctorOutput;
 use crate::commands::forget::ForgetOutput;
 use crate::commands::init::InitOutput;
@@ -41,6 +42,7 @@ fn schemas() -> Vec<(&'static str, String)> {
         ("break.json", generate::<BreakOutput>("leasehold break --json")),
         ("check.json", generate::<CheckOutput>("leasehold check --json")),
         ("config.json", generate::<SettingOutput>("leasehold config show --json")),
+        ("cron.json", generate::<CronOutput>("leasehold cron --check --json, one object per line")),
         ("doctor.json", generate::<DoctorOutput>("leasehold doctor --json")),
         ("error.json", generate::<ErrorOutput>("Errors under --json")),
         ("prune.json", generate::<PruneOutput>("leasehold prune --json")),

@@ -13,7 +13,7 @@ use leasehold::{Code, ConfigError};
 
 use crate::cli::args::{Cli, Command};
 use crate::cli::completions::SHELLS;
-use crate::cli::missing_separator;
+use crate::cli::{help_groups, missing_separator};
 use crate::commands::check::CheckArgs;
 use crate::commands::doctor::crontab::Invocation;
 use crate::context::global::{Global, json_variable};
@@ -32,7 +32,7 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<Parsed, Failure> {
     if let Some(cli) = parse_fast(argv) {
         return Ok(Parsed::Command(Box::new(cli)));
     }
-    let parser = Cli::command();
+    let parser = help_groups::apply(Cli::command());
     if let Some(failure) = missing_separator::check(&parser, argv) {
         return Err(failure);
     }
@@ -72,6 +72,13 @@ pub(crate) fn parse_invocation(argv: &[OsString]) -> Result<Option<Invocation>, 
         Some(Command::Lead(args)) => Some(Invocation { global, name: args.name, options: None }),
         _ => None,
     })
+}
+
+/// Parses a line of `leasehold cron`. Returns `None` if it is not a `run`.
+pub(crate) fn parse_run(argv: &[OsString]) -> Result<Option<(Global, RunArgs)>, Failure> {
+    let Parsed::Command(cli) = parse(argv)? else { return Ok(None) };
+    let Cli { global, command: Some(Command::Run(args)) } = *cli else { return Ok(None) };
+    Ok(Some((global, *args)))
 }
 
 /// Fast path for `run` and `check`, which cron and loops call often. The full parser has hundreds of flags

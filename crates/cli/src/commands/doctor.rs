@@ -1,7 +1,6 @@
 //! `leasehold doctor`: checks that the store is suitable for locks, and suggests fixes.
 
 pub(crate) mod crontab;
-pub(crate) mod shell_words;
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -39,7 +39,7 @@ Otherwise leasehold exits with the command's code. More: leasehold explain exit-
 
 /// Runs a command under a lock.
 pub(crate) async fn run(
-    args: RunArgs,
+    mut args: RunArgs,
     global: &Global,
     argv: &[OsString],
     printer: Printer,
@@ -47,6 +47,7 @@ pub(crate) async fn run(
     let mut signals = catch_signals(false)?;
     let config = settings::config(global)?;
     Log::global().set_lock(&args.name, &config)?;
+    args.options.firing = plan::options::firing_from_environment()?;
     let mut plan = Plan::new(args, global, &config)?;
     let report = plan.options.report.take();
     let observer = Arc::new(ClientObserver::new(printer));
@@ -105,6 +106,8 @@ async fn open(
     let program = plan::program(plan);
     let standby = plan.options.job.standby();
     let may_wait = plan.wait.is_some() || standby.is_some();
+    // A scheduler stands by for its runs.
+    let standby = standby.filter(|_| plan.options.firing.is_none());
     loop {
         let open =
             connect::open_to_lock(config, &plan.store, (program.as_deref(), may_wait), observer, printer);

@@ -62,7 +62,12 @@ impl<'a> Bookkeeper<'a> {
         if let Some(warning) = plan.options.job.once.as_ref().and_then(|once| once.spec.template_warning()) {
             printer.warn(format_args!("{}: {warning}", plan.name));
         }
-        let attempt = Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), wall);
+        let name = plan.name.clone();
+        let settings = plan.options.job.clone();
+        let attempt = match &plan.options.firing {
+            Some(firing) => firing.attempt(name, plan.also.clone(), settings),
+            None => Attempt::new(name, plan.also.clone(), settings, wall),
+        };
         Self::of(attempt, plan, clock, printer)
     }
 
@@ -73,8 +78,7 @@ impl<'a> Bookkeeper<'a> {
             requested: clock.now(),
             clock,
             printer,
-            attempt: attempt
-                .on_retry(move |error| printer.debug(format_args!("retrying the marker: {error}"))),
+            attempt: attempt.on_retry(move |error| printer.debug(format_args!("retrying: {error}"))),
             kept_for_marker: Cell::default(),
             refusal: RefCell::default(),
             info: RefCell::new(RunInfo { requested_at: wall, ..RunInfo::default() }),

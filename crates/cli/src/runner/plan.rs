@@ -161,11 +161,7 @@ impl Plan {
         let chosen_busy = busy.or(file_busy.map(|busy| busy.value));
         let busy = chosen_busy.unwrap_or(DEFAULTS.1);
         let store_down = store_down.or(file_store_down.map(|down| down.value)).unwrap_or(DEFAULTS.2);
-        let excludes_standby = match (busy, store_down) {
-            (OnBusy::Replace, _) => Some("--busy replace"),
-            (_, StoreDown::Run) => Some("--store-down run"),
-            _ => None,
-        };
+        let excludes_standby = option_against_standby(busy, store_down);
         let descendants = descendants.or(file_descendants.map(|descendants| descendants.value));
         let store = config.store(Some(name.as_str()))?;
         // This comes last because it truncates the previous report, which an invalid plan must not do.
@@ -198,6 +194,11 @@ impl Plan {
             grace,
             note,
         })
+    }
+
+    /// Returns whether an option rules out a standby.
+    pub(crate) fn excludes_standby(&self) -> bool {
+        option_against_standby(self.busy, self.store_down).is_some()
     }
 
     /// Iterates over the lock names, primary first.
@@ -269,6 +270,14 @@ impl Plan {
             argv.push("--raw-name".to_owned());
         }
         format::command_line(argv.iter().map(OsStr::new))
+    }
+}
+
+fn option_against_standby(busy: OnBusy, store_down: StoreDown) -> Option<&'static str> {
+    match (busy, store_down) {
+        (OnBusy::Replace, _) => Some("--busy replace"),
+        (_, StoreDown::Run) => Some("--store-down run"),
+        _ => None,
     }
 }
 

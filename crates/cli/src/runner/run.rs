@@ -293,6 +293,10 @@ impl Run<'_> {
 
     async fn on_busy(&self, client: &Leasehold, busy: &Busy) -> Result<u8, Failure> {
         self.bookkeeper.held_by(busy);
+        if self.bookkeeper.is_provisional() {
+            self.bookkeeper.skip(Skipped::Busy);
+            return Ok(exit::OK);
+        }
         if self.cleanup(self.bookkeeper.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }

@@ -23,6 +23,7 @@ mod busy;
 mod clean_env;
 mod clock_skew;
 mod config;
+mod cron;
 mod descendants;
 mod doctor;
 mod execution;

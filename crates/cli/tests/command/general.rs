@@ -3,6 +3,7 @@
 mod bad_input;
 mod checks;
 mod completions;
+mod crontab;
 mod guides;
 mod init;
 mod log;

@@ -3,6 +3,7 @@
 
 mod file;
 mod once;
+mod overdue;
 mod schedule;
 mod store;
 
@@ -13,7 +14,8 @@ use std::path::{Path, PathBuf};
 use leasehold::config::Config;
 use leasehold::{Check, Code};
 
-use super::shell_words::{Word, commands};
+use crate::context::crontab::shell_words::{Command, Script, Word};
+use crate::context::crontab::{self, PROGRAM, Problem, problem, unlocked};
 use crate::context::global::Global;
 use crate::context::settings;
 use crate::output::error::Failure;
@@ -21,7 +23,6 @@ use crate::runner::plan::options::OptionArgs;
 
 /// The name of the check.
 const NAME: &str = "cron";
-const PROGRAM: &str = "leasehold";
 /// Cron's default `PATH`.
 const PATH: &str = "/usr/bin:/bin";
 /// Crontab locations, and whether their lines have a user field. A user's crontab is named after the user
@@ -47,6 +48,8 @@ const WRAPPERS: [&str; 12] = [
     "time",
     "timeout",
 ];
+/// Words that follow a `;` without being a command that does anything.
+const CLOSING_WORDS: [&str; 7] = ["}", ":", "done", "else", "exit", "fi", "true"];
 /// Shell keywords that can precede a command.
 const KEYWORDS: [&str; 8] = ["!", "{", "do", "else", "elif", "if", "then", "while"];
 
@@ -140,9 +143,12 @@ pub(crate) fn lines(text: &str, user: Option<&str>, host: &Host<'_>) -> Vec<(usi
     let mut table =
         Environment { path: PATH.to_owned(), has_store: false, store: None, zones: once::Zones::default() };
     let mut lines = Vec::new();
-    for (line, text) in (1..).zip(text.lines()) {
-        let text = text.trim();
-        if text.starts_with('#') || table.apply_variable(text) {
+    for (line, text) in crontab::lines(text) {
+        if table.apply_variable(text) {
+            continue;
+        }
+        if let Some(problem) = crontab::check_spaces(text).filter(|_| text.contains(PROGRAM)) {
+            lines.push((line, vec![problem]));
             continue;
         }
         let problems = Job::read(text, user).and_then(|job| job.problems(&table, host));
@@ -163,16 +169,14 @@ struct Environment {
 impl Environment {
     /// Applies a variable assignment. Returns `false` if the line is not one.
     fn apply_variable(&mut self, line: &str) -> bool {
-        let Some((name, value)) = line.split_once('=') else { return false };
-        let unquote = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
-        let (name, value) = (unquote(name), unquote(value));
-        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-            return false;
-        }
-        self.zones.set(&name, &value);
-        match name.as_str() {
-            "PATH" => self.path = value,
-            "LEASEHOLD_STORE" => (self.has_store, self.store) = (true, Some(value)),
+        let Some((name, value)) = crontab::variable(line) else { return false };
+        self.zones.set(name, value);
+        match name {
+            "PATH" => value.clone_into(&mut self.path),
+            "LEASEHOLD_STORE" => {
+                self.has_store = true;
+                self.store = Some(value.to_owned());
+            }
             "LEASEHOLD_CONFIG" => self.has_store = true,
             _ => {}
         }
@@ -187,48 +191,44 @@ struct Job<'a> {
     command: &'a str,
 }
 
-/// A problem with a line, and its fix.
-pub(crate) struct Problem {
-    pub(crate) message: String,
-    pub(crate) fix: String,
-}
-
-fn problem(message: impl Into<String>, fix: impl Into<String>) -> Problem {
-    Problem { message: message.into(), fix: fix.into() }
-}
-
 impl<'a> Job<'a> {
     /// Parses a line. If `user` is `None`, the line has a user field.
     fn read(line: &'a str, user: Option<&'a str>) -> Option<Self> {
-        let next = |text: &'a str| text.split_once([' ', '\t']).map(|(word, rest)| (word, rest.trim_start()));
-        let mut rest = line;
-        for _ in 0..if line.starts_with('@') { 1 } else { 5 } {
-            rest = next(rest)?.1;
-        }
-        let schedule = line.strip_suffix(rest)?.trim_end();
+        let (schedule, rest) = crontab::split_schedule(line, 5)?;
         match user {
             Some(_) => Some(Self { schedule, user, command: rest }),
-            None => next(rest).map(|(user, command)| Self { schedule, user: Some(user), command }),
+            None => {
+                crontab::first_word(rest).map(|(user, command)| Self { schedule, user: Some(user), command })
+            }
         }
     }
 
     /// Returns the line's problems, or `None` if it does not run leasehold.
     fn problems(&self, table: &Environment, host: &Host<'_>) -> Option<Vec<Problem>> {
-        let is_truncated = self.command.match_indices('%').any(|(at, _)| !self.command[..at].ends_with('\\'));
+        let is_truncated = crontab::split_input(self.command).1.is_some();
         let line = self.command.replace("\\%", "%");
-        let all = commands(&line);
-        let mut runs = all.iter().filter_map(|words| Some((words, program(words)?))).peekable();
+        let all = Script::parse(&line).commands;
+        let runs =
+            all.iter().enumerate().filter_map(|(index, command)| Some((index, program(&command.words)?)));
+        let mut runs = runs.peekable();
         runs.peek()?;
         if is_truncated {
             // Cron truncates the command, so further checks would be misleading.
             return Some(vec![problem("cron ends the command at its first %", r"write \% for each")]);
         }
         let mut problems = Vec::from_iter(schedule::check(self.schedule));
-        for (words, at) in runs {
-            let (before, words) = words.split_at(at);
+        for (index, at) in runs {
+            let (before, words) = all[index].words.split_at(at);
             let has_path = before.iter().any(|word| word.text == "sudo") || line.contains("PATH=");
             problems.extend(check_executable(&words[0].text, &table.path, host).filter(|_| !has_path));
             problems.extend(check_arguments(words, host.parser));
+            if matches!(parse(words, host.parser), Ok(Some(_))) {
+                // A profile that the line reads may set the PATH.
+                let path = if has_path || index > 0 { "" } else { &table.path };
+                problems.extend(crontab::check_command(words, path, host.root));
+                problems.extend(check_neighbours(&all, index));
+                problems.extend(unlocked::emptied_file(&all[index]));
+            }
             let mut zones = table.zones.clone();
             let mut variable = table.store.as_deref();
             for (name, value) in before.iter().filter_map(|word| word.text.split_once('=')) {
@@ -254,15 +254,28 @@ impl<'a> Job<'a> {
 
 /// Returns the index of the word that invokes leasehold, if any.
 fn program(words: &[Word]) -> Option<usize> {
-    let is_setting = |text: &str| {
-        text.split_once('=')
-            .is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
-    };
-    let first = words.iter().position(|word| !is_setting(&word.text) && !KEYWORDS.contains(&&*word.text))?;
+    let is_command = |word: &Word| crontab::assignment(word).is_none() && !KEYWORDS.contains(&&*word.text);
+    let first = words.iter().position(is_command)?;
     let file = |word: &Word| word.text.rsplit('/').next().map(str::to_owned).unwrap_or_default();
     let runs_another = WRAPPERS.contains(&&*file(&words[first]));
     let mut candidates = words.iter().enumerate().skip(first).take(if runs_another { usize::MAX } else { 1 });
-    candidates.find(|(_, word)| file(word) == PROGRAM).map(|(at, _)| at)
+    candidates.find(|(_, word)| crontab::is_program(word)).map(|(at, _)| at)
+}
+
+/// Returns a problem if a command follows the run at `index`, or is piped into it, without a lock of its own. One that
+/// follows `||` runs only after a failure.
+fn check_neighbours(all: &[Command], index: usize) -> Option<Problem> {
+    let is_unlocked = |command: &&Command| {
+        let first = command.words.first().map(|word| word.text.as_str());
+        first.is_some_and(|first| !CLOSING_WORDS.contains(&first)) && program(&command.words).is_none()
+    };
+    if let Some(source) = all[..index].last().filter(|source| source.operator == "|").filter(is_unlocked) {
+        return Some(unlocked::joined_command("|", Some(source)));
+    }
+    let operator = all[index].operator.as_str();
+    let next =
+        all.get(index + 1).filter(is_unlocked).filter(|_| matches!(operator, "&&" | ";" | "|" | "&"))?;
+    Some(unlocked::joined_command(operator, Some(next)))
 }
 
 /// Returns a problem if cron would not find the executable.
@@ -403,6 +416,18 @@ mod tests {
         let job = "root /usr/local/bin/leasehold run a -- ./x";
         for (name, text, message, fix) in [
             ("a", format!("@daily {job}\r\n"), "Windows line endings", r"sed -i 's/\r$//' /etc/cron.d/a"),
+            (
+                "a",
+                format!("# a\r@daily {job}\r"),
+                "line 1 ends with CR alone",
+                r"sed -i 's/\r/\n/g' /etc/cron.d/a",
+            ),
+            (
+                "a",
+                format!("\u{feff}@daily {job}\n"),
+                "line 1 starts with a byte order mark",
+                "save the file as UTF-8 without one",
+            ),
             ("a", format!("@daily {job}"), "has no newline", "echo >> /etc/cron.d/a"),
             ("a", format!("# writable\n@daily {job}\n"), "(mode 666)", "chmod go-w /etc/cron.d/a"),
             (
@@ -453,6 +478,42 @@ mod tests {
         ] {
             assert_eq!(warning_for(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn reports_what_runs_outside_the_lock() {
+        for (line, expected) in [
+            ("leasehold run a -- ./x && ./y", "`&&` leaves `./y` outside the lock"),
+            ("leasehold run a -- ./x; ./y", "`;` leaves `./y` outside the lock"),
+            ("leasehold run a -- ./dump | gzip >> f", "`|` leaves `gzip` outside the lock"),
+            ("./dump | leasehold run a -- ./upload", "`|` leaves `./dump` outside the lock"),
+            ("leasehold run a -- ./dump > /var/f", "`> /var/f` is outside the lock, so every skip empties"),
+        ] {
+            let finding = warning_for(line).unwrap_or_else(|| panic!("{line}: expected a warning"));
+            assert!(finding.starts_with(expected) && finding.contains("-c '"), "{line}: {finding}");
+        }
+        for line in [
+            "leasehold run a -- ./x >> /var/log/x 2>&1",
+            "cd /opt && leasehold run a -c './x && ./y > f' > /dev/null",
+            "leasehold run a -- ./x || ./alert",
+            "leasehold run a -- ./x; leasehold run b -- ./y",
+            "if true; then leasehold run a -- ./x; fi",
+        ] {
+            assert_eq!(warning_for(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn reports_a_missing_command_and_special_spaces() {
+        for (line, expected) in [
+            ("leasehold run a -- /opt/report.sh", "the command /opt/report.sh does not exist"),
+            ("leasehold run a -- report", "the command report is not in the PATH /usr/local/bin:/bin"),
+            ("leasehold\u{a0}run a -- ./x", "the line has a no-break or other special space (U+00A0)"),
+        ] {
+            let finding = warning_for(line).unwrap_or_else(|| panic!("{line}: expected a warning"));
+            assert!(finding.starts_with(expected), "{line}: {finding}");
+        }
+        assert_eq!(warning_for("leasehold run a -- leasehold prune"), None);
     }
 
     #[test]

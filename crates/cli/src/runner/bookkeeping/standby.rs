@@ -47,6 +47,11 @@ impl Bookkeeper<'_> {
         self.attempt.stays_after(client, error)
     }
 
+    /// Returns whether a scheduler goes on standing by if this run is skipped.
+    pub(crate) fn is_provisional(&self) -> bool {
+        self.attempt.is_provisional()
+    }
+
     /// Forgets a lease under which nothing ran.
     pub(crate) fn stand_by_again(&self) {
         let requested_at = self.info.borrow().requested_at;
@@ -85,6 +90,7 @@ impl Bookkeeper<'_> {
         let BusyWarning { cause, remedy } = self.attempt.busy_warning(client, busy).await?;
         let remedy = match remedy {
             Remedy::WaitOrAlso => "Use --wait, or give the enclosing run this lock with --also",
+            _ if self.attempt.is_scheduled() => "Let the job fire less often, or shorten that run",
             _ if self.plan.options.job.standby().is_some() => "Use a longer --standby",
             Remedy::Standby if self.slot().is_some() => "Use --standby to take over",
             _ => "Use --wait to run after it",

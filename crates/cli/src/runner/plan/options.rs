@@ -7,12 +7,17 @@ use clap::Args;
 use leasehold::config::{
     LockSettings, OnFail, OnInterrupt, OnPaused, OnceAfter, Setting, Wait, parse_duration,
 };
+use leasehold::jobs::schedule::Firing;
 use leasehold::jobs::{JobOptions, JobSettings, Rules};
 use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
 
 use crate::output::error::Failure;
+use crate::output::exit;
 use crate::runner::report::destination::Report;
+
+/// The variable in which `leasehold cron` passes a firing to its `run`. The command does not get it.
+pub(crate) const FIRING_VARIABLE: &str = "LEASEHOLD_FIRING";
 
 /// The scheduling and reporting flags.
 #[derive(Debug, Clone, Default, Args)]
@@ -72,6 +77,9 @@ pub(crate) struct OptionArgs {
     /// Show store, holder and timeline; run nothing
     #[arg(long, help_heading = "Output")]
     pub(crate) dry_run: bool,
+    /// The firing for which `leasehold cron` has started this run.
+    #[arg(skip)]
+    pub(crate) firing: Option<Firing>,
 }
 
 /// The effective options.
@@ -83,6 +91,16 @@ pub(crate) struct Options {
     pub(crate) report: Option<Report>,
     pub(crate) only_errors: bool,
     pub(crate) dry_run: bool,
+    pub(crate) firing: Option<Firing>,
+}
+
+/// Reads the firing that `leasehold cron` has passed to this process, if it has.
+pub(crate) fn firing_from_environment() -> Result<Option<Firing>, Failure> {
+    let Ok(text) = std::env::var(FIRING_VARIABLE) else { return Ok(None) };
+    serde_json::from_str(&text).map(Some).map_err(|error| {
+        Failure::new(Code::CRON, exit::CONFIG, format!("{FIRING_VARIABLE} is invalid: {error}"))
+            .hint("only leasehold cron sets it; restart that if leasehold has been replaced")
+    })
 }
 
 impl Options {
@@ -113,6 +131,7 @@ impl Options {
             only_errors,
             no_history,
             dry_run,
+            firing,
         } = args;
         let job = JobOptions {
             once: once.or(once_key),
@@ -131,7 +150,9 @@ impl Options {
             retries,
             retry_delay,
             excludes_standby,
+            is_listed: false,
         };
+        let job = firing.iter().try_fold(job, |job, firing| firing.apply_to(job))?;
         let job = JobSettings::resolve(job, &file, Rules::All)?;
         // A command that a deployment stops has not done its work, and a standby is there to finish it.
         let default_on_interrupt =
@@ -144,6 +165,7 @@ impl Options {
             report: report.filter(|_| !dry_run).map(|to| Report::open(&to)).transpose()?,
             only_errors: only_errors || value(file.only_errors).unwrap_or(false),
             dry_run,
+            firing,
         })
     }
 }

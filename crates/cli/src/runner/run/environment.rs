@@ -10,6 +10,7 @@ use crate::output::printer::Printer;
 use crate::process::job_control::LeaseCell;
 use crate::runner::control::server::{ControlSocket, LeaseView};
 use crate::runner::plan::Plan;
+use crate::runner::plan::options::FIRING_VARIABLE;
 use crate::runner::script_lease::exports;
 use crate::runner::{nested, systemd, traces};
 
@@ -56,6 +57,7 @@ pub(super) fn variables(
         ("LEASE_SOCK", socket.and_then(|socket| socket.path().to_str()).map(str::to_owned)),
         // Keep the outer runs in the chain even if this run has no socket.
         (nested::VARIABLE, extended.or(chain)),
+        (FIRING_VARIABLE, None),
         ("LEASE_NAME", Some(plan.title())),
         ("LEASE_TOKEN", lease.map(|lease| lease.token().to_string())),
         ("LEASE_TOKENS", lease.and_then(|lease| tokens(plan, lease))),

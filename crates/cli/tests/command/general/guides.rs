@@ -33,7 +33,7 @@ fn readme() {
 
 #[test]
 fn guides() {
-    for page in ["cli", "fencing", "jobs", "operations"] {
+    for page in ["cli", "cron", "fencing", "jobs", "operations"] {
         run_samples(&format!("docs/guide/{page}.md"));
     }
 }

@@ -18,7 +18,20 @@ pub(super) fn check(path: &Path, shown: &Path, text: &str, owner: Option<u32>) -
             command(&["sed", "-i", r"s/\r$//"]),
         ));
     }
-    if !text.ends_with('\n') {
+    let lone_cr = text.split('\n').position(|line| line.strip_suffix('\r').unwrap_or(line).contains('\r'));
+    if let Some(index) = lone_cr {
+        problems.push(problem(
+            format!("line {} ends with CR alone, so cron reads the next as part of it", index + 1),
+            command(&["sed", "-i", r"s/\r/\n/g"]),
+        ));
+    }
+    if text.starts_with('\u{feff}') {
+        problems.push(problem(
+            "line 1 starts with a byte order mark, so cron ignores that line or the whole file",
+            "save the file as UTF-8 without one",
+        ));
+    }
+    if !text.ends_with('\n') && lone_cr.is_none() {
         problems.push(problem(
             "the last line has no newline, so cron ignores that line or the whole file",
             format!("echo >> {}", command(&[])),

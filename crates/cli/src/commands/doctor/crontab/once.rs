@@ -5,8 +5,8 @@ use leasehold::jobs::OnceSettings;
 use leasehold::markers::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
 
-use super::{Invocation, Parser, Problem, parse};
-use crate::commands::doctor::shell_words::Word;
+use super::{Invocation, Parser, Problem, overdue, parse};
+use crate::context::crontab::shell_words::Word;
 
 /// The variables of a crontab that decide time zones.
 #[derive(Debug, Clone, Default)]
@@ -30,7 +30,7 @@ impl Zones {
     }
 }
 
-/// Returns why `--once` would skip runs that the schedule asks for.
+/// Returns why `--once` would skip runs that the schedule asks for, or why the job would be overdue between two runs.
 pub(super) fn check(schedule: &str, words: &[Word], zones: &Zones, parser: Parser) -> Option<Problem> {
     let Ok(Some(Invocation { global, name, options: Some(options) })) = parse(words, parser) else {
         return None;
@@ -42,7 +42,12 @@ pub(super) fn check(schedule: &str, words: &[Word], zones: &Zones, parser: Parse
     let rules: LockSettings = config.map(|config| config.lock(&name)).unwrap_or_default();
     let tz = options.tz.or_else(|| rules.tz.as_ref().map(|tz| tz.value.clone()));
     let zone = tz.as_deref().map(str::parse).transpose().ok()?;
-    let once = OnceSettings::of(options.once.or(options.once_key), zone, &rules).ok()??;
+    let once = OnceSettings::of(options.once.or(options.once_key), zone, &rules).ok()?;
+    let limit = options.overdue.or(rules.overdue.map(|limit| limit.value)).filter(|limit| !limit.is_zero());
+    if let Some(problem) = limit.and_then(|limit| overdue::check(schedule, once.as_ref(), limit)) {
+        return Some(problem);
+    }
+    let once = once?;
     let keep = options.once_keep.or(once.keep);
     let period = once.spec.period();
 
@@ -118,6 +123,20 @@ mod tests {
         for flags in [r#"--once "$(date +\%F)""#, "--once-key=$BATCH", "--once k --once-keep 20h", ""] {
             assert_eq!(findings("UTC", "0 2 * * *", flags), "", "{flags}");
         }
+    }
+
+    #[test]
+    fn an_overdue_limit_must_be_longer_than_the_time_between_runs() {
+        for (schedule, flags, expected) in [
+            ("0 2 * * 0", "--overdue 26h", "| write --overdue 170h"),
+            ("@weekly", "--once '0 0 * * 0' --overdue 26h", "| write --overdue 170h"),
+            ("0 2 * * *", "--once weekly --overdue 26h", "| write --overdue 170h"),
+            ("0 2 * * 1-5", "--once daily --overdue 26h", "| write --overdue 74h"),
+        ] {
+            let found = findings("UTC", schedule, flags);
+            assert!(found.ends_with(expected), "{schedule} {flags}: {found}");
+        }
+        assert_eq!(findings("UTC", "0 2 * * 1-5", "--once '0 2 * * 1-5' --overdue 26h"), "");
     }
 
     #[test]

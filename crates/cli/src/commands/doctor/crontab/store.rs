@@ -4,7 +4,7 @@ use leasehold::config::Config;
 use leasehold::{Scheme, StoreUrl};
 
 use super::{Invocation, Parser, Problem, parse, problem};
-use crate::commands::doctor::shell_words::Word;
+use crate::context::crontab::shell_words::Word;
 
 /// The stores' default ports, which a URL may leave out.
 const DEFAULT_PORTS: [u16; 6] = [6379, 26379, 2379, 2181, 5432, 3306];

@@ -15,7 +15,7 @@ fn end_during_outage(store: &Fixture, flags: &[&str], code: u8) -> Process {
     std::fs::write(store.path("end"), "").unwrap();
     wait_until("a request has failed", || {
         let log = store.read("stderr");
-        log.contains("retrying the marker") || log.contains("marked as done") || !run.is_running()
+        log.contains("retrying: ") || log.contains("marked as done") || !run.is_running()
     });
     run
 }
@@ -47,7 +47,7 @@ fn an_outage_longer_than_the_ttl_is_a_warning_and_not_a_lost_lease_on_redis() {
     let finished = end_during_outage(&store, &["--once", "k", "--ttl", "6s", "--timeout", "2s"], 0).wait();
     let log = store.read("stderr");
     assert_eq!(finished.code, Some(0), "{log}");
-    assert!(log.contains("retrying the marker") && log.contains("it may run again"), "{log}");
+    assert!(log.contains("retrying: ") && log.contains("it may run again"), "{log}");
 }
 
 #[test]

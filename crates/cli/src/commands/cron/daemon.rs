@@ -1,0 +1,184 @@
+//! The running scheduler: one task for each line, and its signals.
+
+use std::collections::HashMap;
+use std::io::{self, IsTerminal as _};
+use std::rc::Rc;
+
+use leasehold::jobs::schedule::{Progress, Scheduler};
+use leasehold::{Clock, Code, Leasehold};
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::task::JoinSet;
+
+use super::children::Children;
+use super::stores::{Connection, Stores};
+use super::table::{Entry, Source};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::Printer;
+use crate::runner::run::prepare_system;
+use crate::sys::ffi;
+
+/// The lines that are being scheduled. Dropping it starts nothing more, and leaves the runs alone.
+#[derive(Default)]
+struct Table {
+    tasks: JoinSet<()>,
+    stores: Stores,
+    /// By store, name and schedule.
+    progress: HashMap<String, Progress>,
+}
+
+/// The signals that end the scheduler.
+struct Stops {
+    terminate: unix::Signal,
+    interrupt: unix::Signal,
+    quit: unix::Signal,
+}
+
+impl Stops {
+    fn catch() -> io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            quit: signal(SignalKind::quit())?,
+        })
+    }
+
+    async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.terminate.recv() => Signal::TERM,
+            _ = self.interrupt.recv() => Signal::INT,
+            _ = self.quit.recv() => Signal::QUIT,
+        }
+    }
+}
+
+/// Schedules the file's jobs. Returns after a termination signal, once the runs have exited.
+pub(super) async fn run(source: &Source, max_running: u16, printer: Printer) -> Result<(), Failure> {
+    let failed = |error| Failure::new(Code::BUG, exit::BUG, format!("cannot set up the scheduler: {error}"));
+    let mut stops = Stops::catch().map_err(failed)?;
+    let hangups = signal(SignalKind::hangup()).map_err(failed)?;
+    let mut exits = signal(SignalKind::child()).map_err(failed)?;
+    ffi::set_blocked([libc::SIGCHLD], false);
+    prepare_system(printer)?;
+    let children = Rc::new(Children::new(max_running, printer).map_err(failed)?);
+    let reap = async {
+        loop {
+            children.reap();
+            exits.recv().await;
+        }
+    };
+    let stop = tokio::select! {
+        biased;
+        stop = stops.next() => stop,
+        never = reap => never,
+        ended = schedule(source, &children, hangups, printer) => ended?,
+    };
+    children.forward(stop);
+    children.reap();
+    while !children.is_empty() {
+        tokio::select! {
+            stop = stops.next() => children.forward(stop),
+            _ = exits.recv() => children.reap(),
+        }
+    }
+    Ok(())
+}
+
+/// Loads the file, and again at each SIGHUP. Returns the signal for the runs if that means that the terminal has closed.
+async fn schedule(
+    source: &Source,
+    children: &Rc<Children>,
+    mut hangups: unix::Signal,
+    printer: Printer,
+) -> Result<Signal, Failure> {
+    let mut table = Table::default();
+    table.load(source, children, printer).await?;
+    loop {
+        hangups.recv().await;
+        if printer.tty && !io::stderr().is_terminal() {
+            return Ok(Signal::HUP);
+        }
+        if let Err(mut failure) = table.load(source, children, printer).await {
+            failure.rows.retain(|(label, _)| *label != "effect");
+            printer.error(&failure.row("effect", "the jobs from before the reload stay scheduled"));
+        }
+    }
+}
+
+impl Table {
+    /// Replaces the lines with those of the file. A line with the same name and schedule carries on where it was.
+    async fn load(
+        &mut self,
+        source: &Source,
+        children: &Rc<Children>,
+        printer: Printer,
+    ) -> Result<(), Failure> {
+        let now = Clock::system().wall_micros();
+        let entries: Vec<_> = source.load(printer)?.into_iter().map(Rc::new).collect();
+        let stores = self.stores.for_table(&entries, printer).await?;
+        let mut next = Self { stores, ..Self::default() };
+        for entry in entries {
+            let key = format!("{} {} {}", entry.location(), entry.job.name, entry.schedule());
+            let progress = self.progress.remove(&key).unwrap_or_else(|| Progress::new(now));
+            next.progress.insert(key, progress.clone());
+            if let Some(connection) = next.stores.find(&entry) {
+                let line = Line { entry, progress, children: children.clone(), printer };
+                next.tasks.spawn_local(line.run(connection));
+            }
+        }
+        *self = next;
+        let count = self.tasks.len();
+        let jobs = if count == 1 { "job" } else { "jobs" };
+        printer.notice("", format_args!("scheduling {count} {jobs} from {}", source.file.display()));
+        Ok(())
+    }
+}
+
+/// The task of one line.
+struct Line {
+    entry: Rc<Entry>,
+    progress: Progress,
+    children: Rc<Children>,
+    printer: Printer,
+}
+
+impl Line {
+    async fn run(self, connection: Connection) {
+        let client = if self.entry.runs_without_store {
+            // Such a line has no standby, so until the store is reached it needs a client only for its timers.
+            tokio::select! {
+                biased;
+                client = connection => client,
+                () = async { Box::pin(self.start_runs(Leasehold::memory())).await } => return,
+            }
+        } else {
+            connection.await
+        };
+        Box::pin(self.start_runs(client)).await;
+    }
+
+    async fn start_runs(&self, client: Leasehold) {
+        let printer = self.printer;
+        let job = &self.entry.job;
+        let warn = move |text: &str| printer.warn(text);
+        let mut scheduler = match Scheduler::new(client, job.clone(), self.progress.clone(), warn) {
+            Ok(scheduler) => scheduler,
+            Err(error) => return printer.error(&error.into()),
+        };
+        while let Ok(firing) = scheduler.next_firing().await {
+            let turn = match self.children.free_turn() {
+                Some(turn) => turn,
+                None => match self.children.next_turn().await {
+                    Some(turn) if scheduler.is_still_due().await => turn,
+                    _ => continue,
+                },
+            };
+            match self.children.start(&self.entry, &firing, turn) {
+                Ok(exited) if firing.has_standby() => drop(exited.await),
+                Ok(_) => {}
+                Err(error) => printer.warn(format_args!("{}: cannot start its run: {error}", job.name)),
+            }
+        }
+    }
+}

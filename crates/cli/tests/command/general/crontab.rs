@@ -1,0 +1,104 @@
+//! The files that `leasehold cron` accepts and refuses.
+
+use serde_json::Value;
+
+use crate::test_env::{TestEnv, code, stderr, stdout};
+
+const TABLE: &str = "# nightly\nCRON_TZ=Asia/Shanghai\n0 23 * * * leasehold run report --once daily -- true\n\
+                     @weekly /usr/local/bin/leasehold run clean --tz UTC -c 'true' >> /var/log/clean 2>&1\n";
+
+/// Returns each job's name, schedule, zone and period, or the error.
+fn check(env: &TestEnv, bytes: &[u8]) -> Result<Vec<String>, String> {
+    std::fs::write(env.path("crontab"), bytes).unwrap();
+    let output = env.leasehold(["cron", "--check", "crontab", "--json"]).output().unwrap();
+    if !output.status.success() {
+        assert_eq!(code(output.status), 78, "{output:?}");
+        let error = &serde_json::from_str::<Value>(&stderr(&output)).unwrap()["error"];
+        return Err(format!(
+            "{} | {}",
+            error["message"].as_str().unwrap(),
+            error["hint"].as_str().unwrap_or_default()
+        ));
+    }
+    let describe = |line: &str| {
+        let job: Value = serde_json::from_str(line).unwrap();
+        assert_eq!(job["next"].as_array().unwrap().len(), 3, "{job}");
+        ["name", "schedule", "tz", "once"].map(|key| job[key].as_str().unwrap()).join(", ")
+    };
+    Ok(stdout(&output).lines().map(describe).collect())
+}
+
+#[test]
+fn a_table_is_the_same_however_it_was_saved() {
+    let env = TestEnv::uninitialized_sqlite();
+    let expected = ["report, 0 23 * * *, Asia/Shanghai, daily", "clean, 0 0 * * 0, UTC, 0 0 * * 0"];
+    for bytes in [
+        TABLE.into(),
+        format!("\u{feff}{}", TABLE.replace('\n', "\r\n")).into_bytes(),
+        TABLE.replace('\n', "\r").into_bytes(),
+        TABLE.trim_end().replace(' ', " \t").into_bytes(),
+        [b"# caf\xe9\n", TABLE.as_bytes()].concat(),
+    ] {
+        assert_eq!(check(&env, &bytes).unwrap(), expected, "{}", String::from_utf8_lossy(&bytes));
+    }
+    assert!(!env.path("locks.db").exists());
+}
+
+#[test]
+fn the_recipe_is_accepted() {
+    let recipe = include_bytes!("../../../../../docs/recipes/scheduler/crontab");
+    assert_eq!(check(&TestEnv::uninitialized_sqlite(), recipe).unwrap().len(), 2);
+}
+
+#[test]
+fn a_bad_line_is_named_with_its_fix() {
+    let env = TestEnv::uninitialized_sqlite();
+    for (line, problem, fix) in [
+        ("0 25 * * * leasehold run a -- x", "25 is not a valid hour", "0 to 23"),
+        ("0 0 31 2 * leasehold run a -- x", "it never fires", "a day"),
+        ("0 2 * * leasehold run a -- x", "it has 4 fields", "five fields"),
+        ("0 0 2 * * 1 leasehold run a -- x", "weekday must be a name", "MON"),
+        ("@reboot leasehold run a -- x", "@reboot is not a schedule", "@daily"),
+        ("CRON_TZ=Mars/Olympus", "unknown time zone", "Europe/Berlin"),
+        ("0 2 * * * root leasehold run a -- x", "no user column", "remove it"),
+        ("0 2 * * * /opt/report.sh", "does not start with `leasehold run`", "leasehold run NAME"),
+        ("0 2 * * * leasehold prune", "not a `leasehold run`", "leasehold run NAME"),
+        ("0 2 * * * leasehold run a -- x && y", "`&&` leaves `y` outside the lock", "-c '"),
+        ("0 2 * * * cd /opt && leasehold run a -- x", "`&&` leaves `cd` outside the lock", "-c '"),
+        ("0 2 * * * leasehold run a -- x | y", "`|` leaves `y` outside the lock", "-c '"),
+        ("0 2 * * * leasehold run a -- x &", "`&` leaves", "-c '"),
+        ("0 2 * * * leasehold run a -- x > f", "every skip empties the file", ">>"),
+        ("0 2 * * * leasehold run a -- x $(y)", "would run outside the lock", "-c '"),
+        ("0 2 * * * leasehold run a -c 'date +%F'", "ends at its first %", r"\%"),
+        ("0\u{a0}2 * * * leasehold run a -- x", "U+00A0", "ordinary spaces"),
+        ("0 2 * * * leasehold run a --ttl 2 -- x", "missing unit", ""),
+        ("0 2 * * * leasehold run a --dry-run -- x", "would never run", "--check"),
+        ("0 2 * * * leasehold run a --retries 1 --once-after start -- x", "retries cannot be used", ""),
+        (
+            "0 1 * * * leasehold run report --once daily -- other",
+            "line 3 has the same name and period",
+            "own name",
+        ),
+    ] {
+        let error = check(&env, format!("{TABLE}{line}\n").as_bytes()).unwrap_err();
+        let (message, hint) = error.split_once(" | ").unwrap();
+        assert!(
+            message.starts_with("crontab line 5: ") && message.contains(problem) && hint.contains(fix),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn an_unusable_file_is_refused() {
+    let env = TestEnv::uninitialized_sqlite();
+    let utf16: Vec<_> = TABLE.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (bytes, expected) in [
+        (utf16, "UTF-16"),
+        (b"# nothing\n".to_vec(), "has no job"),
+        (vec![b'#'; (1 << 20) + 1], "larger than 1 MiB"),
+    ] {
+        let error = check(&env, &bytes).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
