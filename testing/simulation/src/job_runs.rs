@@ -15,6 +15,37 @@ const ALL_EVENTS_IN: usize = 7;
 /// The most violations that are shown for one scenario.
 const MAX_SHOWN: usize = 5;
 
+/// The default length of a scenario of schedulers.
+const SCHEDULER_PERIODS: u32 = 100;
+const ONLY_WITH_SCHEDULERS: [Event; 2] = [Event::FiringCaughtUp, Event::FiringNotCaughtUp];
+const ALSO_WITH_SCHEDULERS: [Event; 5] = [
+    Event::Retry,
+    Event::TakeoverAfterKill,
+    Event::TakeoverAfterStop,
+    Event::TakeoverAfterLoss,
+    Event::Outage,
+];
+
+/// What starts the jobs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Starter {
+    /// Each firing has a process on each host.
+    Cron,
+    /// The library's scheduling loop.
+    Schedulers,
+}
+
+impl Starter {
+    fn expects(self, event: Event) -> bool {
+        match self {
+            Self::Cron => !ONLY_WITH_SCHEDULERS.contains(&event),
+            Self::Schedulers => {
+                ONLY_WITH_SCHEDULERS.contains(&event) || ALSO_WITH_SCHEDULERS.contains(&event)
+            }
+        }
+    }
+}
+
 /// The result of one scenario.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Summary {
@@ -26,10 +57,21 @@ pub(crate) struct Summary {
 }
 
 /// Runs one scenario, and prints its events or its summary as JSON.
-pub(crate) fn run(seed: u64, periods: Option<u32>, json: bool) -> Result<ExitCode, Box<dyn Error>> {
-    let plan = Rc::new(Plan::of(seed, periods)?);
+pub(crate) fn run(
+    seed: u64,
+    periods: Option<u32>,
+    starter: Starter,
+    json: bool,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let plan = Rc::new(match starter {
+        Starter::Cron => Plan::of(seed, periods)?,
+        Starter::Schedulers => Plan::of_schedulers(seed, periods.unwrap_or(SCHEDULER_PERIODS))?,
+    });
     let log = fleet::run(&plan)?;
-    let Verdict { violations, tally } = check::verify(&plan, &log);
+    let Verdict { violations, tally } = match starter {
+        Starter::Cron => check::verify(&plan, &log),
+        Starter::Schedulers => check::schedulers::verify(&plan, &log),
+    };
     let events = log.to_string();
     let mut hasher = DefaultHasher::new();
     hasher.write(events.as_bytes());
@@ -43,7 +85,11 @@ pub(crate) fn run(seed: u64, periods: Option<u32>, json: bool) -> Result<ExitCod
 }
 
 /// Prints the failures and the totals. `flags` repeat a scenario, together with its seed.
-pub(crate) fn report(summaries: Vec<Result<Summary, (u64, String)>>, flags: &[String]) -> ExitCode {
+pub(crate) fn report(
+    summaries: Vec<Result<Summary, (u64, String)>>,
+    starter: Starter,
+    flags: &[String],
+) -> ExitCode {
     let scenarios = summaries.len();
     let mut total = Tally::default();
     let mut failed = 0;
@@ -63,9 +109,10 @@ pub(crate) fn report(summaries: Vec<Result<Summary, (u64, String)>>, flags: &[St
             println!("  replay: cargo run --profile quick -p leasehold-simulation -- {flags} --story {seed}");
         }
     }
-    let counts: Vec<_> = Event::ALL.iter().map(|event| format!("{event:?} {}", total.of(*event))).collect();
+    let expected = || Event::ALL.iter().filter(|event| starter.expects(**event));
+    let counts: Vec<_> = expected().map(|event| format!("{event:?} {}", total.of(*event))).collect();
     println!("events: {}", counts.join(", "));
-    let missing: Vec<_> = Event::ALL.iter().filter(|event| total.of(**event) == 0).collect();
+    let missing: Vec<_> = expected().filter(|event| total.of(**event) == 0).collect();
     let is_vacuous = scenarios >= ALL_EVENTS_IN && !missing.is_empty();
     if is_vacuous {
         println!("these events never occurred: {missing:?}");

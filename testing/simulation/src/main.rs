@@ -20,6 +20,8 @@ use leasehold_simulation::scenario::Scenario;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::job_runs::Starter;
+
 /// Every buggify point must fire, and every path be taken, within this many scenarios.
 const ALL_POINTS_IN: usize = 500;
 
@@ -47,6 +49,9 @@ struct Args {
     /// Ends each scenario of jobs after this many periods, instead of after a year or a day.
     #[arg(long, requires = "jobs")]
     periods: Option<u32>,
+    /// Lets the library's scheduler start the jobs, through restarts and downtimes.
+    #[arg(long, requires = "jobs")]
+    schedulers: bool,
 }
 
 /// The result of one scenario.
@@ -68,6 +73,7 @@ struct Summary {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    let starter = if args.schedulers { Starter::Schedulers } else { Starter::Cron };
     let Some(seed) = args.story else {
         let until = args.seconds.map_or(Until::Count(args.stories), Until::after);
         if !args.jobs {
@@ -75,7 +81,8 @@ fn main() -> ExitCode {
         }
         let mut flags = vec!["--jobs".to_owned()];
         flags.extend(args.periods.map(|periods| format!("--periods={periods}")));
-        return job_runs::report(run_all(args.seed, &until, &flags), &flags);
+        flags.extend(args.schedulers.then(|| "--schedulers".to_owned()));
+        return job_runs::report(run_all(args.seed, &until, &flags), starter, &flags);
     };
     random::seed(seed);
     // Otherwise a panic would end only its task, and the scenario would continue.
@@ -86,7 +93,7 @@ fn main() -> ExitCode {
     if !args.jobs {
         return run(seed, args.json);
     }
-    job_runs::run(seed, args.periods, args.json).unwrap_or_else(|error| {
+    job_runs::run(seed, args.periods, starter, args.json).unwrap_or_else(|error| {
         eprintln!("{error}");
         ExitCode::FAILURE
     })

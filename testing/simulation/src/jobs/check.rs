@@ -4,6 +4,7 @@
 
 mod calls;
 mod progress;
+pub mod schedulers;
 mod starts;
 mod tally;
 #[cfg(test)]
@@ -56,11 +57,7 @@ struct Call<'a> {
 #[must_use]
 pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     let mut verdict = Verdict::default();
-    let mut runs: Vec<&Run> = log.processes.iter().flat_map(|process| &process.runs).collect();
-    runs.sort_by_key(|run| run.from);
-    for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
-        verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
-    }
+    check_overlaps(log, &mut verdict);
     let quiet = progress::quiet_times(log);
     for work in Work::all(plan, log) {
         calls::check(&work, &mut verdict);
@@ -70,6 +67,14 @@ pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     }
     verdict.tally.count_scenario(plan, log);
     verdict
+}
+
+fn check_overlaps(log: &Log, verdict: &mut Verdict) {
+    let mut runs: Vec<&Run> = log.processes.iter().flat_map(|process| &process.runs).collect();
+    runs.sort_by_key(|run| run.from);
+    for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
+        verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
+    }
 }
 
 impl Verdict {

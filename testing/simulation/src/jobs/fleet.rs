@@ -104,7 +104,9 @@ async fn supervise(program: Program, link: Arc<Link>) {
     };
     link.killed.run_until_cancelled(Host::of(program, HostHandle::default())).await;
     link.note(|process, now| {
-        if process.outcome == Outcome::None {
+        if process.outcome == Outcome::None
+            && (process.ended_at == process.called_at || !process.is_scheduler())
+        {
             process.ended_at = now;
         }
     });

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::calendar::timestamp;
-use super::plan::{Fault, Firing};
+use super::plan::{Caller, Fault, Firing};
 
 /// The record of a scenario.
 #[derive(Debug, Default)]
@@ -86,6 +86,10 @@ impl Outage {
 }
 
 impl Process {
+    pub(super) fn is_scheduler(&self) -> bool {
+        matches!(self.firing.caller, Caller::Scheduler { .. })
+    }
+
     /// Returns when it was hit by this fault.
     pub(super) fn time_of(&self, fault: Fault) -> Option<i64> {
         self.struck_at.filter(|_| self.firing.fault.is_some_and(|(_, planned)| planned == fault))

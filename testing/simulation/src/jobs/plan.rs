@@ -1,5 +1,7 @@
 //! What a seed decides before the simulation starts: the crontab, the hosts' clocks, and each firing with its fault.
 
+mod schedulers;
+
 use std::fmt;
 
 use fastrand::Rng;
@@ -80,6 +82,7 @@ pub(super) struct Line {
     pub(super) standby: i64,
     pub(super) retries: u32,
     pub(super) retry_delay: i64,
+    pub(super) catch_up: i64,
     /// The zone of a job with the same name and period that the work runs.
     pub(super) inner_zone: Option<&'static str>,
 }
@@ -90,7 +93,7 @@ pub(super) struct HostPlan {
     /// How far its wall clock is ahead.
     pub(super) skew: i64,
     /// The periods of each line, in its zone.
-    periods: Vec<Vec<Period>>,
+    pub(super) periods: Vec<Vec<Period>>,
 }
 
 /// One start of a line on a host.
@@ -116,6 +119,8 @@ pub(super) enum Caller {
     Run,
     /// A library's `run_retrying`.
     RunRetrying,
+    /// A library's `schedule`, which is cancelled at this time.
+    Scheduler { until: i64 },
 }
 
 /// When a fault strikes.
@@ -324,6 +329,7 @@ impl Line {
             standby: pick(rng, &[8 * ttl, 20 * MINUTE, 2 * HOUR]),
             retries: rng.u32(..=3),
             retry_delay: pick(rng, &[ttl / 9, ttl, 2 * ttl]),
+            catch_up: 0,
             inner_zone: None,
         };
         match theme {

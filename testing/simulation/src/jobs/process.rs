@@ -81,23 +81,38 @@ impl Program {
         self.link.reach(Milestone::Fired);
         let work = async |run: &JobRun| self.work(run).await;
         let call = async {
-            match self.firing.caller {
-                Caller::Command => bound_by_attempts(job).run_retrying(work).await,
-                Caller::Run => job.run(work).await,
-                Caller::RunRetrying => job.run_retrying(work).await,
-            }
+            let limit = duration(DAY);
+            let returned = match self.firing.caller {
+                Caller::Command => timeout(limit, bound_by_attempts(job).run_retrying(work)).await,
+                Caller::Run => timeout(limit, job.run(work)).await,
+                Caller::RunRetrying => timeout(limit, job.run_retrying(work)).await,
+                Caller::Scheduler { until } => return Box::pin(self.schedule(job, until)).await,
+            };
+            returned
+                .map_or(Outcome::Unexpected("the call has not returned within a day".to_owned()), outcome_of)
         };
-        let returned = self.link.stopped.run_until_cancelled(timeout(duration(DAY), call)).await;
+        let returned = self.link.stopped.run_until_cancelled(call).await;
         self.link.halt_if_killed().await;
         self.link.note(|process, now| {
             process.ended_at = now;
-            process.outcome = match returned {
-                None => Outcome::None,
-                Some(Ok(result)) => outcome_of(result),
-                Some(Err(_)) => Outcome::Unexpected("the call has not returned within a day".to_owned()),
-            };
+            process.outcome = returned.unwrap_or(Outcome::None);
         });
         sleep(EXIT_DELAY).await;
+    }
+
+    /// Runs the job's schedule, and stops at the true time `until`.
+    async fn schedule(&self, job: Job, until: i64) -> Outcome {
+        let job = job.catch_up(duration(self.line().catch_up));
+        let work = async |run: &JobRun| self.work(run).await.map_err(|()| "failed");
+        let stop = async {
+            sleep(duration(until - self.link.world.now())).await;
+            self.link.stopped.cancel();
+        };
+        tokio::select! {
+            biased;
+            () = stop => Outcome::None,
+            returned = job.schedule(work) => Outcome::Unexpected(format!("the schedule has returned {returned:?}")),
+        }
     }
 
     async fn work(&self, run: &JobRun) -> Result<(), ()> {

@@ -11,6 +11,13 @@ fn jobs_keep_their_guarantees_under_random_faults() {
 }
 
 #[test]
+fn schedulers_keep_their_guarantees_under_random_faults() {
+    let (output, text) = run(&["--jobs", "--schedulers", "--stories", "8", "--periods", "16"]);
+    assert!(output.status.success(), "{text}");
+    println!("{text}");
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--story", seed, "--periods", "8"]).1;
     let first = events("1");

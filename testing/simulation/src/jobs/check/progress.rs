@@ -61,7 +61,9 @@ fn time_on_duty(work: &Work<'_>, call: Call<'_>) -> Range<i64> {
     let end = match (process.runs.last(), process.firing.caller) {
         (None, _) => process.called_at + work.line.standby,
         (Some(run), Caller::Run) => run.from,
-        (Some(run), Caller::Command | Caller::RunRetrying) => run.to + work.line.standby,
+        (Some(run), Caller::Command | Caller::RunRetrying | Caller::Scheduler { .. }) => {
+            run.to + work.line.standby
+        }
     };
     process.called_at..end.min(process.aborted_at().unwrap_or(i64::MAX)).min(work.maybe_superseded_at)
 }

@@ -48,6 +48,8 @@ events! {
     ClockChange: "A period had a change of the zone's offset.",
     EarlyCall: "A call came before its period, within the tolerance.",
     SkewedCall: "A host's clock was in another period than the true time.",
+    FiringCaughtUp: "A scheduler has started a firing after a downtime.",
+    FiringNotCaughtUp: "A scheduler has come up after a firing, and left it alone.",
 }
 
 /// How often each event has occurred.
