@@ -7,8 +7,9 @@ use crate::prove::{Job, run_job};
 
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 /// The parts and groups of parts that need a package beside the benchmark's own.
-const PACKAGES: [(&str, &str); 4] = [
+const PACKAGES: [(&str, &str); 5] = [
     ("http", "leasehold-cli"),
+    ("cron", "leasehold-cli"),
     ("trips", "leasehold-cli"),
     ("java", "leasehold-java"),
     ("python", "leasehold-python"),

@@ -1,6 +1,7 @@
 //! The parts of the benchmark, each of which starts its own servers and can run alone.
 
 mod costs;
+mod cron;
 mod languages;
 mod redis;
 mod stores;
@@ -46,6 +47,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("held", costs::held),
     ("semaphore", costs::semaphore),
     ("aged", costs::aged),
+    ("cron", cron::hourly_jobs),
     ("disk", costs::disk),
 ];
 

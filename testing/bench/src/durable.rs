@@ -26,6 +26,11 @@ pub(crate) fn postgres() -> Result<Server, BoxError> {
     Ok(Postgres::default().line(CONNECTIONS).start()?)
 }
 
+pub(crate) fn default_postgres() -> Result<Server, BoxError> {
+    require_disk()?;
+    Ok(Postgres::default().line("max_connections = 100").start()?)
+}
+
 pub(crate) fn mariadb() -> Result<Server, BoxError> {
     require_disk()?;
     // These restore the defaults that the tests lower.

@@ -43,7 +43,7 @@ impl Usage {
 
 /// Returns a process's CPU time in microseconds, and how often its threads were scheduled.
 /// See <https://docs.kernel.org/scheduler/sched-stats.html>.
-fn scheduled(pid: u32) -> io::Result<(f64, f64)> {
+pub(crate) fn scheduled(pid: u32) -> io::Result<(f64, f64)> {
     let (mut micros, mut wake_ups) = (0.0, 0.0);
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         let output = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
