@@ -278,9 +278,11 @@ fn requests_back_off_after_a_429() {
 #[test]
 fn the_recipes_are_accepted_by_the_server() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
-    for (file, api, kind) in
-        [("report-cronjob", "batch", "cronjobs"), ("indexer-deployment", "apps", "deployments")]
-    {
+    for (file, api, kind) in [
+        ("report-cronjob", "batch", "cronjobs"),
+        ("indexer-deployment", "apps", "deployments"),
+        ("scheduler-deployment", "apps", "deployments"),
+    ] {
         let path = format!("{}/../../docs/recipes/kubernetes/{file}.yaml", env!("CARGO_MANIFEST_DIR"));
         let route = format!("/apis/{api}/v1/namespaces/{NAMESPACE}/{kind}?fieldValidation=Strict");
         let created = cluster.admin("POST", &route, &std::fs::read_to_string(path).unwrap()).unwrap();
