@@ -31,6 +31,8 @@ pub(crate) fn error_reply(error: &Error) -> Reply {
         Error::Lost(lost) => reply("lost").text(reason_name(lost.reason)),
         Error::Store(_) => reply("store").flag(error.is_retryable()).flag(error.outcome_unknown()),
         Error::Unsupported(_) => reply("unsupported"),
+        Error::Config(_) if error.code() == Code::FINGERPRINT => reply("fingerprint"),
+        Error::Config(_) if error.code() == Code::NO_RESULT => reply("no_result"),
         Error::Name(_) | Error::Config(_) => reply("config"),
         _ => reply("other"),
     }

@@ -13,7 +13,7 @@ use leasehold::Result;
 use crate::convert::{error_reply, panic_reply};
 use crate::handles::Handle;
 use crate::message::{Reply, Request};
-use crate::{call, client, election, fence, job, lease, log, meter, password, sys};
+use crate::{call, client, election, fence, idempotent, job, lease, log, meter, password, schedule, sys};
 
 type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
 
@@ -91,6 +91,14 @@ export! {
     Java_io_leasehold_Native_endJob => job::end,
     Java_io_leasehold_Native_forgetJob => job::forget,
     Java_io_leasehold_Native_zoneInsteadOf => job::zone_instead_of,
+    Java_io_leasehold_Native_newSchedule => schedule::new,
+    Java_io_leasehold_Native_nextRun => schedule::next_run,
+    Java_io_leasehold_Native_stopSchedule => schedule::stop,
+    Java_io_leasehold_Native_firingsAfter => schedule::firings_after,
+    Java_io_leasehold_Native_beginIdempotent => idempotent::begin,
+    Java_io_leasehold_Native_endIdempotent => idempotent::end,
+    Java_io_leasehold_Native_refuseReplay => idempotent::refuse_replay,
+    Java_io_leasehold_Native_forgetIdempotent => idempotent::forget,
     Java_io_leasehold_Native_campaign => election::campaign,
     Java_io_leasehold_Native_checkTerm => election::check,
     Java_io_leasehold_Native_termEnding => election::ending,

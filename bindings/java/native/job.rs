@@ -5,24 +5,32 @@ use std::time::UNIX_EPOCH;
 
 use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, check_period};
 use leasehold::bindings::lock::Setting;
+use leasehold::bindings::schedule;
 use leasehold::jobs::{Ending, Rules};
 use leasehold::{Lost, LostReason, Result, Skip};
 
 use crate::handles::{Handle, Table};
+use crate::lease::Owner;
 use crate::message::{Reply, Request};
 use crate::{call, client, convert, lease};
 
 /// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
 static RETRYABLE: Table<Previous> = Table::new();
 
-/// Reads what `JobSpec.java` writes.
 fn read_description(request: &mut Request<'_>) -> Result<Description> {
+    Ok(read_scheduled(request)?.0)
+}
+
+/// Reads what `JobSpec.java` writes, with the options that only a schedule uses.
+pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, schedule::Options)> {
     let rules = match request.text().as_str() {
         "ONCE" => Rules::Once,
         "SHEDLOCK" => Rules::ShedLock,
         _ => Rules::All,
     };
-    let (name, mut options) = (request.text(), Options::default());
+    let name = request.text();
+    let mut options = Options::default();
+    let mut schedule = schedule::Options::default();
     for _ in 0..request.number() {
         match request.text().as_str() {
             "PERIOD" => options.period = request.optional_text(),
@@ -43,13 +51,16 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
             "TTL" => options.lock.extend(request.duration().map(Setting::Ttl)),
             "LOCK_AT_LEAST" => options.lock.extend(request.duration().map(Setting::AtLeast)),
             "NOTE" => options.lock.push(Setting::Note(request.text())),
+            "LISTED" => options.is_listed = request.flag(),
+            "CATCH_UP" => schedule.catch_up = request.duration(),
+            "SPRING_CRON" => schedule.spring_cron = request.optional_text(),
             other => panic!("{other} is not an option of a job"),
         }
     }
     if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {
         check_period(period, "oncePer")?;
     }
-    Description::new(name, rules, options)
+    Ok((Description::new(name, rules, options)?, schedule))
 }
 
 /// The result says whether the job should run, and then describes its lease or the skip.
@@ -79,15 +90,22 @@ pub(crate) fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Re
     Ok(Reply::done().flag(true).number(call))
 }
 
+/// Forgets the run that has ended under this lease, whose schedule makes the next attempt by itself.
+pub(crate) fn leave_retry_to_schedule(lease: Handle) {
+    RETRYABLE.remove(lease);
+}
+
+/// Keeps a run for Java, and writes that it has begun.
+pub(crate) async fn describe_run(reply: Reply, name: &str, run: Run) -> Reply {
+    let attempt = run.attempt();
+    let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+    let reply = lease::hold(reply.flag(true), &[name.to_owned()], run.leases(), Some(Owner::Job(run))).await;
+    reply.number(attempt.into()).duration(period_start)
+}
+
 async fn describe(reply: Reply, description: &Description, begun: ControlFlow<Skip, Run>) -> Reply {
     match begun {
-        ControlFlow::Continue(run) => {
-            let names = [description.name().to_owned()];
-            let attempt = run.attempt();
-            let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
-            let reply = lease::hold(reply.flag(true), &names, run.leases(), Some(run)).await;
-            reply.number(attempt.into()).duration(period_start)
-        }
+        ControlFlow::Continue(run) => describe_run(reply, description.name(), run).await,
         ControlFlow::Break(skip) => {
             let Skipped { reason, busy, by, note, left, age } = skip.into();
             let holder = busy.and_then(|busy| busy.holder);
@@ -108,7 +126,9 @@ pub(crate) fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Res
 /// Finishes the run. It has succeeded if there is no failure and its lease is valid. A caller that is stopped makes no
 /// further attempt, even if the run counts as lost or as too long.
 pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let run = lease::take(lease).and_then(|held| held.run).ok_or(Lost::new(LostReason::Released))?;
+    let Some(Owner::Job(run)) = lease::take(lease).and_then(|held| held.owner) else {
+        return Err(Lost::new(LostReason::Released).into());
+    };
     let ending =
         Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: request.flag() };
     let previous = (!ending.is_stopped).then(|| run.previous());

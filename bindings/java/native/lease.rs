@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::bindings::{self, job, leases};
+use leasehold::bindings::{self, idempotent, job, leases};
 use leasehold::jobs::Ending;
 use leasehold::{Lease, Lost, LostReason, Result};
 
@@ -17,20 +17,26 @@ use crate::{call, client, convert};
 pub(crate) struct Held {
     /// Never empty.
     leases: Vec<Lease>,
-    /// The owner of the lease, if that belongs to a job.
-    pub(crate) run: Option<job::Run>,
+    pub(crate) owner: Option<Owner>,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
     _holder: Waker,
+}
+
+/// The work that a lease belongs to, and whose end releases it.
+#[derive(Debug)]
+pub(crate) enum Owner {
+    Job(job::Run),
+    Call(idempotent::Run),
 }
 
 static HELD: Table<Held> = Table::new();
 
 /// Keeps the leases for Java, and writes their handle, names and tokens.
-pub(crate) async fn hold(reply: Reply, names: &[String], leases: Vec<Lease>, run: Option<job::Run>) -> Reply {
+pub(crate) async fn hold(reply: Reply, names: &[String], leases: Vec<Lease>, owner: Option<Owner>) -> Reply {
     let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
     let named = names.iter().zip(&leases);
     let reply = reply.list(named, |reply, (name, lease)| convert::token(reply.text(name), lease.token()));
-    reply.number(HELD.add(Held { leases, run, _holder: holder }))
+    reply.number(HELD.add(Held { leases, owner, _holder: holder }))
 }
 
 pub(crate) fn take(lease: Handle) -> Option<Held> {
@@ -39,7 +45,11 @@ pub(crate) fn take(lease: Handle) -> Option<Held> {
 
 /// Calls `use_run` if the lease belongs to a run that has not ended.
 pub(crate) fn with_run(lease: Handle, use_run: impl FnOnce(&job::Run)) {
-    HELD.read(lease, |held| held.run.as_ref().map(use_run));
+    HELD.read(lease, |held| {
+        if let Some(Owner::Job(run)) = &held.owner {
+            use_run(run);
+        }
+    });
 }
 
 /// Returns handles that do not release the leases.
@@ -126,11 +136,12 @@ pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> 
     let (cooldown, held) = (request.duration().unwrap_or_default(), take(lease));
     call::start(async move {
         match held {
-            Some(Held { run: Some(run), .. }) => {
+            Some(Held { owner: Some(Owner::Job(run)), .. }) => {
                 let cooldown = Some(cooldown).filter(|cooldown| !cooldown.is_zero());
                 run.finish(Ending { cooldown, ..Ending::failed("the job released its own lease") }).await?;
             }
-            Some(Held { leases, run: None, _holder }) => leases::release(leases, cooldown).await?,
+            Some(Held { owner: Some(Owner::Call(run)), .. }) => run.fail().await,
+            Some(Held { leases, owner: None, _holder }) => leases::release(leases, cooldown).await?,
             None => {}
         }
         Ok(Reply::done())
@@ -151,9 +162,11 @@ pub(crate) fn forget(lease: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Releases leases that no caller has seen, in the background and without their cooldown.
 pub(crate) fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
-    if let Some(Held { leases, run, _holder }) = take(lease) {
+    if let Some(Held { leases, owner, _holder }) = take(lease) {
         leases.into_iter().for_each(|lease| drop(lease.unused()));
-        run.into_iter().for_each(job::Run::discard);
+        if let Some(Owner::Job(run)) = owner {
+            run.discard();
+        }
     }
     Ok(Reply::done())
 }

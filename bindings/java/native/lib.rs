@@ -6,8 +6,11 @@
 // Layers, from top to bottom. A module imports only from those below it.
 mod exports;
 
+mod schedule;
+
 mod election;
 mod fence;
+mod idempotent;
 mod job;
 
 mod lease;

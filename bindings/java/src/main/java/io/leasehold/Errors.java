@@ -21,6 +21,8 @@ final class Errors {
                     basics, LeaseLostException.Reason.valueOf(reply.text().toUpperCase(Locale.ROOT)));
             case "store" -> new StoreException(basics, reply.flag(), reply.flag());
             case "unsupported" -> new UnsupportedException(basics);
+            case "fingerprint" -> new FingerprintMismatchException(basics);
+            case "no_result" -> new ResultUnavailableException(basics);
             case "config" -> new ConfigException(basics);
             default -> new LeaseholdException(basics);
         };

@@ -26,7 +26,7 @@ final class ExitHook {
         }
     }
 
-    private static void unlessExiting(Runnable change) {
+    static void unlessExiting(Runnable change) {
         try {
             change.run();
         } catch (IllegalStateException exiting) {

@@ -221,6 +221,43 @@ public final class Job {
     }
 
     /**
+     * Lets a {@linkplain #schedule schedule} run its latest firing if all hosts have missed that. Without this, only a
+     * firing that is under a minute late runs.
+     *
+     * @param limit how late a firing may be
+     * @return a copy with this option
+     */
+    public Job catchUp(Duration limit) {
+        return new Job(spec.with(Option.CATCH_UP, limit));
+    }
+
+    /**
+     * Sets how long a run may go on when its {@linkplain #schedule schedule} is closed or the JVM exits. It is then
+     * interrupted, and another host takes over. The default is 5 s.
+     *
+     * @param time the time from the stop
+     * @return a copy with this option
+     */
+    public Job stopGrace(Duration time) {
+        return new Job(spec.with(Option.STOP_GRACE, time));
+    }
+
+    /**
+     * Starts to run the job at the beginning of each {@linkplain #period period}, and returns at once. Start the same
+     * schedule on every host: one does the work, and the others stand by until the next firing.
+     *
+     * <p>The work runs on a daemon thread, and ends as it does under {@link #run}. Its exceptions are logged, and the
+     * schedule goes on. A schedule that waits occupies no thread.
+     *
+     * @param work the work
+     * @return the schedule, which lasts until it is stopped, the client is closed or the JVM exits
+     * @throws ConfigException if the job has no period or an invalid option, or the client is closed
+     */
+    public Schedule schedule(Work<?, ? extends Exception> work) {
+        return Schedule.start(spec, Arguments.required(work, "work"));
+    }
+
+    /**
      * Does the work on this thread, unless the job is running elsewhere, in cooldown, paused or done. If the lease is
      * lost or {@link #atMost} passes, the thread is interrupted, and that interrupt is cleared before this returns.
      *
@@ -270,6 +307,10 @@ public final class Job {
         return spec.forget();
     }
 
+    JobSpec spec() {
+        return spec;
+    }
+
     private <T, E extends Exception> JobResult<T> runIfBegun(Reply first, Work<T, E> work, BooleanSupplier isCancelled)
             throws E, InterruptedException {
         Reply reply = first;
@@ -311,7 +352,8 @@ public final class Job {
         }
     }
 
-    private static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work, BooleanSupplier isCancelled)
+    /** Does the work of a run that has begun, and finishes it. */
+    static <T, E extends Exception> T runUnder(JobRun run, Work<T, E> work, BooleanSupplier isCancelled)
             throws E, InterruptedException {
         Interrupter interrupter = Interrupter.watch(run.lease());
         T value;

@@ -15,7 +15,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
 
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
-        STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE;
+        STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE, LISTED, CATCH_UP, SPRING_CRON, STOP_GRACE;
 
         String label() {
             return name().toLowerCase(Locale.ROOT).replace('_', ' ');
@@ -55,11 +55,18 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
 
     /** Starts a call whose result is a flag, and then a lease if that is set or else a skip. */
     Call begin() {
-        if (options.get(Option.PERIOD) instanceof String period && !options.containsKey(Option.ZONE)
-                && client.state().isNewPeriod(period)) {
-            checkZone(ZoneId.systemDefault());
-        }
+        checkZoneOnce();
         return client.call(Native::beginJob, request());
+    }
+
+    /** Creates the job's native schedule, and returns its handle. */
+    long newSchedule() {
+        checkZoneOnce();
+        return client.invoke(Native::newSchedule, request()).number();
+    }
+
+    Optional<Duration> stopGrace() {
+        return Optional.ofNullable((Duration) options.get(Option.STOP_GRACE));
     }
 
     /**
@@ -73,6 +80,13 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
 
     boolean forget() {
         return client.call(Native::forgetJob, request()).awaitUninterruptibly().flag();
+    }
+
+    private void checkZoneOnce() {
+        if (options.get(Option.PERIOD) instanceof String period && !options.containsKey(Option.ZONE)
+                && client.state().isNewPeriod(period)) {
+            checkZone(ZoneId.systemDefault());
+        }
     }
 
     /** The JVM's zone cannot be the default: it would change the keys of markers that other programs share. */
@@ -98,8 +112,12 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
     }
 
     private Request describe(Request request) {
-        request.text(rules.name()).text(name).number(options.size());
-        options.forEach((option, value) -> {
+        Map<Option, Object> sent = new EnumMap<>(Option.class);
+        sent.putAll(options);
+        // Java interrupts its own work.
+        sent.remove(Option.STOP_GRACE);
+        request.text(rules.name()).text(name).number(sent.size());
+        sent.forEach((option, value) -> {
             request.text(option.name());
             if (value instanceof Duration time) {
                 request.duration(time);

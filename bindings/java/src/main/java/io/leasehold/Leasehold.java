@@ -174,6 +174,16 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
+     * Returns a call whose work one caller does, and whose result every caller gets.
+     *
+     * @param key any text but empty text, such as {@code "charge:" + order.id()}
+     * @return the call
+     */
+    public IdempotentCall idempotent(String key) {
+        return new IdempotentCall(handle, key);
+    }
+
+    /**
      * Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
      *
      * @param key its name
@@ -227,9 +237,9 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
-     * Fails all waits and later acquires, tells leaders to stop, and finishes pending releases. It does not wait for
-     * work in progress, which keeps its leases: they are renewed and can be released, and jobs are recorded. The client
-     * disconnects after the last has ended.
+     * Fails all waits and later acquires, stops schedules, tells leaders to stop, and finishes pending releases. It
+     * does not wait for work in progress, which keeps its leases: they are renewed and can be released, and jobs are
+     * recorded. The client disconnects after the last has ended.
      *
      * <p>That has no time limit for {@code run}, jobs and reentrant locks. Any other lease or term is renewed for 10
      * more minutes, or not at all if the calling thread itself acquired it or no code can release it. It then ends

@@ -91,6 +91,22 @@ final class Native {
 
     static native byte[] zoneInsteadOf(long handle, byte[] request);
 
+    static native byte[] newSchedule(long handle, byte[] request);
+
+    static native byte[] nextRun(long handle, byte[] request);
+
+    static native byte[] stopSchedule(long handle, byte[] request);
+
+    static native byte[] firingsAfter(long handle, byte[] request);
+
+    static native byte[] beginIdempotent(long handle, byte[] request);
+
+    static native byte[] endIdempotent(long handle, byte[] request);
+
+    static native byte[] refuseReplay(long handle, byte[] request);
+
+    static native byte[] forgetIdempotent(long handle, byte[] request);
+
     static native byte[] campaign(long handle, byte[] request);
 
     static native byte[] checkTerm(long handle, byte[] request);

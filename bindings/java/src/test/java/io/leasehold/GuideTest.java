@@ -54,6 +54,7 @@ class GuideTest {
     void theSamplesRun(@TempDir Path project) throws Exception {
         List<String> samples = new ArrayList<>(blocks("java.md", "java"));
         samples.addAll(blocks("jobs.md", "java"));
+        samples.addAll(blocks("../reference/older-java-apis.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
         Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));
         Files.writeString(sources.resolve("Ship.java"), samples.get(0));
@@ -67,7 +68,8 @@ class GuideTest {
         List<String> command = Child.java(List.of("-cp", "target/classes:" + jar, "Fragments"));
         try (Child child = new Child(project, Map.of(), command)) {
             assertThat(child.succeed()).startsWith("shipping with token ").doesNotContain("WARNING", "stopping")
-                    .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading");
+                    .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading",
+                            "next export at", "same receipt: true");
         }
     }
 

@@ -1,0 +1,262 @@
+package io.leasehold;
+
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Work that one caller does for a key, and whose result every caller gets. It is immutable.
+ *
+ * <pre>{@code String id = client.idempotent("charge:17").run(lease -> gateway.charge(17));}</pre>
+ *
+ * <p>A crash, a lost lease or an outage between the work's effect and its marker repeats the work, so pass the key on
+ * to a service that accepts one.
+ */
+public final class IdempotentCall {
+    private final ClientHandle client;
+    private final String key;
+    private final Options options;
+
+    /** Each is {@code null} unless it is set. */
+    private record Options(String fingerprint, Duration waitFor, Duration remember, Duration ttl) {
+    }
+
+    /** How {@code idempotent.rs} should read a result. */
+    private enum Encoding { TEXT, JSON, UNENCODABLE }
+
+    /**
+     * The work of a call.
+     *
+     * @param <T> the type of its result
+     * @param <E> the type of its checked exception
+     */
+    @FunctionalInterface
+    public interface Work<T, E extends Exception> {
+        /**
+         * Does the work. A loss of the lease does not interrupt it.
+         *
+         * @param lease the lease of the key's lock
+         * @return the finished result, not a future or a stream
+         * @throws E if the work failed
+         * @throws InterruptedException if the work was told to stop
+         */
+        T run(Lease lease) throws E, InterruptedException;
+    }
+
+    IdempotentCall(ClientHandle client, String key) {
+        this(client, Arguments.required(key, "key"), new Options(null, null, null, null));
+    }
+
+    private IdempotentCall(ClientHandle client, String key, Options options) {
+        this.client = client;
+        this.key = key;
+        this.options = options;
+    }
+
+    /**
+     * Describes the request's content, so that a different request with the same key is refused.
+     *
+     * @param content text that is the same for each repeat, such as the amount; only its hash is stored
+     * @return a copy with this option
+     */
+    public IdempotentCall fingerprint(String content) {
+        Arguments.required(content, "fingerprint");
+        return with(new Options(content, options.waitFor(), options.remember(), options.ttl()));
+    }
+
+    /**
+     * Sets how long a call waits while another does the work. The default is two TTLs, and at least 10 s.
+     *
+     * @param time the longest wait
+     * @return a copy with this option
+     */
+    public IdempotentCall waitFor(Duration time) {
+        Duration wait = Arguments.duration(time, "wait");
+        return with(new Options(options.fingerprint(), wait, options.remember(), options.ttl()));
+    }
+
+    /**
+     * Sets how long the result is kept. A later call does the work again. The default is 24 hours.
+     *
+     * @param time the result's lifetime
+     * @return a copy with this option
+     */
+    public IdempotentCall remember(Duration time) {
+        Duration remember = Arguments.duration(time, "remember");
+        return with(new Options(options.fingerprint(), options.waitFor(), remember, options.ttl()));
+    }
+
+    /**
+     * Sets how soon a waiting caller takes over from one that dies. The default is 30 s.
+     *
+     * @param time the TTL
+     * @return a copy with this option
+     */
+    public IdempotentCall ttl(Duration time) {
+        Duration ttl = Arguments.duration(time, "ttl");
+        return with(new Options(options.fingerprint(), options.waitFor(), options.remember(), ttl));
+    }
+
+    /**
+     * Does the work on this thread and stores its text, or returns the text that another caller has stored. If that
+     * caller is still working, this waits for it.
+     *
+     * <p>Work that returns is marked as done, even if its lease was lost or its result is over 64 KiB as JSON.
+     *
+     * @param <E> the type of the work's checked exception
+     * @param work the work, which may return {@code null}
+     * @return the first caller's result
+     * @throws E what the work threw; nothing is stored, so the next caller does the work
+     * @throws InterruptedException if the thread is interrupted before the work, or the work throws it
+     * @throws BusyException if another caller is still working when the wait ends
+     * @throws FingerprintMismatchException if the key was used with another fingerprint
+     * @throws ResultUnavailableException if the work is done, but its result could not be stored
+     * @throws StoreException only before the work
+     */
+    public <E extends Exception> String run(Work<String, E> work) throws E, InterruptedException {
+        Arguments.required(work, "work");
+        return textOf(begin().await(), work);
+    }
+
+    /**
+     * Like {@link #run(Work)}, for a result of any type. The first caller gets the decoded value too, so that a repeat
+     * returns the same. If the codec fails for that caller, it gets the work's own value, and later callers get
+     * {@link ResultUnavailableException}.
+     *
+     * @param <T> the type of the result
+     * @param <E> the type of the work's checked exception
+     * @param codec converts the result
+     * @param work the work
+     * @return the first caller's result
+     * @throws E what the work threw
+     * @throws InterruptedException if the thread is interrupted before the work, or the work throws it
+     */
+    public <T, E extends Exception> T run(JsonCodec<T> codec, Work<? extends T, E> work)
+            throws E, InterruptedException {
+        Arguments.required(codec, "codec");
+        Arguments.required(work, "work");
+        return valueOf(begin().await(), codec, work);
+    }
+
+    /**
+     * Like {@link #run(Work)}, but waits without a thread and does the work on a daemon thread. Cancelling the future
+     * ends the wait or interrupts the work. Work that returns anyway is marked as done.
+     *
+     * @param work the work
+     * @return a future of what {@code run} returns or throws
+     */
+    public CompletableFuture<String> runAsync(Work<String, ? extends Exception> work) {
+        Arguments.required(work, "work");
+        return Runner.async(this::begin, reply -> textOf(reply, work));
+    }
+
+    /**
+     * Like {@link #runAsync(Work)}, for a result of any type.
+     *
+     * @param <T> the type of the result
+     * @param codec converts the result
+     * @param work the work
+     * @return a future of what {@code run} returns or throws
+     */
+    public <T> CompletableFuture<T> runAsync(JsonCodec<T> codec, Work<? extends T, ? extends Exception> work) {
+        Arguments.required(codec, "codec");
+        Arguments.required(work, "work");
+        return Runner.async(this::begin, reply -> valueOf(reply, codec, work));
+    }
+
+    /**
+     * Removes the result, so that the next caller does the work again.
+     *
+     * @return whether the key was done
+     */
+    public boolean forget() {
+        return client.call(Native::forgetIdempotent, request()).awaitUninterruptibly().flag();
+    }
+
+    private IdempotentCall with(Options changed) {
+        return new IdempotentCall(client, key, changed);
+    }
+
+    private Request request() {
+        return new Request().text(key).text(options.fingerprint()).duration(options.waitFor())
+                .duration(options.remember()).duration(options.ttl());
+    }
+
+    /** Starts a call whose result is a flag, and then a lease if that is set, or else a result as JSON and as text. */
+    private Call begin() {
+        return client.call(Native::beginIdempotent, request());
+    }
+
+    private static <E extends Exception> String textOf(Reply reply, Work<String, E> work)
+            throws E, InterruptedException {
+        if (!reply.flag()) {
+            return reply.text().equals("null") ? null : reply.text();
+        }
+        Lease lease = Lease.receive(reply);
+        String text = perform(lease, work);
+        Request result = result(Encoding.UNENCODABLE, null);
+        try {
+            result = text == null ? result(Encoding.JSON, "null") : result(Encoding.TEXT, text);
+        } catch (IllegalArgumentException notUnicode) {
+            Logs.warn("the result of " + lease.name() + " cannot be stored: " + notUnicode.getMessage());
+        } finally {
+            finish(lease, result);
+        }
+        return text;
+    }
+
+    private <T, E extends Exception> T valueOf(Reply reply, JsonCodec<T> codec, Work<? extends T, E> work)
+            throws E, InterruptedException {
+        if (!reply.flag()) {
+            return decode(codec, reply.text());
+        }
+        Lease lease = Lease.receive(reply);
+        T value = perform(lease, work);
+        Request result = result(Encoding.UNENCODABLE, null);
+        try {
+            String json = Arguments.required(codec.toJson(value), "the JSON");
+            T decoded = codec.fromJson(json);
+            result = result(Encoding.JSON, json);
+            return decoded;
+        } catch (Exception | StackOverflowError failure) {
+            // Its message may quote the result.
+            Logs.warn("the codec of " + lease.name() + " has thrown " + failure.getClass().getName());
+            return value;
+        } finally {
+            finish(lease, result);
+        }
+    }
+
+    private <T> T decode(JsonCodec<T> codec, String json) {
+        try {
+            return codec.fromJson(json);
+        } catch (Exception mayQuoteTheResult) {
+            throw Errors.read(new Reply(Native.refuseReplay(Native.NO_HANDLE, request().bytes())));
+        }
+    }
+
+    private static <T, E extends Exception> T perform(Lease lease, Work<T, E> work) throws E, InterruptedException {
+        lease.deferRelease();
+        try {
+            T value = work.run(lease);
+            Runner.restoreInterrupt(Runner.complete(value, lease));
+            return value;
+        } catch (Throwable failure) {
+            end(lease, new Request().text(null));
+            throw failure;
+        }
+    }
+
+    private static Request result(Encoding encoding, String text) {
+        return new Request().text(encoding.name()).text(text);
+    }
+
+    private static void finish(Lease lease, Request result) {
+        ReleaseObservers.tell(lease, true);
+        end(lease, result);
+    }
+
+    private static void end(Lease lease, Request request) {
+        lease.handOff(Native::endIdempotent, request).awaitUninterruptibly();
+        Logs.flush();
+    }
+}
