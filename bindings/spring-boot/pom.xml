@@ -20,6 +20,8 @@
     <spring-boot-3.version>3.5.16</spring-boot-3.version>
     <spring-boot-4.version>4.2.0</spring-boot-4.version>
     <spring-boot.version>${spring-boot-4.version}</spring-boot.version>
+    <!-- Spring Boot 3 manages no version of it. -->
+    <jackson-3.version>3.1.8</jackson-3.version>
     <shedlock.version>7.10.1</shedlock.version>
     <cargo.target>${project.basedir}/../../target</cargo.target>
   </properties>
@@ -71,11 +73,16 @@
       <version>${spring-boot-3.version}</version>
       <optional>true</optional>
     </dependency>
-    <!-- Only the compiler needs it, to read the annotations of Health. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
-      <artifactId>jackson-annotations</artifactId>
-      <scope>provided</scope>
+      <artifactId>jackson-databind</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>tools.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+      <version>${jackson-3.version}</version>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.springframework.integration</groupId>

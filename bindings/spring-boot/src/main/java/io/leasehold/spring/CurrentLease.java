@@ -1,7 +1,6 @@
 package io.leasehold.spring;
 
 import io.leasehold.Lease;
-import org.aopalliance.intercept.MethodInvocation;
 
 /** Gives a {@link Locked} method its lease, for {@link Lease#check()} and {@link Lease#onLost}. */
 public final class CurrentLease {
@@ -14,8 +13,8 @@ public final class CurrentLease {
     }
 
     /**
-     * Returns the lease of the innermost {@link Locked} method that runs on this thread. Other threads may use the
-     * result. Leave its release to the annotation.
+     * Returns the lease of the innermost {@link Locked}, {@link LockedJob} or {@link Idempotent} method that runs on
+     * this thread. Other threads may use the result. Leave its release to the annotation.
      *
      * @return the lease, even if it is lost
      * @throws IllegalStateException if no such method runs on this thread
@@ -38,11 +37,11 @@ public final class CurrentLease {
         return entry == null ? null : entry.lease();
     }
 
-    static Object proceedWith(Lease lease, MethodInvocation invocation) throws Throwable {
+    static Object proceedWith(Lease lease, Body body) throws Throwable {
         Entry outer = INNERMOST.get();
         INNERMOST.set(new Entry(lease, outer));
         try {
-            return invocation.proceed();
+            return body.proceed();
         } finally {
             INNERMOST.set(outer);
         }

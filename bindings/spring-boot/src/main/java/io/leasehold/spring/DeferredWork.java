@@ -47,6 +47,14 @@ final class DeferredWork {
         }
     }
 
+    /** Also refuses a wrapper, which cannot be stored as JSON and read again. */
+    static void requireValue(Class<?> type) {
+        if (IS_DEFERRED.get(type) || inherits(type, WRAPPERS)) {
+            throw new IllegalArgumentException("a " + type.getName() + " cannot be stored. Annotate a method that"
+                    + " returns the finished value, and wrap that in its caller.");
+        }
+    }
+
     private static boolean inherits(Class<?> type, Set<String> names) {
         return type != null && (names.contains(type.getName()) || inherits(type.getSuperclass(), names)
                 || Arrays.stream(type.getInterfaces()).anyMatch(parent -> inherits(parent, names)));

@@ -11,6 +11,7 @@ import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
@@ -19,7 +20,7 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 
-/** Provides the {@link Leasehold} bean, {@link Locked}, and a bean for each library that the application has. */
+/** Provides the {@link Leasehold} bean, the annotations, and a bean for each library that the application has. */
 @AutoConfiguration(afterName = {"org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration",
         "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration"})
 @EnableConfigurationProperties(LeaseholdProperties.class)
@@ -51,6 +52,30 @@ public final class LeaseholdAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockedAdvisor leaseholdLockedAdvisor(BeanFactory beans, Environment environment) {
         return new LockedAdvisor(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static JobAdvisor leaseholdJobAdvisor(BeanFactory beans, Environment environment) {
+        return new JobAdvisor(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static IdempotentAdvisor leaseholdIdempotentAdvisor(BeanFactory beans, Environment environment) {
+        return new IdempotentAdvisor(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static SchedulingInstaller leaseholdSchedulingInstaller() {
+        return new SchedulingInstaller();
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static ScheduledJobs leaseholdScheduledJobs(ApplicationContext context) {
+        return new ScheduledJobs(context);
     }
 
     @Bean

@@ -14,7 +14,6 @@ import java.util.concurrent.Future;
 import org.aopalliance.intercept.MethodInvocation;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.util.ReflectionUtils;
 
 /** One call of a {@link Locked} method. It decides when the method's work is over, and the core does the locking. */
 final class LockedCall {
@@ -53,7 +52,7 @@ final class LockedCall {
         Lease enclosing = CurrentLease.find(name);
         if (enclosing != null) {
             enclosing.check();
-            return finished(CurrentLease.proceedWith(enclosing, invocation));
+            return finished(CurrentLease.proceedWith(enclosing, invocation::proceed));
         }
         ReentrantLeaseLock entered = lock.reentrant();
         Lease lease = acquire(() -> {
@@ -63,7 +62,7 @@ final class LockedCall {
         boolean outlivesCall = entered.getHoldCount() == 1 && Transactions.holdUntilEnd(method, lease, entered::unlock);
         Release release = outlivesCall ? lease::check : entered::unlock;
         try (release) {
-            return finished(CurrentLease.proceedWith(lease, invocation));
+            return finished(CurrentLease.proceedWith(lease, invocation::proceed));
         }
     }
 
@@ -80,7 +79,7 @@ final class LockedCall {
         }
         CompletionStage<?> work;
         try {
-            work = (CompletionStage<?>) CurrentLease.proceedWith(lease, invocation);
+            work = (CompletionStage<?>) CurrentLease.proceedWith(lease, invocation::proceed);
         } catch (Throwable failure) {
             release(lease, transaction).join();
             throw failure;
@@ -117,15 +116,12 @@ final class LockedCall {
         return null;
     }
 
-    private Lease acquire(Acquire acquire) throws InterruptedException {
+    private Lease acquire(Acquire acquire) throws Exception {
         try {
             return acquire.run();
         } catch (InterruptedException interrupted) {
-            if (ReflectionUtils.declaresException(invocation.getMethod(), InterruptedException.class)) {
-                throw interrupted;
-            }
-            Thread.currentThread().interrupt();
-            throw new CancellationException(method.title() + " was interrupted while it waited for " + name);
+            String message = method.title() + " was interrupted while it waited for " + name;
+            throw Body.forInterrupt(interrupted, invocation.getMethod(), message);
         }
     }
 

@@ -1,23 +1,34 @@
 package io.leasehold.spring;
 
+import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
-/** Fails the start of an application in which a {@link Locked} method would run unlocked, or could not be called. */
+/** Fails the start of an application in which an annotated method would run unlocked, or could not be called. */
 final class LockedValidator implements BeanPostProcessor, SmartInitializingSingleton {
+    private static final List<Kind> KINDS = List.of(
+            new Kind(Locked.class, LockedAdvisor.class),
+            new Kind(LockedJob.class, JobAdvisor.class),
+            new Kind(Idempotent.class, IdempotentAdvisor.class));
+
     private final ConfigurableListableBeanFactory beans;
-    private final Map<Class<?>, List<Method>> checked = new ConcurrentHashMap<>();
+    private final Map<Class<?>, List<Kind>> checked = new ConcurrentHashMap<>();
+
+    private record Kind(Class<? extends Annotation> annotation, Class<? extends MethodAdvisor<?>> advisor) {
+    }
 
     LockedValidator(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
@@ -25,7 +36,7 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
-        lockedMethods(bean);
+        kindsOf(bean);
         return bean;
     }
 
@@ -34,34 +45,68 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
     public void afterSingletonsInstantiated() {
         for (String name : beans.getSingletonNames()) {
             Object bean = beans.getSingleton(name);
-            if (bean != null && !lockedMethods(bean).isEmpty() && !isIntercepted(bean) && !isMock(bean)) {
-                throw new IllegalStateException("the @Locked methods of the bean " + name + " would run unlocked,"
-                        + " because it has no proxy. If a post-processor depends on it, inject it there with @Lazy.");
+            for (Kind kind : bean == null ? List.<Kind>of() : kindsOf(bean)) {
+                if (!isIntercepted(bean, kind) && !isMock(bean)) {
+                    throw new IllegalStateException("the @" + kind.annotation().getSimpleName() + " methods of the"
+                            + " bean " + name + " would run unlocked, because it has no proxy. If a post-processor"
+                            + " depends on it, inject it there with @Lazy.");
+                }
             }
         }
     }
 
-    private List<Method> lockedMethods(Object bean) {
+    /** Returns the annotations that a bean's methods have, and checks them the first time. */
+    private List<Kind> kindsOf(Object bean) {
         Class<?> type = ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
-        List<Method> methods = checked.get(type);
-        if (methods == null) {
-            methods = !AnnotationUtils.isCandidateClass(type, Locked.class) ? List.of()
-                    : List.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS
-                            .and(method -> LockedMethod.annotation(method).isPresent())));
-            methods.forEach(method -> beans.getBean(LockedAdvisor.class).describe(method, type));
-            SelfCalls.warn(type, methods);
-            checked.put(type, methods);
+        List<Kind> kinds = checked.get(type);
+        if (kinds == null) {
+            kinds = KINDS.stream().filter(kind -> check(type, kind)).toList();
+            checked.put(type, kinds);
         }
-        return methods;
+        return kinds;
     }
 
-    private static boolean isIntercepted(Object bean) {
+    /** Returns whether the class has a method of this kind. */
+    private boolean check(Class<?> type, Kind kind) {
+        if (!AnnotationUtils.isCandidateClass(type, kind.annotation())) {
+            return false;
+        }
+        List<Method> methods = List.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils
+                .USER_DECLARED_METHODS.and(method -> Declarations.annotations(method).isPresent(kind.annotation()))));
+        for (Method method : methods) {
+            beans.getBean(kind.advisor()).describe(method, type);
+            if (kind.annotation() == Locked.class) {
+                LockedMethod.warnIfScheduled(method);
+            } else if (kind.annotation() == LockedJob.class) {
+                checkScheduling(Declarations.title(LockedJob.class, method));
+            }
+        }
+        SelfCalls.warn(type, kind.annotation(), methods);
+        return !methods.isEmpty();
+    }
+
+    /** Tests often leave scheduling off on purpose, so that is only a warning. */
+    private void checkScheduling(String title) {
+        String[] processors = beans.getBeanNamesForType(ScheduledAnnotationBeanPostProcessor.class, true, false);
+        if (processors.length == 0) {
+            LogFactory.getLog(LockedJob.class).warn(title + " never fires, because scheduling is not enabled."
+                    + " Put @EnableScheduling on a configuration class.");
+        }
+        for (String name : processors) {
+            if (!beans.isTypeMatch(name, JobSchedulingProcessor.class)) {
+                throw new IllegalStateException(title + " would run on every node in turn, because the bean " + name
+                        + " schedules it. Replace that bean with @EnableScheduling and a SchedulingConfigurer.");
+            }
+        }
+    }
+
+    private static boolean isIntercepted(Object bean, Kind kind) {
         if (!(bean instanceof Advised proxy)) {
             return false;
         }
         // The target of a scoped or lazy proxy is a bean of its own.
-        return !proxy.getTargetSource().isStatic() || isIntercepted(AopProxyUtils.getSingletonTarget(bean))
-                || Arrays.stream(proxy.getAdvisors()).anyMatch(LockedAdvisor.class::isInstance);
+        return !proxy.getTargetSource().isStatic() || isIntercepted(AopProxyUtils.getSingletonTarget(bean), kind)
+                || Arrays.stream(proxy.getAdvisors()).anyMatch(kind.advisor()::isInstance);
     }
 
     /** A test's {@code @MockitoBean} is registered without a proxy, and runs no code of the method. */

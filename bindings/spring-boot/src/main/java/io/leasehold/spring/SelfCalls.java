@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.util.HashSet;
 import java.util.List;
@@ -19,30 +20,33 @@ import org.springframework.asm.SpringAsmInfo;
 import org.springframework.asm.Type;
 import org.springframework.util.ClassUtils;
 
-/** Warns of a class that calls its own {@link Locked} method through {@code this}, which bypasses the proxy. */
+/** Warns of a class that calls its own annotated method through {@code this}, which bypasses the proxy. */
 final class SelfCalls extends ClassVisitor {
     private static final Log LOG = LogFactory.getLog(Locked.class);
 
     private final Class<?> type;
+    private final String annotationName;
     private final String internalName;
     /** The expression of each locked method, by its name and descriptor. */
     private final Map<String, String> locked;
 
-    private SelfCalls(Class<?> type, List<Method> methods) {
+    private SelfCalls(Class<?> type, Class<? extends Annotation> annotation, List<Method> methods) {
         super(SpringAsmInfo.ASM_VERSION);
         this.type = type;
+        annotationName = annotation.getSimpleName();
         internalName = Type.getInternalName(type);
         locked = methods.stream().collect(Collectors.toMap(
                 method -> method.getName() + Type.getMethodDescriptor(method),
-                method -> LockedMethod.annotation(method).getString("value"), (first, second) -> first));
+                method -> Declarations.annotations(method).get(annotation).getString("value"),
+                (first, second) -> first));
     }
 
-    static void warn(Class<?> type, List<Method> lockedMethods) {
+    static void warn(Class<?> type, Class<? extends Annotation> annotation, List<Method> lockedMethods) {
         if (lockedMethods.isEmpty()) {
             return;
         }
         try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
-            new ClassReader(file).accept(new SelfCalls(type, lockedMethods), ClassReader.SKIP_DEBUG);
+            new ClassReader(file).accept(new SelfCalls(type, annotation, lockedMethods), ClassReader.SKIP_DEBUG);
         } catch (IOException | IllegalArgumentException unreadable) {
             LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
         }
@@ -96,8 +100,9 @@ final class SelfCalls extends ClassVisitor {
         @Override
         public void visitEnd() {
             if (!hasOtherInstance) {
-                called.forEach(method -> LOG.warn(type.getName() + "." + name + " calls the @Locked method " + method
-                        + " through `this`, which takes no lock. Move that method to another bean."));
+                called.forEach(method -> LOG.warn(type.getName() + "." + name + " calls the @" + annotationName
+                        + " method " + method + " through `this`, which takes no lock."
+                        + " Move that method to another bean."));
             }
         }
 

@@ -9,6 +9,7 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import java.util.regex.Pattern;
@@ -25,7 +26,9 @@ class GuideTest extends WithContext {
             package shop;
             import io.leasehold.*;
             import io.leasehold.spring.*;
+            import java.util.UUID;
             import org.springframework.jdbc.core.JdbcTemplate;
+            import org.springframework.scheduling.annotation.Scheduled;
             import org.springframework.stereotype.Service;
             import org.springframework.transaction.annotation.Transactional;
             import org.springframework.transaction.support.TransactionTemplate;
@@ -40,16 +43,21 @@ class GuideTest extends WithContext {
     @Test
     void theSamplesRun(CapturedOutput output) throws Exception {
         List<String> samples = blocks("java-spring.md", "java");
-        assertThat(samples).hasSize(2);
-        Path orders = Files.writeString(directory.resolve("Orders.java"), HEADER + samples.get(0));
-        Path welcome = Files.writeString(directory.resolve("Welcome.java"), HEADER + samples.get(1));
-        assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, "-parameters", "-proc:none",
-                "-d", directory.toString(), orders.toString(), welcome.toString())).isZero();
+        List<String> names = List.of("Orders", "Cleanup", "Payments", "Welcome");
+        assertThat(samples).hasSameSizeAs(names);
+        List<String> arguments = new ArrayList<>(List.of("-parameters", "-proc:none", "-d", directory.toString()));
+        for (String name : names) {
+            Path source = directory.resolve(name + ".java");
+            arguments.add(Files.writeString(source, HEADER + samples.get(names.indexOf(name))).toString());
+        }
+        assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(String[]::new)))
+                .isZero();
 
         URI store = URI.create(Environment.url("postgres"));
         String schema = "guide_" + UUID.randomUUID().toString().replace("-", "");
         try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
-            Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Welcome")};
+            Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Welcome"),
+                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class};
             StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
                     .withPropertyValues(blocks("java-spring.md", "properties").get(0).split("\n"))
                     .withPropertyValues("spring.datasource.hikari.schema=" + schema)
@@ -66,6 +74,14 @@ class GuideTest extends WithContext {
                         Object shop = context.getBean(beans[0]);
                         assertThat(beans[0].getMethod("ship", long.class).invoke(shop, 17)).isEqualTo(true);
 
+                        Object payments = context.getBean(beans[2]);
+                        Object receipt = ReflectionTestUtils.invokeMethod(payments, "charge", 17L, 4990L);
+                        assertThat(receipt).isEqualTo(ReflectionTestUtils.invokeMethod(payments, "charge", 17L, 4990L));
+
+                        jdbc.execute("UPDATE orders SET state = 'cancelled'");
+                        ReflectionTestUtils.invokeMethod(context.getBean(beans[3]), "removeCancelledOrders");
+                        assertThat(jdbc.queryForList("SELECT * FROM orders")).isEmpty();
+
                         Object bonuses = context.getBean(beans[1]);
                         Runnable grant = () -> ReflectionTestUtils.invokeMethod(bonuses, "grantBonus", 7L);
                         assertThatThrownBy(grant::run).isInstanceOf(BadSqlGrammarException.class);
@@ -76,7 +92,7 @@ class GuideTest extends WithContext {
                         assertThat(jdbc.queryForList("SELECT * FROM " + schema + ".leasehold_mark")).isNotEmpty();
                     });
         }
-        assertThat(output).doesNotContain("WARN");
+        assertThat(output).contains("The job cleanup fires next at").doesNotContain("WARN");
     }
 
     @Test

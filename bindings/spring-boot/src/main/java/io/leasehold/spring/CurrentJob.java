@@ -1,0 +1,44 @@
+package io.leasehold.spring;
+
+import io.leasehold.JobRun;
+
+/** Gives a {@link LockedJob} method its run, for {@link JobRun#periodStart()} and {@link JobRun#check()}. */
+public final class CurrentJob {
+    private static final ThreadLocal<JobRun> INNERMOST = new ThreadLocal<>();
+
+    private CurrentJob() {
+    }
+
+    /**
+     * Returns the run of the innermost {@link LockedJob} method on this thread. Other threads may use the result.
+     *
+     * @return the run, even if its lease is lost
+     * @throws IllegalStateException if no such method runs on this thread
+     */
+    public static JobRun get() {
+        JobRun run = INNERMOST.get();
+        if (run == null) {
+            throw new IllegalStateException("no @LockedJob method runs on this thread. Call the method on an injected"
+                    + " bean, not through `this`, and get the run before moving to another thread.");
+        }
+        return run;
+    }
+
+    /** Returns whether this thread is doing the work of a job, and no other job's inside it. */
+    static boolean isRunning(String name) {
+        JobRun run = INNERMOST.get();
+        return run != null && run.lease().name().equals(name);
+    }
+
+    static Object callWith(JobRun run, Body body) throws Exception {
+        JobRun outer = INNERMOST.get();
+        INNERMOST.set(run);
+        try {
+            return CurrentLease.proceedWith(run.lease(), body);
+        } catch (Throwable failure) {
+            throw Body.asException(failure);
+        } finally {
+            INNERMOST.set(outer);
+        }
+    }
+}

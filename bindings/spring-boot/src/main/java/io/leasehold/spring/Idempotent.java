@@ -1,0 +1,38 @@
+package io.leasehold.spring;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Runs a bean's method once for each key, and gives every caller its result.
+ *
+ * <pre>{@code @Idempotent(value = "'charge:' + #order.id", fingerprint = "#order.total")
+ * public Receipt charge(Order order) { ... }}</pre>
+ *
+ * <p>The result is stored as JSON, by the application's Jackson, after a {@code @Transactional} method's commit.
+ * Without Jackson, the method must return {@code String} or {@code void}. An exception is not stored. A call throws
+ * what {@link io.leasehold.IdempotentCall#run(io.leasehold.IdempotentCall.Work)} does, and a call through {@code this}
+ * is not intercepted.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface Idempotent {
+    /** {@return a SpEL expression for the key} It follows the rules of {@link Locked#value}. */
+    String value();
+
+    /** {@return a SpEL expression for the request's content} The same key with another content is refused. */
+    String fingerprint() default "";
+
+    /** {@return the longest wait for a concurrent caller} The default is two TTLs, and at least 10 s. */
+    String waitFor() default "";
+
+    /** {@return how long the result is kept, such as <code>7d</code>} The default is 24 hours. */
+    String remember() default "";
+
+    /** {@return how soon a caller takes over from a node that dies} The default is the property's. */
+    String ttl() default "";
+}

@@ -1,0 +1,56 @@
+package io.leasehold.spring;
+
+import io.leasehold.IdempotentCall;
+import io.leasehold.Leasehold;
+import java.lang.reflect.Method;
+import java.lang.reflect.Type;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.function.UnaryOperator;
+import org.springframework.core.GenericTypeResolver;
+import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.MergedAnnotation;
+import org.springframework.expression.EvaluationException;
+
+/** An {@link Idempotent} method whose declaration has been checked. */
+record IdempotentMethod(String title, NameExpression key, Optional<NameExpression> fingerprint,
+        Optional<Duration> waitFor, Optional<Duration> remember, Optional<Duration> ttl, Type result) {
+
+    /** Throws {@link IllegalStateException} if the method would run unlocked, or its result could not be replayed. */
+    static IdempotentMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
+        String title = Declarations.title(Idempotent.class, method);
+        MergedAnnotation<Idempotent> found = Declarations.annotations(method).get(Idempotent.class);
+        Idempotent idempotent = found.synthesize();
+        Method annotated = Declarations.source(found, method);
+        try {
+            Declarations.checkInterceptable(method, beanClass);
+            Type result = GenericTypeResolver.resolveType(method.getGenericReturnType(), beanClass);
+            DeferredWork.requireValue(ResolvableType.forMethodReturnType(method, beanClass).toClass());
+            Codecs.check(result);
+            return new IdempotentMethod(title, new NameExpression(placeholders.apply(idempotent.value()), annotated),
+                    Optional.of(placeholders.apply(idempotent.fingerprint())).filter(text -> !text.isBlank())
+                            .map(text -> new NameExpression(text, annotated)),
+                    Declarations.duration("waitFor", placeholders.apply(idempotent.waitFor())),
+                    Declarations.duration("remember", placeholders.apply(idempotent.remember())),
+                    Declarations.ttl(placeholders.apply(idempotent.ttl())), result);
+        } catch (IllegalArgumentException error) {
+            throw new IllegalStateException(title + ": " + error.getMessage(), error);
+        }
+    }
+
+    IdempotentCall call(Leasehold client, LeaseholdProperties defaults, Object[] arguments) {
+        IdempotentCall call = client.idempotent(evaluate("key", key, arguments)).ttl(ttl.orElse(defaults.getTtl()));
+        call = fingerprint.map(it -> evaluate("fingerprint", it, arguments)).map(call::fingerprint).orElse(call);
+        call = waitFor.map(call::waitFor).orElse(call);
+        return remember.map(call::remember).orElse(call);
+    }
+
+    private String evaluate(String what, NameExpression expression, Object[] arguments) {
+        try {
+            return expression.evaluate(arguments);
+        } catch (IllegalArgumentException | EvaluationException error) {
+            throw new IllegalArgumentException(
+                    title + ": the " + what + " follows the rules of a lock's name: " + error.getMessage(), error);
+        }
+    }
+}

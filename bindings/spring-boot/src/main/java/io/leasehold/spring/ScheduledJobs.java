@@ -1,0 +1,151 @@
+package io.leasehold.spring;
+
+import io.leasehold.Job;
+import io.leasehold.LeaseholdException;
+import io.leasehold.Schedule;
+import io.leasehold.SpringJobs;
+import java.time.ZoneId;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Predicate;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.ApplicationListener;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.context.event.ApplicationContextEvent;
+import org.springframework.context.event.ContextClosedEvent;
+import org.springframework.context.event.ContextRefreshedEvent;
+import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
+
+/** Knows the scheduled jobs of a context, and starts and stops their cron schedules when Spring does its own. */
+final class ScheduledJobs implements SmartLifecycle, ApplicationListener<ApplicationContextEvent> {
+    private static final Log LOG = LogFactory.getLog(LockedJob.class);
+
+    private final ApplicationContext context;
+    private final Map<String, Owner> owners = new HashMap<>();
+    private final List<Cron> crons = new ArrayList<>();
+    private final List<Started> started = new ArrayList<>();
+    private boolean isRefreshed;
+    private boolean isRunning;
+    private boolean isClosing;
+
+    private record Owner(JobMethod method, Object bean) {
+    }
+
+    private record Cron(MethodTask task, String expression, ZoneId zone) {
+    }
+
+    private record Started(JobMethod method, Schedule schedule) {
+    }
+
+    ScheduledJobs(ApplicationContext context) {
+        this.context = context;
+    }
+
+    /** Refuses a second method with the same name, whose work would be skipped whenever the first has run. */
+    synchronized void claimName(JobMethod method, Object bean) {
+        Owner owner = owners.putIfAbsent(method.name(), new Owner(method, bean));
+        if (owner != null && (owner.method() != method || owner.bean() != bean)) {
+            String other = owner.method() == method ? "another bean of this class" : owner.method().title();
+            throw new IllegalArgumentException(other + " also has the name " + method.name()
+                    + ", so one would skip the other. Give each its own name.");
+        }
+    }
+
+    synchronized void addCron(MethodTask task, String expression, ZoneId zone) {
+        Cron cron = new Cron(task, expression, zone);
+        if (isRefreshed && isRunning && !isClosing) {
+            begin(cron);
+        }
+        crons.add(cron);
+    }
+
+    /** Returns whether a job's bean still exists, in a context that is not closing. */
+    synchronized boolean isActive(JobMethod method) {
+        return !isClosing && owners.containsKey(method.name());
+    }
+
+    synchronized boolean hasJobsOf(Object bean) {
+        return owners.values().stream().anyMatch(owner -> owner.bean() == bean);
+    }
+
+    /** Ends the jobs of a bean that is destroyed, as in a refreshed scope or after a failed start. */
+    void removeJobsOf(Object bean) {
+        List<JobMethod> methods;
+        synchronized (this) {
+            methods = owners.values().stream().filter(owner -> owner.bean() == bean).map(Owner::method).toList();
+            methods.forEach(method -> owners.remove(method.name()));
+            crons.removeIf(cron -> methods.contains(cron.task().method()));
+        }
+        close(methods::contains);
+    }
+
+    @Override
+    public synchronized void onApplicationEvent(ApplicationContextEvent event) {
+        if (event.getApplicationContext() != context) {
+            return;
+        }
+        if (event instanceof ContextRefreshedEvent && !isRefreshed) {
+            isRefreshed = true;
+            crons.forEach(this::begin);
+        } else if (event instanceof ContextClosedEvent) {
+            // The other nodes take the firings from here on, while the web server finishes its requests.
+            isClosing = true;
+            started.forEach(it -> it.schedule().stop());
+        }
+    }
+
+    @Override
+    public synchronized void start() {
+        if (isRefreshed && !isRunning) {
+            crons.forEach(this::begin);
+        }
+        isRunning = true;
+    }
+
+    @Override
+    public void stop() {
+        synchronized (this) {
+            isRunning = false;
+        }
+        close(method -> true);
+    }
+
+    @Override
+    public synchronized boolean isRunning() {
+        return isRunning;
+    }
+
+    @Override
+    public int getPhase() {
+        return ExecutorConfigurationSupport.DEFAULT_PHASE;
+    }
+
+    private void begin(Cron cron) {
+        JobMethod method = cron.task().method();
+        try {
+            Job job = method.withCronOptions(context.getBean(JobAdvisor.class).job(method)).zone(cron.zone());
+            Schedule schedule = SpringJobs.withCron(job, cron.expression()).schedule(cron.task());
+            started.add(new Started(method, schedule));
+            schedule.nextFiring().ifPresent(
+                    next -> LOG.info("The job " + method.name() + " fires next at " + next.atZone(cron.zone())));
+        } catch (LeaseholdException | IllegalArgumentException error) {
+            throw new IllegalStateException(method.title() + ": " + error.getMessage(), error);
+        }
+    }
+
+    /** Waits without the monitor, because the work may create a bean that has a job. */
+    private void close(Predicate<JobMethod> isEnding) {
+        List<Started> ending;
+        synchronized (this) {
+            ending = started.stream().filter(it -> isEnding.test(it.method())).toList();
+            started.removeAll(ending);
+        }
+        if (!ending.isEmpty()) {
+            SpringJobs.closeAll(ending.stream().map(Started::schedule).toList());
+        }
+    }
+}
