@@ -125,7 +125,9 @@ impl Config {
         flags: Overrides,
         variables: &BTreeMap<String, String>,
     ) -> Result<Self, ConfigError> {
-        Self::load_with(flags, &|name| variables.get(name).map(OsString::from).or_else(|| std::env::var_os(name)))
+        Self::load_with(flags, &|name| {
+            variables.get(name).map(OsString::from).or_else(|| std::env::var_os(name))
+        })
     }
 
     fn load_with(flags: Overrides, lookup: Lookup<'_>) -> Result<Self, ConfigError> {

@@ -6,6 +6,7 @@ mod daemon;
 mod line;
 mod stores;
 mod table;
+mod warnings;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

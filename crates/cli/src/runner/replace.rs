@@ -9,10 +9,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold::bindings::{Broken, break_lease, is_unconfirmed};
 use leasehold::history::{RecordText, WINDOW};
+use leasehold::jobs::Attempt;
 use leasehold::jobs::replace::{self, NOTE, is_replacement};
 use leasehold::{
-    AsyncLedger, BootTime, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind, Result,
-    Snapshot, Token,
+    AsyncLedger, BootTime, Busy, Entry, Error, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
+    Result, Snapshot, Token,
 };
 use leasehold_query::view;
 
@@ -36,15 +37,23 @@ pub(crate) struct Stopping {
     until: BootTime,
 }
 
-/// Breaks the leases that conflict with a plan, and records who did it.
+/// Breaks the leases that conflict with a plan, and records who did it. The run of a scheduler passes itself as
+/// `scheduled`, and finds the lock busy if another scheduler has started the same firing.
 pub(crate) async fn break_conflicting(
     client: &Leasehold,
     plan: &Plan,
+    scheduled: Option<&Attempt>,
     printer: Printer,
 ) -> Result<Vec<Stopping>> {
     loop {
         let (mut all, mut missed) = (Vec::new(), false);
         let snapshots = stable_snapshots(client, plan).await?;
+        if let Some((attempt, snapshot)) = scheduled.zip(snapshots.first()) {
+            let busy = Busy::from_snapshot(snapshot, None, client.owner());
+            if busy.holder.is_some() && attempt.is_being_done(client, &busy).await? {
+                return Err(Error::Busy(Box::new(busy)));
+            }
+        }
         for (name, snapshot) in plan.names().zip(&snapshots) {
             // A third-party lock has no token, so breaking it could hit a newer holder.
             let holders = lock_mode::conflicting_holders(plan.mode, snapshot).into_iter();

@@ -7,6 +7,7 @@ mod catch_up;
 mod firing;
 mod firings;
 pub(crate) mod local;
+mod reporter;
 mod scheduler;
 
 pub use self::firing::Firing;

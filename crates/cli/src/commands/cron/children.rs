@@ -1,12 +1,14 @@
 //! The running `leasehold run` processes of a scheduler.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::Child;
 use std::sync::Arc;
+use std::time::Duration;
 
 use leasehold::jobs::schedule::Firing;
 use rustix::process::{Pid, Signal, kill_process};
@@ -20,6 +22,8 @@ use crate::runner::plan::options::FIRING_VARIABLE;
 use crate::runner::systemd;
 use crate::sys::ffi;
 
+const LONG_WAIT: Duration = Duration::from_secs(60);
+
 /// The right to start one process.
 pub(super) type Turn = OwnedSemaphorePermit;
 
@@ -28,8 +32,7 @@ struct Running {
     /// Names the job and its firing.
     title: String,
     _turn: Turn,
-    /// Closes when the process has exited.
-    _exited: oneshot::Sender<()>,
+    exit_code: oneshot::Sender<u8>,
 }
 
 /// They outlive the table that started them.
@@ -37,32 +40,51 @@ pub(super) struct Children {
     program: PathBuf,
     turns: Arc<Semaphore>,
     running: RefCell<HashMap<Pid, Running>>,
+    has_warned: Cell<bool>,
     printer: Printer,
 }
 
 impl Children {
     pub(super) fn new(max_running: u16, printer: Printer) -> io::Result<Self> {
         let turns = Arc::new(Semaphore::new(max_running.into()));
-        Ok(Self { program: std::env::current_exe()?, turns, running: RefCell::default(), printer })
+        Ok(Self {
+            program: std::env::current_exe()?,
+            turns,
+            running: RefCell::default(),
+            has_warned: Cell::default(),
+            printer,
+        })
     }
 
     /// Returns a turn if fewer than the maximum are running.
     pub(super) fn free_turn(&self) -> Option<Turn> {
-        self.turns.clone().try_acquire_owned().ok()
+        let turn = self.turns.clone().try_acquire_owned().ok()?;
+        self.has_warned.set(false);
+        Some(turn)
     }
 
-    /// Waits for a turn, in the order of the requests.
-    pub(super) async fn next_turn(&self) -> Option<Turn> {
-        self.turns.clone().acquire_owned().await.ok()
+    /// Waits for a turn, in the order of the requests. Warns if that takes long, once until the queue is empty.
+    pub(super) async fn next_turn(&self, entry: &Entry) -> Option<Turn> {
+        let mut turn = pin!(self.turns.clone().acquire_owned());
+        if let Ok(turn) = tokio::time::timeout(LONG_WAIT, &mut turn).await {
+            return turn.ok();
+        }
+        if !self.has_warned.replace(true) {
+            self.printer.warn(format_args!(
+                "{} has waited a minute to start, because as many jobs are running as --max-running allows",
+                entry.job.name
+            ));
+        }
+        turn.await.ok()
     }
 
-    /// Starts the line's `run`, and returns a future that ends when that has exited.
+    /// Starts the line's `run`, and returns a future for its exit code.
     pub(super) fn start(
         &self,
         entry: &Entry,
         firing: &Firing,
         turn: Turn,
-    ) -> io::Result<oneshot::Receiver<()>> {
+    ) -> io::Result<oneshot::Receiver<u8>> {
         let verbosity = if self.printer.level < 0 { "-q" } else { "-v" };
         let flags = vec![verbosity; self.printer.level.unsigned_abs().into()];
         let mut process = entry.command.process(&self.program, &flags)?;
@@ -73,23 +95,24 @@ impl Children {
         // In a group of its own, it gets a Ctrl-C once, from the scheduler.
         let child = process.process_group(0).spawn()?;
         let pid = ffi::pid_of(&child).ok_or(io::ErrorKind::NotFound)?;
-        let title = format!("{}: the run for {}", entry.job.name, entry.job.firings.format(firing.at()));
+        let title = format!("{}: the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
         let (sender, exited) = oneshot::channel();
-        self.running.borrow_mut().insert(pid, Running { child, title, _turn: turn, _exited: sender });
+        self.running.borrow_mut().insert(pid, Running { child, title, _turn: turn, exit_code: sender });
         Ok(exited)
     }
 
     /// Collects the processes that have exited, and as process 1 also the orphans of others.
     pub(super) fn reap(&self) {
         let mut running = self.running.borrow_mut();
-        running.retain(|_, Running { child, title, .. }| match child.try_wait() {
-            Ok(None) => true,
-            Ok(Some(status)) if !status.success() => {
-                self.printer.warn(format_args!("{title} ended with exit code {}", exit::from_status(status)));
-                false
+        let exited = running.extract_if(|_, run| !matches!(run.child.try_wait(), Ok(None)));
+        for (_, Running { mut child, title, exit_code, .. }) in exited {
+            let code = child.wait().map_or(exit::BUG, exit::from_status);
+            if code != exit::OK {
+                self.printer.warn(format_args!("{title} ended with exit code {code}"));
             }
-            Ok(Some(_)) | Err(_) => false,
-        });
+            // Its line may not wait for it, or may have been reloaded.
+            let _ = exit_code.send(code);
+        }
         orphans::reap_as_init(&running.keys().copied().collect::<Vec<_>>());
     }
 

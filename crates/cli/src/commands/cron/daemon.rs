@@ -1,11 +1,11 @@
 //! The running scheduler: one task for each line, and its signals.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::{self, IsTerminal as _};
 use std::rc::Rc;
 
 use leasehold::jobs::schedule::{Progress, Scheduler};
-use leasehold::{Clock, Code, Leasehold};
+use leasehold::{Clock, Code, Leasehold, LockName};
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::task::JoinSet;
@@ -26,6 +26,7 @@ struct Table {
     stores: Stores,
     /// By store, name and schedule.
     progress: HashMap<String, Progress>,
+    names: BTreeSet<LockName>,
 }
 
 /// The signals that end the scheduler.
@@ -122,10 +123,17 @@ impl Table {
             let key = format!("{} {} {}", entry.location(), entry.job.name, entry.schedule());
             let progress = self.progress.remove(&key).unwrap_or_else(|| Progress::new(now));
             next.progress.insert(key, progress.clone());
+            next.names.insert(entry.job.name.clone());
             if let Some(connection) = next.stores.find(&entry) {
                 let line = Line { entry, progress, children: children.clone(), printer };
                 next.tasks.spawn_local(line.run(connection));
             }
+        }
+        for name in self.names.difference(&next.names) {
+            let text = format!(
+                "{name} is no longer scheduled here; to end its alerts, run leasehold jobs retire {name}"
+            );
+            printer.notice("", text);
         }
         *self = next;
         let count = self.tasks.len();
@@ -169,15 +177,22 @@ impl Line {
         while let Ok(firing) = scheduler.next_firing().await {
             let turn = match self.children.free_turn() {
                 Some(turn) => turn,
-                None => match self.children.next_turn().await {
+                None => match self.children.next_turn(&self.entry).await {
                     Some(turn) if scheduler.is_still_due().await => turn,
                     _ => continue,
                 },
             };
             match self.children.start(&self.entry, &firing, turn) {
-                Ok(exited) if firing.has_standby() => drop(exited.await),
+                Ok(exited) if firing.has_standby() => {
+                    if let Ok(code @ 1..) = exited.await {
+                        scheduler.note_failure(format!("could not start: exit {code}"));
+                    }
+                }
                 Ok(_) => {}
-                Err(error) => printer.warn(format_args!("{}: cannot start its run: {error}", job.name)),
+                Err(error) => {
+                    printer.warn(format_args!("{}: cannot start its run: {error}", job.name));
+                    scheduler.note_failure(format!("could not start: {}", error.kind()));
+                }
             }
         }
     }

@@ -29,7 +29,7 @@ pub(super) struct LineCommand {
     /// Where the text after `leasehold` starts, if it has syntax that needs a shell.
     shell_from: Option<usize>,
     /// The text after the first `%`.
-    input: Option<String>,
+    pub(super) input: Option<String>,
 }
 
 /// Splits a line into its schedule and its command.
@@ -89,7 +89,7 @@ fn split_schedule(line: &str) -> Result<(&str, &str), Problem> {
 /// Refuses whatever the shell would do outside the lock.
 fn check_syntax(script: &Script, has_input: bool) -> Result<(), Problem> {
     if script.is_unfinished && has_input {
-        return Err(problem("as in cron, the command ends at its first %", r"write \% for each"));
+        return Err(percent_problem());
     }
     if script.is_unfinished {
         return Err(problem(
@@ -113,6 +113,13 @@ fn check_syntax(script: &Script, has_input: bool) -> Result<(), Problem> {
             Err(unlocked::joined_command(&first.operator, other))
         }
     }
+}
+
+pub(super) fn percent_problem() -> Problem {
+    problem(
+        "as in cron, the command ends at its first %, and the rest is its input",
+        r"write \% for a plain one",
+    )
 }
 
 fn not_a_run(words: &[Word]) -> Problem {

@@ -11,8 +11,8 @@ use leasehold::config::{Config, LockSettings, Overrides, StoreChoice, StoreDown,
 use leasehold::jobs::schedule::{Firings, ScheduledJob};
 use leasehold::{Clock, Code, Zone};
 
-use super::Parser;
 use super::line::{self, LineCommand, Variables};
+use super::{Parser, warnings};
 use crate::context::crontab::{self, PROGRAM, Problem, problem};
 use crate::context::global::Global;
 use crate::context::settings;
@@ -139,6 +139,7 @@ impl Reader<'_> {
     fn take(&mut self, number: usize, line: &str) -> Result<(), Failure> {
         let Some((name, value)) = crontab::variable(line) else {
             let entry = self.resolve(number, line)?;
+            self.warnings.extend(warnings::of(&entry).into_iter().map(|text| (number, text)));
             return Ok(self.add(entry)?);
         };
         if value.contains('\u{fffd}') {
@@ -156,19 +157,14 @@ impl Reader<'_> {
     fn resolve(&mut self, number: usize, line: &str) -> Result<Entry, Failure> {
         let (schedule, command) = line::parse(line, &self.variables)?;
         let firings = Firings::of_crontab(schedule, &cron_zone(&command.variables)?)?;
-        let (global, mut args) = self.parse_run(&command)?;
+        let (global, mut args) = self.parse_run(&command).map_err(|failure| {
+            // The error would quote what is left, which may be the start of a password.
+            if command.input.is_some() { line::percent_problem().into() } else { failure }
+        })?;
         let config = self.config(&global, &command.variables)?;
         let rules = config.lock(settings::name(&args.name, global.raw_name)?.as_str());
         let firings = set_period(&mut args.options, &rules, firings, &command.variables)?;
         let plan = Plan::new(args, &global, &config)?;
-        let path = command.variables.get("PATH").cloned().or_else(|| std::env::var("PATH").ok());
-        let missing = crontab::check_command(&command.words, &path.unwrap_or_default(), Path::new("/"));
-        let key =
-            plan.options.job.once.as_ref().filter(|once| once.spec.is_constant() && once.keep.is_none());
-        let key =
-            key.map(|once| format!("{} is a constant key, so most firings are skipped", once.spec.period()));
-        let warnings = missing.map(|problem| problem.message).into_iter().chain(key);
-        self.warnings.extend(warnings.map(|text| (number, text)));
         let job = ScheduledJob {
             excludes_standby: plan.excludes_standby(),
             name: plan.name,

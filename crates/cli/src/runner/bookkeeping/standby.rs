@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::exact;
-use leasehold::jobs::{BusyWarning, End, GiveUp, Remedy};
+use leasehold::jobs::{Attempt, BusyWarning, End, GiveUp, Remedy};
 use leasehold::{Busy, Code, Error, Leasehold, Lost, LostReason};
 use leasehold_query::format::sanitize;
 
@@ -45,6 +45,11 @@ impl Bookkeeper<'_> {
     /// Returns whether the run goes on standing by after this error.
     pub(crate) fn stays_after(&self, client: &Leasehold, error: &Error) -> bool {
         self.attempt.stays_after(client, error)
+    }
+
+    /// Returns the run's steps if `leasehold cron` has started it.
+    pub(crate) fn attempt_of_scheduler(&self) -> Option<&Attempt> {
+        self.plan.options.firing.as_ref().map(|_| &self.attempt)
     }
 
     /// Returns whether a scheduler goes on standing by if this run is skipped.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::maybe_done;
 use leasehold::config::{OnBusy, Wait, exact};
-use leasehold::{Expiry, Leasehold, Result};
+use leasehold::{Error, Expiry, Leasehold, Result};
 
 use super::Run;
 use crate::context::leases::Leases;
@@ -16,10 +16,22 @@ impl Run<'_> {
     pub(super) async fn acquire(&self, client: &Leasehold) -> Result<Leases> {
         let plan = self.plan;
         self.requested.set(true);
-        let mut stopping = Vec::new();
-        if plan.busy == OnBusy::Replace {
-            stopping = replace::break_conflicting(client, plan, self.printer).await?;
-        }
+        let scheduled = self.bookkeeper.attempt_of_scheduler();
+        let stopping = loop {
+            if plan.busy != OnBusy::Replace {
+                break Vec::new();
+            }
+            let stopping = replace::break_conflicting(client, plan, scheduled, self.printer).await?;
+            if scheduled.is_none() || !stopping.is_empty() {
+                break stopping;
+            }
+            // All schedulers find the lock free together, and those that lose must not queue behind the same firing.
+            match self.queue(client, None).await {
+                Err(Error::Busy(busy)) if busy.holder.is_some() => {}
+                Err(Error::Busy(_)) => break stopping,
+                result => return result,
+            }
+        };
         let left = plan.wait.map(|wait| acquire::remaining(wait, self.clock.now().since(self.start)));
         if stopping.is_empty() {
             return self.queue(client, left).await;

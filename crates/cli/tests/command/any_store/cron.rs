@@ -8,7 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use leasehold::Clock;
 
-use crate::test_env::{BINARY, Running, TestEnv, code, signal, wait_until};
+use crate::test_env::{BINARY, Running, TestEnv, code, signal, stdout, wait_until};
 use crate::tools::{kill_command, unshare};
 
 fn now() -> Timestamp {
@@ -171,6 +171,34 @@ fn a_line_gets_its_variables_input_and_log() {
     wait_until("the failure is reported", || env.read("log").contains("ended with exit code 3"));
     copy.stop();
     assert!(env.read("out").starts_with("sync:eu eu west eu-1 5% \none\ntwo\n"), "{}", env.read("out"));
+}
+
+#[test]
+fn a_run_that_cannot_begin_counts_as_failed() {
+    let env = TestEnv::new();
+    env.write("crontab", &format!("{} leasehold run a -- true >> /no/such/log\n", daily_at(now())));
+    let copy = Scheduler::start(&env, &[]);
+    let jobs = || stdout(&env.leasehold(["jobs"]).output().unwrap());
+    wait_until("the failure is in the list", || jobs().contains("could not start: exit"));
+    copy.stop();
+}
+
+#[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the list of a process's children")]
+fn busy_replace_spares_a_run_of_the_same_firing() {
+    let env = TestEnv::new();
+    let old = env.start(&[], "sleep 600");
+    let script = "echo start >> notes; until [ -e go ]; do sleep 0.05; done; echo end >> notes";
+    env.write("crontab", &format!("{} leasehold run demo --busy replace -c '{script}'\n", daily_at(now())));
+    let first = Scheduler::start(&env, &[]);
+    assert_eq!(code(old.output().status), 79);
+    wait_until("the job has started", || env.read("notes") == "start\n");
+    let second = Scheduler::start(&env, &["-v"]);
+    wait_until("the second run is skipped", || env.read("log").contains("skipped"));
+    env.write("go", "");
+    wait_until("the job is done", || children(first.pid).is_empty());
+    [first, second].into_iter().for_each(Scheduler::stop);
+    assert_eq!(env.read("notes"), "start\nend\n");
 }
 
 #[test]

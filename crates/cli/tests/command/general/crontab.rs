@@ -70,6 +70,7 @@ fn a_bad_line_is_named_with_its_fix() {
         ("0 2 * * * leasehold run a -- x > f", "every skip empties the file", ">>"),
         ("0 2 * * * leasehold run a -- x $(y)", "would run outside the lock", "-c '"),
         ("0 2 * * * leasehold run a -c 'date +%F'", "ends at its first %", r"\%"),
+        ("0 2 * * * leasehold run a -s redis://:secret%3D@h -- x", "ends at its first %", r"\%"),
         ("0\u{a0}2 * * * leasehold run a -- x", "U+00A0", "ordinary spaces"),
         ("0 2 * * * leasehold run a --ttl 2 -- x", "missing unit", ""),
         ("0 2 * * * leasehold run a --dry-run -- x", "would never run", "--check"),
@@ -86,6 +87,24 @@ fn a_bad_line_is_named_with_its_fix() {
             message.starts_with("crontab line 5: ") && message.contains(problem) && hint.contains(fix),
             "{error}"
         );
+    }
+}
+
+#[test]
+fn a_line_that_is_probably_a_mistake_gives_a_warning() {
+    let env = TestEnv::uninitialized_sqlite();
+    for (rest, expected) in [
+        ("-- /no/such/file", "does not exist"),
+        ("-- true +%F", "ends at its first %"),
+        ("--once-key k -- true", "constant key"),
+        ("--once daily -- true", "add --retries"),
+        ("--once daily --retries 2 -- true", ""),
+    ] {
+        env.write("crontab", &format!("0 * * * * leasehold run a {rest}\n"));
+        let output = env.leasehold(["cron", "--check", "crontab"]).output().unwrap();
+        let warning = stderr(&output);
+        assert!(output.status.success() && warning.contains(expected), "{rest}: {output:?}");
+        assert_eq!(warning.is_empty(), expected.is_empty(), "{rest}: {warning}");
     }
 }
 

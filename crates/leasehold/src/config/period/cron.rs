@@ -23,15 +23,6 @@ pub(crate) struct Schedule(Cron);
 
 impl Schedule {
     pub(crate) fn parse(expression: &str) -> Option<Self> {
-        Self::build(expression, false)
-    }
-
-    /// Like [`parse`](Self::parse), but a day must match both its day of the month and its weekday.
-    pub(crate) fn with_both_days(expression: &str) -> Option<Self> {
-        Self::build(expression, true)
-    }
-
-    fn build(expression: &str, needs_both_days: bool) -> Option<Self> {
         let fields: Vec<_> = expression.split_whitespace().collect();
         let has_seconds = fields.len() == 6;
         let [minute, hour, day, _, weekday] = fields[usize::from(has_seconds)..] else { return None };
@@ -48,7 +39,7 @@ impl Schedule {
             // This allows `0/15`.
             .sloppy_ranges(has_seconds)
             // Six-field dialects disagree on two restricted day fields. If either is enough, no firing lacks a slot.
-            .dom_and_dow(needs_both_days || (!has_seconds && either_is_wildcard(day, weekday)))
+            .dom_and_dow(!has_seconds && either_is_wildcard(day, weekday))
             .fixed_time_rule(clock_changes)
             .build();
         parser.parse(expression).ok().map(Self)
@@ -121,7 +112,13 @@ pub(crate) fn fault(expression: &str) -> Fault {
         alone[index] = fields[index];
         if Schedule::parse(&alone.join(" ")).is_none() {
             let problem = format!("{} is not a valid {name}", fields[index]);
-            return Fault { problem, advice: format!("write {range}, a range, a list or *") };
+            let step =
+                fields[index].split_once('/').filter(|(first, _)| count == 5 && first.parse::<u8>().is_ok());
+            let advice = step.map_or_else(
+                || format!("write {range}, a range, a list or *"),
+                |(first, step)| format!("write a range before the step, as in {first}-LAST/{step}"),
+            );
+            return Fault { problem, advice };
         }
     }
     Fault { problem: "it never fires".to_owned(), advice: "write a day that its month has".to_owned() }

@@ -2,8 +2,6 @@
 
 const WEEKDAYS: [&str; 7] = ["MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"];
 const SUNDAY: usize = 7;
-/// The days of the month on which a weekday occurs for the first time, the second time, and so on.
-const WEEKS: [&str; 4] = ["1-7", "8-14", "15-21", "22-28"];
 
 /// Expands a macro, and writes the weekdays by name. Returns `None` if that fails; the other fields are not checked.
 pub(crate) fn translate(expression: &str) -> Option<String> {
@@ -19,12 +17,10 @@ pub(crate) fn translate(expression: &str) -> Option<String> {
     let fields: Vec<_> = expanded.split_whitespace().collect();
     let [second, minute, hour, day, month, weekdays] = fields[..] else { return None };
     let weekdays = weekdays.split(',').map(by_name).collect::<Option<Vec<_>>>()?.join(",");
-    // A period begins if either day field matches, so `1-7` with `MON` would be late on every other Monday.
-    let week = WEEKS.iter().position(|days| *days == day).filter(|_| WEEKDAYS.contains(&weekdays.as_str()));
-    Some(match week {
-        Some(index) => format!("{second} {minute} {hour} ? {month} {weekdays}#{}", index + 1),
-        None => format!("{second} {minute} {hour} {day} {month} {weekdays}"),
-    })
+    // In Spring, a day must match both fields.
+    let is_restricted = |field: &str| !matches!(field, "*" | "?");
+    let both = if is_restricted(day) && is_restricted(&weekdays) { "+" } else { "" };
+    Some(format!("{second} {minute} {hour} {day} {month} {both}{weekdays}"))
 }
 
 /// Rewrites one item of the list of weekdays, such as `1-5`, `*/2`, `5L` or `5#2`.
@@ -78,8 +74,8 @@ mod tests {
             ("0 0 2 ? * 5L", Some("0 0 2 ? * FRIL")),
             ("0 0 2 ? * fri#2", Some("0 0 2 ? * FRI#2")),
             ("0 0 2 * * SUN-7", Some("0 0 2 * * SUN")),
-            ("0 0 2 8-14 * 1", Some("0 0 2 ? * MON#2")),
-            ("0 0 2 8-14 * 1,2", Some("0 0 2 8-14 * MON,TUE")),
+            ("0 0 2 8-14 * 1", Some("0 0 2 8-14 * +MON")),
+            ("0 0 2 8-14 * 1,2", Some("0 0 2 8-14 * +MON,TUE")),
             (" @weekly ", Some("0 0 0 * * SUN")),
             ("0 0 2 * * 8", None),
             ("0 0 2 * * 5-2", None),

@@ -42,7 +42,7 @@ enum Finding {
 
 impl Attempt {
     /// Returns a warning unless another run is doing the same work, or has done it. A cooldown is no cause for one,
-    /// unless a standby has failed to outlast it.
+    /// unless the run's own standby has failed to outlast it.
     pub async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
         if self.is_provisional() {
             return None;
@@ -52,7 +52,7 @@ impl Attempt {
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
         let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
-        if is_cooldown && self.settings.standby().is_some() {
+        if is_cooldown && self.settings.standby().is_some() && !self.is_scheduled() {
             let cause = "that outlasts the standby, so nobody is doing the work".to_owned();
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
@@ -81,6 +81,11 @@ impl Attempt {
                 remedy: Remedy::WaitOrAlso,
             }),
         }
+    }
+
+    /// Returns whether the lock's holder is known to be doing this run's work.
+    pub async fn is_being_done(&self, client: &Leasehold, busy: &Busy) -> Result<bool> {
+        Ok(matches!(Box::pin(self.find_work(client, busy)).await?, Finding::SameWork))
     }
 
     /// Returns the third-party holder of the busy lock, unless that is ShedLock, which holds a lock only to run its job.

@@ -38,6 +38,8 @@ pub(in crate::jobs) enum Standing {
     Settled,
     /// Its last attempt has not succeeded, and another may follow.
     Attempted,
+    /// No attempt is left, unless an operator clears them.
+    Exhausted,
     Untouched,
 }
 
@@ -211,6 +213,7 @@ impl Attempt {
         };
         let now = client.clock().now();
         Ok(match (self.latest(&seen, now), self.next_step(&seen, now)) {
+            (Some(_), Next::Refuse(Refusal::GaveUp(why))) if why != GiveUp::Superseded => Standing::Exhausted,
             (_, Next::Refuse(_)) => Standing::Settled,
             (Some(found), _) if found.stored.end == Some(End::Succeeded) => Standing::Settled,
             (Some(_), _) => Standing::Attempted,

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use leasehold_core::{LockName, Marker, MarkerKind, Result};
+use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind, Result};
 
 use super::ScheduledJob;
 use crate::client::Leasehold;
 use crate::history::{digest, micros};
-use crate::jobs::Attempt;
 use crate::jobs::attempt::standby::Standing;
 use crate::jobs::list::entry;
+use crate::jobs::{Attempt, Recording};
 use crate::markers::{self, Put};
 
 /// A marker cannot be renewed, so a new one is written this often, or every two periods if that is longer.
@@ -40,7 +40,7 @@ pub(super) async fn judge(
     let _turn = client.client.schedule_turns.acquire().await;
     Ok(match attempt.standing(client).await? {
         Standing::Settled => Verdict::Ignore,
-        Standing::Attempted => Verdict::Pursue,
+        Standing::Attempted | Standing::Exhausted => Verdict::Pursue,
         Standing::Untouched if !was_in_force(client, job, attempt).await? => Verdict::Ignore,
         Standing::Untouched if late <= job.catch_up => Verdict::Pursue,
         Standing::Untouched => Verdict::Missed,
@@ -58,26 +58,19 @@ fn name(client: &Leasehold, job: &ScheduledJob) -> Result<LockName> {
     Ok(LockName::parse(&format!("lh:schedules:{}", digest(job.name.as_str())))?.within(client.namespace())?)
 }
 
-fn generation_length(job: &ScheduledJob) -> Duration {
-    GENERATION.max(job.firings.as_period().period().keep())
-}
-
-/// Returns the generation of the job's marker at this wall-clock time.
-pub(super) fn generation(job: &ScheduledJob, now: u64) -> u64 {
-    now / micros(generation_length(job))
-}
-
 /// Stores the marker of the job's schedule. Also adds the job to the list, so that it is overdue even if it never runs.
-pub(super) async fn register(client: &Leasehold, job: &ScheduledJob, generation: u64) -> Result<()> {
+pub(super) async fn register(client: &Leasehold, job: &ScheduledJob) -> Result<()> {
     let _turn = client.client.schedule_turns.acquire().await;
     let schedule = job.firings.to_string();
+    let length = GENERATION.max(job.firings.as_period().period().keep());
+    let generation = client.clock().wall_micros() / micros(length);
     let marker = Marker {
         kind: MarkerKind::Once,
         name: name(client, job)?,
         key: format!("{}-{generation}", digest(&schedule)),
         by: client.owner().id(),
         text: schedule,
-        lasting: generation_length(job).saturating_mul(GENERATIONS_KEPT).min(leasehold_core::MAX_DURATION),
+        lasting: length.saturating_mul(GENERATIONS_KEPT).min(MAX_DURATION),
         age: Duration::ZERO,
     };
     client.with_ledger(Put(marker)).await?;
@@ -89,7 +82,7 @@ pub(super) async fn register(client: &Leasehold, job: &ScheduledJob, generation:
 }
 
 async fn add_to_list(client: &Leasehold, job: &ScheduledJob) -> Result<()> {
-    if job.settings.recording != crate::jobs::Recording::List {
+    if job.settings.recording != Recording::List {
         return Ok(());
     }
     let name = entry::Names::new(client, &job.name)?;

@@ -14,8 +14,6 @@ use crate::markers::OnceSpec;
 pub struct Firings {
     spec: OnceSpec,
     zone: Zone,
-    /// Whether a day must match both its day of the month and its weekday, as in Spring.
-    needs_both_days: bool,
 }
 
 fn invalid(message: String, help: impl Into<String>) -> ConfigError {
@@ -26,7 +24,7 @@ impl Firings {
     /// Fires at the start of each period. Returns `None` for a constant key.
     #[must_use]
     pub fn of_period(spec: &OnceSpec, zone: &Zone) -> Option<Self> {
-        (!spec.is_constant()).then(|| Self { spec: spec.clone(), zone: zone.clone(), needs_both_days: false })
+        (!spec.is_constant()).then(|| Self { spec: spec.clone(), zone: zone.clone() })
     }
 
     /// Parses the schedule of a crontab line: five fields, six with the seconds first, or a word such as `@daily`.
@@ -36,10 +34,7 @@ impl Firings {
             let help = "write @hourly, @daily, @weekly, @monthly or @yearly, or five fields";
             return Err(invalid(format!("{text} is not a schedule"), help));
         }
-        Self::of_expression(expression, zone).ok_or_else(|| {
-            let fault = cron::fault(expression);
-            invalid(format!("invalid schedule {text:?}: {}", fault.problem), fault.advice)
-        })
+        Self::of_expression(expression, text, zone)
     }
 
     /// Parses the `cron` attribute of Spring's `@Scheduled`.
@@ -48,19 +43,18 @@ impl Firings {
             let help = "write six fields with the seconds first, and weekdays from 0 to 7 or by name";
             invalid(format!("invalid schedule {text:?}"), help)
         })?;
-        let firings = Self::of_expression(&expression, zone)
-            .map(|firings| Self { needs_both_days: true, ..firings })
-            .filter(|firings| firings.after(0).is_some());
-        firings.ok_or_else(|| {
-            let fault = cron::fault(&expression);
-            invalid(format!("invalid schedule {text:?}: {}", fault.problem), fault.advice)
-        })
+        Self::of_expression(&expression, text, zone)
     }
 
-    fn of_expression(expression: &str, zone: &Zone) -> Option<Self> {
+    /// An error quotes the schedule as it was `typed`.
+    fn of_expression(expression: &str, typed: &str, zone: &Zone) -> Result<Self, ConfigError> {
         // Wide spacing must not make the text too long for a period.
-        let spec: OnceSpec = expression.split_whitespace().collect::<Vec<_>>().join(" ").parse().ok()?;
-        Self::of_period(&spec, zone).filter(|_| matches!(spec.period(), Period::Cron(_)))
+        let spec = expression.split_whitespace().collect::<Vec<_>>().join(" ").parse::<OnceSpec>().ok();
+        let Some(spec) = spec.filter(|spec| matches!(spec.period(), Period::Cron(_))) else {
+            let fault = cron::fault(expression);
+            return Err(invalid(format!("invalid schedule {typed:?}: {}", fault.problem), fault.advice));
+        };
+        Ok(Self { spec, zone: zone.clone() })
     }
 
     /// Returns the same schedule in another zone.
@@ -84,11 +78,7 @@ impl Firings {
     /// Returns the first firing after `time`.
     #[must_use]
     pub fn after(&self, time: u64) -> Option<u64> {
-        let time = timestamp(time);
-        as_micros(match self.with_both_days() {
-            Some(schedule) => schedule.next(time, &self.zone.rules),
-            None => self.spec.period().next_start(time, &self.zone),
-        })
+        as_micros(self.spec.period().next_start(timestamp(time), &self.zone))
     }
 
     /// Returns the firings after `time`, in order.
@@ -98,10 +88,7 @@ impl Firings {
 
     /// Returns the range from the latest firing at or before `time` to the next.
     pub(super) fn around(&self, time: u64) -> Range<u64> {
-        let latest = match self.with_both_days() {
-            Some(schedule) => schedule.latest(timestamp(time), &self.zone.rules),
-            None => self.spec.period().start(timestamp(time), &self.zone),
-        };
+        let latest = self.spec.period().start(timestamp(time), &self.zone);
         as_micros(latest).unwrap_or(0)..self.after(time).unwrap_or(u64::MAX)
     }
 
@@ -111,11 +98,10 @@ impl Firings {
         format_in(&self.zone.rules, timestamp(time), "%Y-%m-%d %H:%M:%S")
     }
 
-    fn with_both_days(&self) -> Option<cron::Schedule> {
-        match self.spec.period() {
-            Period::Cron(expression) if self.needs_both_days => cron::Schedule::with_both_days(expression),
-            _ => None,
-        }
+    /// Like [`format`](Self::format), with the zone's name.
+    #[must_use]
+    pub fn describe(&self, time: u64) -> String {
+        format!("{} {}", self.format(time), self.zone)
     }
 }
 
@@ -171,6 +157,7 @@ mod tests {
         for (text, expected) in [
             ("0 25 * * *", "25 is not a valid hour"),
             ("61 0 2 * * *", "61 is not a valid second"),
+            ("5/10 * * * *", "5/10 is not a valid minute"),
             ("0 0 30 2 *", "it never fires"),
             ("0 0 2 * * 1", "its weekday must be a name"),
             ("@reboot", "@reboot is not a schedule"),

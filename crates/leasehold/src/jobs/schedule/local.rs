@@ -61,6 +61,7 @@ impl Runs {
                         // A closed client is no failure.
                         job.client.client.sleep_while_open(Duration::ZERO).await.ok()?;
                         tracing::warn!(target: "leasehold::job", "{} could not start: {error}", job.name);
+                        scheduler.note_failure(format!("could not start: {}", error.code()));
                     }
                 }
             }

@@ -3,20 +3,20 @@
 use std::fmt;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{BootTime, Code, ConfigError, Error, LockName, MAX_DURATION, RecordKind, Result};
+use leasehold_core::{BootTime, Code, ConfigError, LockName, MAX_DURATION, RecordKind, Result};
 
 use super::catch_up::{self, Verdict};
+use super::reporter::Reporter;
 use super::{Firing, Firings};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::engine::options::jitter;
 use crate::history::{RecordText, micros};
-use crate::jobs::attempt::standby::Role;
+use crate::jobs::attempt::standby::{Role, Standing};
 use crate::jobs::{Attempt, DEFAULT_RETRY_DELAY, JobSettings, OnceSettings, Recovery, Refusal};
 
 /// A firing that is less late than this always counts.
@@ -25,6 +25,12 @@ const GRACE: Duration = Duration::from_secs(60);
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_SLEEP`].
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+/// A store that has lost its data learns the schedule again within this time.
+const REGISTER_EVERY: Duration = Duration::from_secs(3600);
+/// How often a firing without an attempt left is read.
+const FORGET_INTERVAL: Duration = Duration::from_secs(30);
+/// One failed start may be an accident, such as a refused connection.
+const FAILED_STARTS_TO_RECORD: u32 = 2;
 const MIN_WAIT: Duration = Duration::from_millis(1);
 
 /// A job and its schedule.
@@ -87,28 +93,12 @@ struct Due {
     has_tried: bool,
     /// The token of the newest attempt before the last try.
     tried_after: Option<u64>,
-    /// The errors and fruitless tries since the last progress.
+    /// The number of errors, and of tries that have stored no attempt.
     setbacks: u32,
-}
-
-/// Reports what needs attention. It reports one failure of the store per firing.
-#[derive(Clone)]
-struct Reporter {
-    name: LockName,
-    warn: Arc<dyn Fn(&str) + Send + Sync>,
-    has_reported_error: Arc<AtomicBool>,
-}
-
-impl Reporter {
-    fn warn(&self, text: impl fmt::Display) {
-        (self.warn)(&format!("{} {text}", self.name));
-    }
-
-    fn error(&self, error: &Error) {
-        if !self.has_reported_error.swap(true, Ordering::Relaxed) {
-            self.warn(format_args!("cannot use the store, and keeps trying: {error}"));
-        }
-    }
+    /// Why the last try has failed, if it has.
+    failure: Option<String>,
+    /// The number of tries that have failed without storing an attempt.
+    failed_starts: u32,
 }
 
 /// The loop of one job.
@@ -120,8 +110,8 @@ pub struct Scheduler {
     reporter: Reporter,
     /// From the latest firing to the next, as last computed.
     window: Range<u64>,
-    /// The generation of the schedule's marker that is known to be stored.
-    registered: Option<u64>,
+    /// When the schedule was last registered.
+    registered_at: Option<u64>,
     due: Option<Box<Due>>,
 }
 
@@ -144,9 +134,8 @@ impl Scheduler {
         warn: impl Fn(&str) + Send + Sync + 'static,
     ) -> Result<Self> {
         let once = job.settings.once.clone().ok_or_else(no_period)?;
-        let reporter =
-            Reporter { name: job.name.clone(), warn: Arc::new(warn), has_reported_error: Arc::default() };
-        Ok(Self { client, job, once, progress, reporter, window: 0..0, registered: None, due: None })
+        let reporter = Reporter::new(job.name.clone(), warn);
+        Ok(Self { client, job, once, progress, reporter, window: 0..0, registered_at: None, due: None })
     }
 
     /// Waits until the job can start. Make one try with the result, and then call this again.
@@ -183,6 +172,13 @@ impl Scheduler {
         is_due
     }
 
+    /// Notes why the last try has failed. That is recorded if tries keep failing before they can record it themselves.
+    pub fn note_failure(&mut self, reason: String) {
+        if let Some(due) = &mut self.due {
+            due.failure = Some(reason);
+        }
+    }
+
     fn now(&self) -> u64 {
         self.client.clock().wall_micros()
     }
@@ -204,21 +200,32 @@ impl Scheduler {
             if !self.window.contains(&now) {
                 self.window = self.job.firings.around(now);
             }
+            let next_at = self.window.end;
+            let needs_registering =
+                self.registered_at.is_none_or(|at| now.abs_diff(at) >= micros(REGISTER_EVERY));
             if self.take_up_if_on_time() {
+                // A job that is always due is never idle. The standby reports a failure.
+                if needs_registering
+                    && self.standby().is_some()
+                    && Box::pin(catch_up::register(&self.client, &self.job)).await.is_ok()
+                {
+                    self.registered_at = Some(now);
+                }
                 return Ok(self.due_now());
             }
-            let next_at = self.window.end;
-            let generation = catch_up::generation(&self.job, now);
             // A store that hangs must not delay the next firing of a job that runs without it.
-            let settled = match select(pin!(self.settle(generation)), pin!(self.await_time(next_at))).await {
-                Either::Left((settled, _)) => Some(settled),
-                Either::Right((reached, _)) => reached.map(|()| None)?,
-            };
+            let settled =
+                match select(pin!(self.settle(needs_registering)), pin!(self.await_time(next_at))).await {
+                    Either::Left((settled, _)) => Some(settled),
+                    Either::Right((reached, _)) => reached.map(|()| None)?,
+                };
             match settled {
                 None => continue,
                 Some(Ok(Verdict::Pursue)) => return Ok(self.due_now()),
                 Some(Ok(Verdict::Ignore | Verdict::Missed)) => {
-                    self.registered = Some(generation);
+                    if needs_registering {
+                        self.registered_at = Some(now);
+                    }
                     self.sleep_towards(next_at, MAX_SLEEP).await?;
                 }
                 Some(Err(error)) => {
@@ -263,15 +270,15 @@ impl Scheduler {
             let firings = &self.job.firings;
             self.reporter.warn(format_args!(
                 "was delayed past its next firing, so this scheduler skips from {} to {}",
-                firings.format(missed),
-                firings.format(at)
+                firings.describe(missed),
+                firings.describe(at)
             ));
         }
         true
     }
 
     /// Does what needs the store while the job is idle: judges a late firing, and registers the schedule.
-    async fn settle(&self, generation: u64) -> Result<Verdict> {
+    async fn settle(&self, needs_registering: bool) -> Result<Verdict> {
         let at = self.window.start;
         let is_judged = self.progress.position().last.is_some_and(|last| last >= at);
         let mut verdict = Verdict::Ignore;
@@ -285,12 +292,12 @@ impl Scheduler {
             position.is_open = verdict == Verdict::Pursue;
         }
         if verdict == Verdict::Missed {
-            let time = self.job.firings.format(at);
+            let time = self.job.firings.describe(at);
             self.reporter
                 .warn(format_args!("has missed its firing at {time}; a longer catch-up would run it"));
         }
-        if verdict != Verdict::Pursue && self.registered != Some(generation) {
-            Box::pin(catch_up::register(&self.client, &self.job, generation)).await?;
+        if verdict != Verdict::Pursue && needs_registering {
+            Box::pin(catch_up::register(&self.client, &self.job)).await?;
         }
         Ok(verdict)
     }
@@ -317,7 +324,7 @@ impl Scheduler {
         let since = self.client.clock().now();
         let until_next = Duration::from_micros(self.window.end.saturating_sub(self.now()));
         let standby = self.standby().map(|limit| limit.min(until_next).max(MIN_WAIT));
-        self.reporter.has_reported_error.store(false, Ordering::Relaxed);
+        self.reporter.reset();
         Box::new(Due {
             firing: Firing::new(self.window.start, &self.once, standby.unwrap_or_default()),
             next_at: self.window.end,
@@ -327,6 +334,8 @@ impl Scheduler {
             has_tried: false,
             tried_after: None,
             setbacks: 0,
+            failure: None,
+            failed_starts: 0,
         })
     }
 
@@ -338,26 +347,59 @@ impl Scheduler {
             if due.has_tried && (due.firing.is_last || clock.now() >= due.ends) {
                 return Ok(None);
             }
-            let is_fruitless = match self.look(due).await? {
-                Look::Over => return Ok(None),
-                Look::Failed => true,
-                // A try that fails before it stores its attempt, as for a wrong option, would fail again at once.
-                Look::Ready => due.tried_after == Some(due.watcher.newest_token()),
-            };
-            if is_fruitless {
-                self.sleep(backoff(due.setbacks).min(due.ends.since(clock.now()))).await?;
-            }
+            let look = self.look(due).await?;
             let Some(due) = self.due.as_deref_mut() else { return Ok(None) };
-            if is_fruitless {
-                due.setbacks += 1;
-                due.tried_after = None;
-                continue;
+            // A try that fails before it stores its attempt, as for a wrong option, would fail again at once.
+            let is_fruitless = due.tried_after.take() == Some(due.watcher.newest_token());
+            let failure = due.failure.take();
+            match look {
+                Look::Over => return Ok(None),
+                Look::Forgotten => {
+                    self.due = Some(self.due_now());
+                    continue;
+                }
+                Look::Ready if !is_fruitless => {}
+                Look::Ready | Look::Failed => {
+                    Box::pin(self.back_off(failure.filter(|_| look == Look::Ready))).await?;
+                    continue;
+                }
             }
             due.has_tried = true;
             due.tried_after = Some(due.watcher.newest_token());
             due.firing.is_last |= clock.now() >= due.ends;
             return Ok(Some(due.firing.clone()));
         }
+    }
+
+    /// Delays the next look. `failure` is that of a try that has stored no attempt.
+    async fn back_off(&mut self, failure: Option<String>) -> Result<()> {
+        let Some(due) = self.due.as_deref_mut() else { return Ok(()) };
+        let delay = backoff(due.setbacks).min(due.ends.since(self.client.clock().now()));
+        due.setbacks += 1;
+        due.failed_starts += u32::from(failure.is_some());
+        if failure.is_some() && due.failed_starts == FAILED_STARTS_TO_RECORD {
+            let text =
+                RecordText { outcome: Some("failed".to_owned()), error: failure, ..RecordText::default() };
+            self.reporter.record(&self.client, &due.watcher, RecordKind::Run, text).await;
+        }
+        self.sleep(delay).await
+    }
+
+    /// Watches a firing that has no attempt left, because `leasehold forget` makes it due again.
+    async fn await_forget(&self, due: &Due) -> Result<Look> {
+        let clock = self.client.clock();
+        let mut was_exhausted = false;
+        while clock.now() < due.ends && self.now() < due.next_at {
+            match self.watcher(self.standby()).standing(&self.client).await {
+                Ok(Standing::Exhausted) => was_exhausted = true,
+                Ok(Standing::Attempted | Standing::Untouched) if was_exhausted => return Ok(Look::Forgotten),
+                Ok(Standing::Attempted | Standing::Untouched | Standing::Settled) => break,
+                // The next look may succeed.
+                Err(_) => {}
+            }
+            self.sleep(jitter(FORGET_INTERVAL).min(due.ends.since(clock.now()))).await?;
+        }
+        Ok(Look::Over)
     }
 
     async fn look(&self, due: &Due) -> Result<Look> {
@@ -375,7 +417,11 @@ impl Scheduler {
             Ok(None) => Ok(Look::Ready),
             Ok(Some(refusal)) => {
                 Box::pin(self.report(due, &refusal)).await;
-                Ok(Look::Over)
+                if matches!(refusal, Refusal::GaveUp(_)) {
+                    Box::pin(self.await_forget(due)).await
+                } else {
+                    Ok(Look::Over)
+                }
             }
             Err(error) => {
                 // The error of a closed client is not reported: the sleep returns it.
@@ -384,7 +430,7 @@ impl Scheduler {
                     self.reporter.error(&error);
                     return Ok(Look::Failed);
                 }
-                let time = self.job.firings.format(due.firing.at());
+                let time = self.job.firings.describe(due.firing.at());
                 self.reporter.warn(format_args!("may have missed its firing at {time}: {error}"));
                 Ok(Look::Over)
             }
@@ -410,20 +456,17 @@ impl Scheduler {
             reason: Some(reason.to_owned()),
             ..RecordText::default()
         };
-        match watcher.record(&self.client, self.client.owner(), RecordKind::Skip, text).await {
-            Ok(None) | Err(Error::Unsupported(_)) => {}
-            Ok(Some(overdue)) => self.reporter.warn(overdue),
-            Err(error) => {
-                self.reporter.warn(format_args!("may have a skip missing from its history: {error}"))
-            }
-        }
+        self.reporter.record(&self.client, watcher, RecordKind::Skip, text).await;
     }
 }
 
 /// The result of standing by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Look {
     Ready,
     Failed,
+    /// An operator has cleared the attempts.
+    Forgotten,
     Over,
 }
 

@@ -109,6 +109,22 @@ async fn retries_bind_a_restarted_scheduler_and_a_failure_does_not_end_the_sched
 }
 
 #[tokio::test]
+async fn forgetting_a_failed_firing_runs_it_again() {
+    let fleet = Fleet::new().await;
+    let jobs = [fleet.hourly("a")];
+    let forget = async {
+        fleet.sim.sleep(40 * MINUTE).await;
+        jobs[0].forget().await.unwrap();
+        pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        starts = fleet.run(&jobs, 42 * MINUTE, async |_| Err("down")) => assert_eq!(starts, [(60, 1), (60, 1)]),
+        () = forget => unreachable!(),
+    }
+}
+
+#[tokio::test]
 async fn a_long_run_is_followed_by_the_latest_firing() {
     let fleet = Fleet::new().await;
     let jobs = ["a", "b"].map(|host| fleet.hourly(host).ttl(10 * MINUTE));

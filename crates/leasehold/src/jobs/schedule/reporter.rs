@@ -1,0 +1,56 @@
+//! What a scheduler logs and records by itself, apart from its runs.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use leasehold_core::{Error, LockName, RecordKind};
+
+use crate::client::Leasehold;
+use crate::history::RecordText;
+use crate::jobs::Attempt;
+
+/// Clones share their state.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    name: LockName,
+    warn: Arc<dyn Fn(&str) + Send + Sync>,
+    has_reported_error: Arc<AtomicBool>,
+}
+
+impl Reporter {
+    pub(super) fn new(name: LockName, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { name, warn: Arc::new(warn), has_reported_error: Arc::default() }
+    }
+
+    /// Logs a sentence whose subject is the job's name.
+    pub(super) fn warn(&self, text: impl fmt::Display) {
+        (self.warn)(&format!("{} {text}", self.name));
+    }
+
+    /// Logs the first failure of the store since the last [`reset`](Self::reset).
+    pub(super) fn error(&self, error: &Error) {
+        if !self.has_reported_error.swap(true, Ordering::Relaxed) {
+            self.warn(format_args!("cannot use the store, and keeps trying: {error}"));
+        }
+    }
+
+    pub(super) fn reset(&self) {
+        self.has_reported_error.store(false, Ordering::Relaxed);
+    }
+
+    /// Writes a record for the firing of `watcher`, and warns if the job is overdue.
+    pub(super) async fn record(
+        &self,
+        client: &Leasehold,
+        watcher: &Attempt,
+        kind: RecordKind,
+        text: RecordText,
+    ) {
+        match watcher.record(client, client.owner(), kind, text).await {
+            Ok(None) | Err(Error::Unsupported(_)) => {}
+            Ok(Some(overdue)) => self.warn(overdue),
+            Err(error) => self.warn(format_args!("may have a record missing from its history: {error}")),
+        }
+    }
+}
