@@ -2,6 +2,8 @@ package io.leasehold;
 
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
 
 /**
  * Work that one caller does for a key, and whose result every caller gets. It is immutable.
@@ -161,6 +163,36 @@ public final class IdempotentCall {
         Arguments.required(codec, "codec");
         Arguments.required(work, "work");
         return Runner.async(this::begin, reply -> valueOf(reply, codec, work));
+    }
+
+    /**
+     * Like {@link #runAsync(Work)}, on an executor, whose thread also waits. This thread submits the task, so an
+     * executor that copies context, such as the MDC, gets the caller's.
+     *
+     * @param work the work
+     * @param executor runs the wait and the work
+     * @return a future of what {@code run} returns or throws
+     * @throws RejectedExecutionException if the executor refuses the task; the key stays as it was
+     */
+    public CompletableFuture<String> runAsync(Work<String, ? extends Exception> work, Executor executor) {
+        Arguments.required(work, "work");
+        return Runner.submit(executor, () -> run(work));
+    }
+
+    /**
+     * Like {@link #runAsync(Work, Executor)}, for a result of any type.
+     *
+     * @param <T> the type of the result
+     * @param codec converts the result
+     * @param work the work
+     * @param executor runs the wait and the work
+     * @return a future of what {@code run} returns or throws
+     */
+    public <T> CompletableFuture<T> runAsync(
+            JsonCodec<T> codec, Work<? extends T, ? extends Exception> work, Executor executor) {
+        Arguments.required(codec, "codec");
+        Arguments.required(work, "work");
+        return Runner.submit(executor, () -> run(codec, work));
     }
 
     /**

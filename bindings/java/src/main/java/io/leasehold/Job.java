@@ -7,6 +7,8 @@ import java.time.ZoneId;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -296,6 +298,22 @@ public final class Job {
         Arguments.required(work, "work");
         CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
         return Runner.async(future, spec::begin, reply -> runIfBegun(reply, work, future::isDone));
+    }
+
+    /**
+     * Like {@link #runAsync(Work)}, on an executor, whose thread also waits and stands by. This thread submits the
+     * task, so an executor that copies context, such as the MDC, gets the caller's.
+     *
+     * @param <T> the type of the job's result
+     * @param work the work
+     * @param executor runs the wait and the work
+     * @return a future of what {@link #run} returns or throws
+     * @throws RejectedExecutionException if the executor refuses the task; no run begins
+     */
+    public <T> CompletableFuture<JobResult<T>> runAsync(Work<T, ? extends Exception> work, Executor executor) {
+        Arguments.required(work, "work");
+        CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
+        return Runner.submit(future, executor, () -> runIfBegun(spec.begin().await(), work, future::isDone));
     }
 
     /**

@@ -5,6 +5,8 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.function.Consumer;
 import java.util.function.Function;
 
@@ -185,6 +187,38 @@ public final class LeaseLock {
      */
     public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work) {
         return runLater(Arguments.duration(wait, "wait"), work);
+    }
+
+    /**
+     * Like {@link #runAsync(Duration, Work, Executor)}, and waits for the lock without a limit.
+     *
+     * @param <T> the type of the work's result
+     * @param work the work
+     * @param executor runs the wait and the work
+     * @return a future of what {@link #run(Work)} returns or throws
+     */
+    public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
+        Arguments.required(work, "work");
+        return Runner.submit(executor, () -> run(work));
+    }
+
+    /**
+     * Calls {@link #run(Duration, Work)} on an executor, whose thread both waits for the lock and does the work. This
+     * thread submits the task, so an executor that copies context, such as the MDC, gets the caller's. Cancelling the
+     * future, or ending it with {@code orTimeout}, ends the wait or interrupts the work. The lock is held until the
+     * work has stopped.
+     *
+     * @param <T> the type of the work's result
+     * @param wait the longest wait, from when the executor starts the task
+     * @param work the work
+     * @param executor runs the wait and the work
+     * @return a future of what {@link #run(Duration, Work)} returns or throws
+     * @throws RejectedExecutionException if the executor refuses the task; no lock is taken
+     */
+    public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work, Executor executor) {
+        Arguments.duration(wait, "wait");
+        Arguments.required(work, "work");
+        return Runner.submit(executor, () -> run(wait, work));
     }
 
     /**

@@ -1,10 +1,12 @@
 package io.leasehold;
 
 import java.util.Arrays;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
@@ -47,12 +49,43 @@ final class Runner {
         return future;
     }
 
+    /**
+     * Gives a blocking call to an executor. That happens on the caller's thread and before the wait, because an
+     * executor copies context such as the MDC from the thread that submits, and a task in its queue must hold no lock.
+     * Completing the future from outside drops the call, or interrupts it.
+     */
+    static <T> CompletableFuture<T> submit(Executor executor, Callable<T> call) {
+        return submit(new CompletableFuture<>(), executor, call);
+    }
+
+    /** Like the other {@code submit}, for a call that needs to know its future. */
+    static <T> CompletableFuture<T> submit(CompletableFuture<T> future, Executor executor, Callable<T> call) {
+        Arguments.required(executor, "executor").execute(() -> {
+            boolean wasInterrupted = Thread.currentThread().isInterrupted();
+            FutureTask<T> task = taskOf(future, call);
+            task.run();
+            // Not every executor keeps the interrupt of a cancelled task from its next one.
+            if (task.isCancelled() && !wasInterrupted) {
+                Thread.interrupted();
+            }
+        });
+        return future;
+    }
+
     private static <T> void run(CompletableFuture<T> future, Body<T> body, Reply reply) {
         AtomicBoolean hasStarted = new AtomicBoolean();
-        FutureTask<T> task = new FutureTask<>(() -> {
+        taskOf(future, () -> {
             hasStarted.set(true);
             return body.run(reply);
-        }) {
+        }).run();
+        if (!hasStarted.get()) {
+            Lease.discardUnread(reply);
+        }
+    }
+
+    /** Returns a task that completes the future, and is cancelled if other code does that first. */
+    private static <T> FutureTask<T> taskOf(CompletableFuture<T> future, Callable<T> call) {
+        FutureTask<T> task = new FutureTask<>(call) {
             @Override
             protected void set(T result) {
                 super.set(result);
@@ -66,10 +99,7 @@ final class Runner {
             }
         };
         future.whenComplete((result, error) -> task.cancel(true));
-        task.run();
-        if (!hasStarted.get()) {
-            Lease.discardUnread(reply);
-        }
+        return task;
     }
 
     /**

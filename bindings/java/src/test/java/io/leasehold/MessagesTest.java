@@ -39,6 +39,19 @@ class MessagesTest extends WithClients {
     }
 
     @Test
+    void aStackTraceHasTheHint() {
+        Job misspelt = client.job("a").period("dayly");
+        List<Map.Entry<String, Executable>> calls = List.of(
+                Map.entry("known: sqlite:", () -> Leasehold.connect("amqp://127.0.0.1:1")),
+                Map.entry("did you mean daily?", () -> misspelt.run(run -> null)),
+                Map.entry("did you mean daily?", () -> misspelt.schedule(run -> null)),
+                Map.entry("did you mean daily?", () -> misspelt.runAsync(run -> null).join()),
+                Map.entry("did you mean daily?", () -> misspelt.runAsync(run -> null, Runnable::run).get()));
+        calls.forEach(call ->
+                assertThat(assertThrows(Exception.class, call.getValue())).hasStackTraceContaining(call.getKey()));
+    }
+
+    @Test
     void aTimeoutNamesTheHolder() throws Exception {
         try (Lease held = client.lock("a").note("nightly").acquire()) {
             for (LeaseLock lock : List.of(client.lock("a"), other.lock("a"), other.lockAll("a", "b"))) {
