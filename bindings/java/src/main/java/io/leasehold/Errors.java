@@ -17,8 +17,11 @@ final class Errors {
         return switch (kind) {
             case "busy" -> new BusyException(basics, reply);
             case "timed_out" -> new TimedOutException(basics, reply);
-            case "lost" -> new LeaseLostException(
-                    basics, LeaseLostException.Reason.valueOf(reply.text().toUpperCase(Locale.ROOT)));
+            case "lost" -> {
+                Logs.flushIfExiting();
+                yield new LeaseLostException(
+                        basics, LeaseLostException.Reason.valueOf(reply.text().toUpperCase(Locale.ROOT)));
+            }
             case "store" -> new StoreException(basics, reply.flag(), reply.flag());
             case "unsupported" -> new UnsupportedException(basics);
             case "fingerprint" -> new FingerprintMismatchException(basics);

@@ -91,7 +91,7 @@ public final class JobRun {
         Request request = new Request().text(failure == null ? null : wellFormed(failure))
                 .duration(cooldown == null ? lease.deferredCooldown() : cooldown).flag(isStopped);
         try {
-            lease.handOff(Native::endJob, request).awaitUninterruptibly();
+            lease.awaitEnd(lease.handOff(Native::endJob, request));
         } finally {
             Logs.flush();
         }

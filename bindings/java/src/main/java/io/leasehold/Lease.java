@@ -171,7 +171,7 @@ public final class Lease implements AutoCloseable {
      */
     public void releaseWithCooldown(Duration cooldown) {
         if (!defers(Arguments.duration(cooldown, "cooldown"))) {
-            startRelease(cooldown).awaitUninterruptibly();
+            awaitEnd(startRelease(cooldown));
         }
     }
 
@@ -246,6 +246,16 @@ public final class Lease implements AutoCloseable {
         isReleaseDeferred = false;
         stopWatching();
         return new Call(function, handle, request);
+    }
+
+    /** Waits for a call that releases the lease. */
+    void awaitEnd(Call release) {
+        try {
+            release.awaitUninterruptibly();
+        } catch (LeaseLostException lost) {
+            Logs.lostIfExiting(this, lost);
+            throw lost;
+        }
     }
 
     private void stopWatching() {

@@ -8,7 +8,7 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /** Passes the engine's log events to the logger {@code io.leasehold}. */
 final class Logs {
-    static final Logger LOGGER = System.getLogger("io.leasehold");
+    static final Logger LOGGER = new ExitSafeLogger("io.leasehold");
 
     /** The engine's numbers for the levels. */
     private static final long DEBUG = 10;
@@ -42,6 +42,23 @@ final class Logs {
             }
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Logs the pending events if the JVM is exiting, since it halts as soon as its hooks end. */
+    static void flushIfExiting() {
+        if (Stops.isJvmExiting()) {
+            flush();
+        }
+    }
+
+    /**
+     * Logs a loss that the end of a lease reports, if the JVM is exiting. The engine has no event for a loss that only
+     * the release finds, and the application's logger may no longer print the exception.
+     */
+    static void lostIfExiting(Lease lease, LeaseLostException lost) {
+        if (lost.reason() != LeaseLostException.Reason.RELEASED && Stops.isJvmExiting()) {
+            warn(lease.name() + " was lost before its release: " + lost.getMessage());
         }
     }
 

@@ -51,6 +51,11 @@ public final class ShedLockRun {
         return client.urlPrefix();
     }
 
+    /** {@return the provider's logger} */
+    public static System.Logger logger() {
+        return new ExitSafeLogger("io.leasehold.shedlock");
+    }
+
     /**
      * Renews the lease now.
      *

@@ -12,7 +12,7 @@ import net.javacrumbs.shedlock.support.LockException;
 
 /** One run of a job: its lease and its limits, from {@code lock} through each {@code extend} to {@code unlock}. */
 final class Run {
-    private static final Logger LOGGER = System.getLogger("io.leasehold.shedlock");
+    private static final Logger LOGGER = ShedLockRun.logger();
     private static final Cleaner CLEANER = Cleaner.create();
 
     private final ShedLockRun job;
