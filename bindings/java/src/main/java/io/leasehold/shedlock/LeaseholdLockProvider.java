@@ -53,10 +53,12 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         client = builder.client;
         ttl = builder.ttl;
         respectPauses = builder.respectPauses;
-        RedisKeys.check(client);
+        if (!builder.noOldProvider) {
+            RedisKeys.check(client);
+        }
         if (client.sharesShedLockTable()) {
             SharedTable.checkNamespace(client.namespace());
-            if (!builder.jdbcNodesUseDbTime) {
+            if (!builder.jdbcNodesUseDbTime && !builder.noOldProvider) {
                 SharedTable.checkZone(ZoneId.systemDefault());
             }
             columnsUnchecked = !SharedTable.isUtc(ZoneId.systemDefault());
@@ -142,6 +144,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         private Duration ttl = DEFAULT_TTL;
         private Optional<Boolean> respectPauses = Optional.empty();
         private boolean jdbcNodesUseDbTime;
+        private boolean noOldProvider;
 
         private Builder(Leasehold client) {
             this.client = Objects.requireNonNull(client, "client");
@@ -182,6 +185,17 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
          */
         public Builder jdbcNodesUseDbTime() {
             jdbcNodesUseDbTime = true;
+            return this;
+        }
+
+        /**
+         * Confirms that no node has one of ShedLock's own providers. This ends the warning about the keys of ShedLock's
+         * Redis provider, and includes {@link #jdbcNodesUseDbTime()}. It changes no key.
+         *
+         * @return this builder
+         */
+        public Builder noOldProvider() {
+            noOldProvider = true;
             return this;
         }
 

@@ -17,11 +17,11 @@ final class RedisKeys {
         Optional<String> prefix = ShedLockRun.keyPrefix(client);
         String start = prefix.orElse("lock:") + (client.namespace().isEmpty() ? "" : client.namespace() + ":");
         if (prefix.isEmpty() || start.startsWith("job-lock") && !start.matches("job-lock:[^:]+:")) {
-            System.getLogger("io.leasehold.shedlock").log(Level.WARNING, "jobs lock the Redis key " + start
+            ShedLockRun.logger().log(Level.WARNING, "jobs lock the Redis key " + start
                     + "NAME, and ShedLock's Redis provider locks job-lock:default:NAME. While any node has that"
                     + " provider, both run each job: put prefix=job-lock:default: in the store's URL, and use no"
-                    + " namespace."
-                    + (prefix.isEmpty() ? " If none has it, prefix=lock: keeps the keys and ends this warning." : ""));
+                    + " namespace. If none has it, end this warning with noOldProvider() on the provider's builder, or"
+                    + " with leasehold.shedlock.no-old-provider=true in the Spring Boot starter.");
         }
     }
 }
