@@ -23,6 +23,8 @@
     <!-- Spring Boot 3 manages no version of it. -->
     <jackson-3.version>3.1.8</jackson-3.version>
     <shedlock.version>7.10.1</shedlock.version>
+    <redisson.version>4.8.0</redisson.version>
+    <redisson.module>redisson-spring-data-41</redisson.module>
     <cargo.target>${project.basedir}/../../target</cargo.target>
   </properties>
 
@@ -87,6 +89,16 @@
     <dependency>
       <groupId>org.springframework.integration</groupId>
       <artifactId>spring-integration-core</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.projectreactor</groupId>
+      <artifactId>reactor-core</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-test</artifactId>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -192,6 +204,11 @@
           <scope>test</scope>
         </dependency>
         <dependency>
+          <groupId>org.jetbrains.kotlin</groupId>
+          <artifactId>kotlin-stdlib</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
           <groupId>org.mockito</groupId>
           <artifactId>mockito-core</artifactId>
           <scope>test</scope>
@@ -199,6 +216,24 @@
         <dependency>
           <groupId>redis.clients</groupId>
           <artifactId>jedis</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.redisson</groupId>
+          <artifactId>redisson</artifactId>
+          <version>${redisson.version}</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.redisson</groupId>
+          <artifactId>${redisson.module}</artifactId>
+          <version>${redisson.version}</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>com.alibaba</groupId>
+          <artifactId>druid</artifactId>
+          <version>1.2.27</version>
           <scope>test</scope>
         </dependency>
         <dependency>
@@ -261,6 +296,8 @@
       <id>boot-3</id>
       <properties>
         <spring-boot.version>${spring-boot-3.version}</spring-boot.version>
+        <redisson.version>3.52.0</redisson.version>
+        <redisson.module>redisson-spring-data-35</redisson.module>
         <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
       </properties>
     </profile>

@@ -55,7 +55,7 @@ final class ClientFactory {
         switch (store.toLowerCase(Locale.ROOT).replace("-", "")) {
             case "datasource":
                 require("datasource", "org.springframework.jdbc.datasource.AbstractDataSource", "spring-jdbc");
-                return DataSourceSettings.read(beans);
+                return DataSourceSettings.read(beans, properties);
             case "redis":
                 require("redis", "org.springframework.data.redis.connection.RedisNode", "spring-data-redis");
                 return RedisSettings.read(beans, environment, properties);

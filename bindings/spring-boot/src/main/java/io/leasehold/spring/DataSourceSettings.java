@@ -2,9 +2,12 @@ package io.leasehold.spring;
 
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.TreeMap;
+import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
@@ -12,15 +15,18 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.jdbc.datasource.AbstractDriverBasedDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.StringUtils;
 
 /** Reads the settings from the {@code DataSource} bean, which has those of properties, connection details and code. */
 final class DataSourceSettings {
     private static final Pattern DRIVER = Pattern.compile("jdbc:([\\w-]+):.*", Pattern.DOTALL);
+    private static final String DRUID = "com.alibaba.druid.pool.DruidDataSource";
+    private static final String DRUID_CONFIG_FILTER = "com.alibaba.druid.filter.config.ConfigFilter";
 
     private DataSourceSettings() {
     }
 
-    static StoreSettings read(BeanFactory beans) {
+    static StoreSettings read(BeanFactory beans, LeaseholdProperties properties) {
         DataSource source = beans.getBeanProvider(DataSource.class).getIfUnique();
         if (source == null) {
             throw refusal("the application has no DataSource, or several and none is primary");
@@ -33,6 +39,11 @@ final class DataSourceSettings {
                     && source.isWrapperFor(HikariDataSource.class)) {
                 return ofPool(source.unwrap(HikariDataSource.class));
             }
+            ClassLoader loader = DataSourceSettings.class.getClassLoader();
+            Class<?> druid = ClassUtils.isPresent(DRUID, loader) ? ClassUtils.resolveClassName(DRUID, loader) : null;
+            if (druid != null && source.isWrapperFor(druid)) {
+                return ofDruid(new Reflected(source.unwrap(druid)), properties);
+            }
             if (source.isWrapperFor(AbstractDriverBasedDataSource.class)) {
                 AbstractDriverBasedDataSource plain = source.unwrap(AbstractDriverBasedDataSource.class);
                 return of(plain.getUrl(), options(plain.getConnectionProperties(), plain.getUsername(),
@@ -41,18 +52,45 @@ final class DataSourceSettings {
         } catch (SQLException error) {
             throw refusal("the DataSource does not tell what it wraps");
         }
-        throw refusal("the settings of a " + source.getClass().getName() + " cannot be read, as HikariCP's can");
+        throw refusal("the settings of a " + source.getClass().getName() + " cannot be read, as those of HikariCP and"
+                + " Druid can");
     }
 
     private static StoreSettings ofPool(HikariDataSource pool) {
         if (pool.getDataSource() != null || pool.getDataSourceClassName() != null) {
             throw refusal("the pool gets its connections from another DataSource, not from a URL");
         }
-        StoreSettings settings = of(pool.getJdbcUrl(),
+        return following(pool::getPassword, of(pool.getJdbcUrl(),
                 options(pool.getDataSourceProperties(), pool.getUsername(), pool.getPassword()),
-                pool.getSchema(), pool.getCatalog());
-        if (settings.password != null && settings.password.equals(pool.getPassword())) {
-            settings.currentPassword = pool::getPassword;
+                pool.getSchema(), pool.getCatalog()));
+    }
+
+    private static StoreSettings ofDruid(Reflected pool, LeaseholdProperties properties) {
+        if (pool.call("getUserCallback") != null && properties.getUsername() == null
+                || pool.call("getPasswordCallback") != null && properties.getPassword() == null) {
+            throw new IllegalStateException("leasehold.store=datasource cannot use a login from Druid's callbacks. Set"
+                    + " leasehold.username and leasehold.password.");
+        }
+        // This filter decrypts the password, and may load the URL, only when the pool starts.
+        if (((List<?>) pool.call("getFilterClassNames")).contains(DRUID_CONFIG_FILTER)) {
+            pool.call("init");
+        }
+        Map<String, String> options = options((Properties) pool.call("getConnectProperties"), null, null);
+        // Druid keeps its own settings among the driver's. Unlike in HikariCP, the pool's login wins over theirs.
+        options.keySet().removeIf(name -> name.startsWith("druid.") || name.startsWith("config."));
+        Supplier<String> password = () -> (String) pool.call("getPassword");
+        Optional.ofNullable((String) pool.call("getUsername")).filter(StringUtils::hasLength)
+                .ifPresent(user -> options.put("user", user));
+        Optional.ofNullable(password.get()).filter(StringUtils::hasLength)
+                .ifPresent(secret -> options.put("password", secret));
+        return following(password,
+                of((String) pool.call("getUrl"), options, null, (String) pool.call("getDefaultCatalog")));
+    }
+
+    /** Follows changes of the pool's password, if that is the one in use. */
+    private static StoreSettings following(Supplier<String> password, StoreSettings settings) {
+        if (settings.password != null && settings.password.equals(password.get())) {
+            settings.currentPassword = password;
         }
         return settings;
     }

@@ -1,7 +1,13 @@
 package io.leasehold.spring;
 
 import java.time.Duration;
+import java.util.List;
+import java.util.stream.Stream;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.core.env.Environment;
 
 /** The {@code leasehold.*} properties. The comments of the fields are their descriptions in an IDE. */
 @ConfigurationProperties("leasehold")
@@ -31,6 +37,24 @@ class LeaseholdProperties {
             throw new IllegalArgumentException("the TTL must be from 100ms to 24h, with a unit, such as 30s.");
         }
         return ttl;
+    }
+
+    /** Warns of each time that has no unit. Spring reads it as milliseconds, where most people mean seconds. */
+    @Autowired
+    void warnOfMissingUnits(Environment environment) {
+        Binder binder = Binder.get(environment);
+        for (String name : List.of("leasehold.timeout", "leasehold.ttl", "leasehold.wait-for")) {
+            String value = binder.bind(name, String.class).orElse("").strip();
+            if (value.matches("\\+?0*[1-9]\\d*")) {
+                LogFactory.getLog(LeaseholdProperties.class).warn(name + "=" + value + " has no unit, so it means "
+                        + value + " milliseconds. Write " + value + "s for seconds, or " + value + "ms to keep it.");
+            }
+        }
+    }
+
+    /** Returns whether one of the URL's options starts with this text. */
+    boolean hasOption(String start) {
+        return options != null && Stream.of(options.split("[?&]")).anyMatch(option -> option.startsWith(start));
     }
 
     private static String text(String value) {
@@ -122,6 +146,8 @@ class LeaseholdProperties {
          * layout=shedlock.
          */
         private boolean jdbcNodesUseDbTime;
+        /** Whether no node has one of ShedLock's own providers. This ends the warning about a move from Redis. */
+        private boolean noOldProvider;
 
         public boolean isRespectPauses() {
             return respectPauses;
@@ -137,6 +163,14 @@ class LeaseholdProperties {
 
         public void setJdbcNodesUseDbTime(boolean value) {
             jdbcNodesUseDbTime = value;
+        }
+
+        public boolean isNoOldProvider() {
+            return noOldProvider;
+        }
+
+        public void setNoOldProvider(boolean value) {
+            noOldProvider = value;
         }
     }
 }

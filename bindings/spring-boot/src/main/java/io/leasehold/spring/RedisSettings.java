@@ -34,6 +34,9 @@ final class RedisSettings {
         if (factory == null) {
             throw refusal("the application has no RedisConnectionFactory, or several and none is primary");
         }
+        if (RedissonSettings.accepts(factory)) {
+            return RedissonSettings.read(factory, properties);
+        }
         StoreSettings settings;
         if (factory instanceof LettuceConnectionFactory lettuce) {
             settings = ofLettuce(lettuce, properties);
@@ -42,11 +45,14 @@ final class RedisSettings {
                     : jedis.isRedisClusterAware() ? jedis.getClusterConfiguration()
                     : jedis.getStandaloneConfiguration(), jedis.isUseSsl());
         } else {
-            throw refusal("the settings of a " + factory.getClass().getName() + " cannot be read");
+            throw refusal("the settings of a " + factory.getClass().getName() + " cannot be read, as those of Lettuce,"
+                    + " Jedis and Redisson can");
         }
         SslBundle bundle = settings.url.startsWith("rediss") ? bundle(beans, environment) : null;
         if (bundle != null) {
-            trust(settings, bundle, properties.getOptions() == null ? "" : properties.getOptions());
+            checkTls("the SSL bundle", bundle.getStores().getKeyStore() != null, bundle.getOptions().getCiphers(),
+                    bundle.getOptions().getEnabledProtocols(), properties);
+            settings.trustStore = bundle.getStores().getTrustStore();
         }
         return settings;
     }
@@ -69,7 +75,7 @@ final class RedisSettings {
         return settings;
     }
 
-    private static StoreSettings of(RedisConfiguration configuration, boolean isTls) {
+    static StoreSettings of(RedisConfiguration configuration, boolean isTls) {
         String scheme = isTls ? "rediss" : "redis";
         StoreSettings settings;
         if (configuration instanceof RedisStandaloneConfiguration server) {
@@ -112,16 +118,16 @@ final class RedisSettings {
         return StringUtils.hasText(name) ? beans.getBean(SslBundles.class).getBundle(name) : null;
     }
 
-    private static void trust(StoreSettings settings, SslBundle bundle, String options) {
-        if (bundle.getStores().getKeyStore() != null && !options.matches("(.*&)?cert=.*")) {
-            throw new IllegalStateException("leasehold.store=redis cannot use the client certificate of an SSL bundle."
-                    + " Name its PEM files with leasehold.options=cert=FILE&key=FILE.");
+    /** Refuses the TLS settings that Leasehold cannot take over from {@code source}. */
+    static void checkTls(
+            String source, boolean hasKey, String[] ciphers, String[] protocols, LeaseholdProperties properties) {
+        if (hasKey && !properties.hasOption("cert=")) {
+            throw new IllegalStateException("leasehold.store=redis cannot use the client certificate of " + source
+                    + ". Name its PEM files with leasehold.options=cert=FILE&key=FILE.");
         }
-        String[] protocols = bundle.getOptions().getEnabledProtocols();
-        if (bundle.getOptions().getCiphers() != null || protocols != null && !List.of(protocols).contains("TLSv1.2")) {
-            throw refusal("the SSL bundle restricts ciphers or protocols, which Leasehold cannot do");
+        if (ciphers != null || protocols != null && !List.of(protocols).contains("TLSv1.2")) {
+            throw refusal(source + " restricts ciphers or protocols, which Leasehold cannot do");
         }
-        settings.trustStore = bundle.getStores().getTrustStore();
     }
 
     private static String addresses(Collection<RedisNode> nodes) {
@@ -137,7 +143,7 @@ final class RedisSettings {
         return password.map(String::new).orElse("");
     }
 
-    private static IllegalStateException refusal(String reason) {
+    static IllegalStateException refusal(String reason) {
         return StoreSettings.refusal("redis", reason);
     }
 }

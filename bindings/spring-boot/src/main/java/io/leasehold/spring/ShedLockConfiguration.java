@@ -18,7 +18,13 @@ final class ShedLockConfiguration {
     LeaseholdLockProvider leaseholdLockProvider(Leasehold client, LeaseholdProperties properties) {
         LeaseholdLockProvider.Builder builder = LeaseholdLockProvider.builder(client).ttl(properties.getTtl())
                 .respectPauses(properties.getShedlock().isRespectPauses());
-        return (properties.getShedlock().isJdbcNodesUseDbTime() ? builder.jdbcNodesUseDbTime() : builder).build();
+        if (properties.getShedlock().isJdbcNodesUseDbTime()) {
+            builder.jdbcNodesUseDbTime();
+        }
+        if (properties.getShedlock().isNoOldProvider()) {
+            builder.noOldProvider();
+        }
+        return builder.build();
     }
 
     @Bean

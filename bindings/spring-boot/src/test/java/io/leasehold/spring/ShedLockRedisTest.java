@@ -84,6 +84,17 @@ class ShedLockRedisTest extends WithContext {
         }
     }
 
+    @Test
+    void aPropertySaysThatThereIsNoOldProvider() throws Exception {
+        try (RedisServer redis = new RedisServer(directory); Warnings warnings = new Warnings()) {
+            assertThat(failureOf(on(redis))).isEmpty();
+            String property = "leasehold.shedlock.no-old-provider=true";
+            assertThat(warnings.take()).contains(property);
+            StoreTest.assertShares(on(redis).withPropertyValues(property), redis.url());
+            assertThat(warnings.take()).isEmpty();
+        }
+    }
+
     /** What the provider logs. */
     private static final class Warnings extends Handler implements AutoCloseable {
         private final Logger logger = Logger.getLogger("io.leasehold.shedlock");

@@ -2,12 +2,17 @@ package io.leasehold.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import com.alibaba.druid.filter.config.ConfigFilter;
+import com.alibaba.druid.filter.config.ConfigTools;
+import com.alibaba.druid.pool.DruidDataSource;
+import com.alibaba.druid.util.DruidPasswordCallback;
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Environment;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -109,6 +114,57 @@ class StoreTest extends WithContext {
         assertShares(withDataSource(store).withPropertyValues("spring.datasource.url=" + jdbcUrl(store) + "?user="
                 + login[0] + "&password=" + login[1]), store.toString());
         assertThat(output).doesNotContain(store.getUserInfo());
+    }
+
+    @ParameterizedTest
+    @MethodSource("databases")
+    @SuppressWarnings("deprecation") // Druid still has the filter, and many applications use it.
+    void aDruidPoolIsTheStore(URI store) throws Exception {
+        String[] login = store.getUserInfo().split(":", 2);
+        assertShares(withDruid(store, pool -> pool.setConnectionProperties(
+                "druid.stat.mergeSql=true;tcpKeepAlive=true;password=overridden")), store.toString());
+
+        String[] keys = ConfigTools.genKeyPair(1024);
+        String encrypted = ConfigTools.encrypt(keys[0], login[1]);
+        assertShares(withDruid(store, pool -> {
+            pool.setProxyFilters(List.of(new ConfigFilter()));
+            pool.setConnectionProperties("config.decrypt=true;config.decrypt.key=" + keys[1]);
+            pool.setPassword(encrypted);
+        }), store.toString());
+
+        ApplicationContextRunner asking =
+                withDruid(store, pool -> pool.setPasswordCallback(new DruidPasswordCallback()));
+        assertThat(failureOf(asking)).contains("Druid's callbacks");
+        assertShares(asking.withPropertyValues("leasehold.password=" + login[1]), store.toString());
+    }
+
+    private static ApplicationContextRunner withDruid(URI store, Consumer<DruidDataSource> change) {
+        return withDataSource().withBean(DataSource.class, () -> {
+            DruidDataSource pool = new DruidDataSource();
+            pool.setUrl(jdbcUrl(store));
+            pool.setUsername(store.getUserInfo().split(":", 2)[0]);
+            pool.setPassword(store.getUserInfo().split(":", 2)[1]);
+            change.accept(pool);
+            return pool;
+        });
+    }
+
+    @Test
+    void aTimeWithoutAUnitGivesAWarning(CapturedOutput output) {
+        assertThat(failureOf(application().withPropertyValues(
+                "leasehold.timeout=5s", "leasehold.ttl=PT1M", "leasehold.wait-for=0"))).isEmpty();
+        assertThat(output).doesNotContain("has no unit");
+        unconfigured().withBean(Leasehold.class, () -> client)
+                .withPropertyValues("leasehold.timeout=5", "leasehold.ttl=300", "leasehold.waitFor=10")
+                .run(context -> assertThat(context.getBean(LeaseholdProperties.class).getTimeout()).hasMillis(5));
+        assertThat(output).contains("leasehold.timeout=5 has no unit, so it means 5 milliseconds. Write 5s",
+                "leasehold.ttl=300 has no unit", "leasehold.wait-for=10 has no unit");
+    }
+
+    @Test
+    void aFailedStartHasTheHint() {
+        assertThat(failureOf(unconfigured().withPropertyValues("leasehold.url=amqp://127.0.0.1:1")))
+                .contains("known: sqlite:");
     }
 
     @Test

@@ -1,0 +1,32 @@
+package io.leasehold.spring;
+
+import java.lang.reflect.Field;
+import java.lang.reflect.Method;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+
+/** An object of a library that the starter is not compiled with. It has no text, because it may have secrets. */
+final class Reflected {
+    private final Object target;
+
+    Reflected(Object target) {
+        this.target = target;
+    }
+
+    /** Calls a public method without arguments. */
+    Object call(String name) {
+        Method method = ClassUtils.getMethod(target.getClass(), name);
+        ReflectionUtils.makeAccessible(method);
+        return ReflectionUtils.invokeMethod(method, target);
+    }
+
+    /** Returns a field's value, or {@code null} if this version of the library does not have the field. */
+    Object field(String name) {
+        Field field = ReflectionUtils.findField(target.getClass(), name);
+        if (field == null) {
+            return null;
+        }
+        ReflectionUtils.makeAccessible(field);
+        return ReflectionUtils.getField(field, target);
+    }
+}
