@@ -1,7 +1,10 @@
 """Bad arguments, and exceptions."""
 
+import asyncio
 import pickle
-from datetime import timedelta
+import traceback
+from datetime import timedelta, timezone
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -80,6 +83,72 @@ def test_bad_values_are_value_errors(client, call):
 def test_bad_types_are_type_errors(client, call):
     with pytest.raises(TypeError):
         call(client)
+
+
+@pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda client: client.job("x", key=42), r"key must be a str, as in `key=str\(value\)`, not int"),
+        (lambda client: client.job("x", period=900), "period must be .* or a timedelta, not int"),
+        (lambda client: client.job("x", period=timedelta(0)), "period must be a positive"),
+        (lambda client: client.job("x", period=timedelta(microseconds=1500)), "period must be .* milliseconds"),
+        (lambda client: client.job("x", period="daily", tz=timezone(timedelta(hours=1))), "tz must be .*ZoneInfo"),
+        (lambda client: client.job("x", key="k", standby="1m", at_most=[1]), "at_most: a duration"),
+        (lambda client: client.job("x", timeout=5), "'timeout': `wait` limits"),
+        (lambda client: client.lock("x", ttl=5, wait=-1), "wait: a duration"),
+        (lambda client: client.lock("x", timeout=5), "'timeout': `wait` limits"),
+        (lambda client: client.lock("x", fair="no"), "fair must be a bool"),
+        (lambda client: client.lock_all("x", blocking=False), "'blocking': `wait=0`"),
+        (lambda client: client.idempotent("x", timeout=5), "'timeout': `wait` limits"),
+        (lambda client: client.idempotent("x", note=5), "note must be a str"),
+        (lambda client: asyncio.run(client.lock("x").acquire(timeout=5)), "'timeout': `wait` limits"),
+        (lambda client: asyncio.run(client.lock("x").acquire(blocking=False)), "'blocking': .*try_acquire"),
+    ],
+)
+def test_a_refused_option_is_named_with_its_fix(url, kind, call, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        call(kind(url))
+
+
+@pytest.mark.parametrize(
+    ("objects", "texts"),
+    [
+        ({"period": timedelta(days=3650)}, {"period": "3650d"}),
+        ({"period": timedelta(days=3650, minutes=1)}, {"period": "3650d1m"}),
+        ({"period": "monthly", "tz": ZoneInfo("Asia/Tokyo")}, {"period": "monthly", "tz": "Asia/Tokyo"}),
+        ({"period": "monthly", "tz": timezone.utc}, {"period": "monthly", "tz": "UTC"}),
+    ],
+)
+def test_periods_and_zones_of_the_standard_library_mean_their_text(leasehold_sim, objects, texts):
+    client = leasehold_sim.client()
+    starts = [
+        client.job(name, **options).run_with_lease(lambda run: run.period_start)
+        for name, options in [("x", objects), ("y", texts)]
+    ]
+    assert starts[0] == starts[1]
+    assert client.job("x", **texts).run(int).reason == "done"
+    for options, outcome in [(objects, leasehold.Ran), (texts, leasehold.AlreadyDone)]:
+        assert isinstance(client.once_per(name="z", **options).run(int), outcome)
+
+
+@pytest.mark.parametrize(
+    "call", [lambda client: client.job("x", period="dayly").run(int), lambda _: leasehold.connect("amqp://127.0.0.1:1")]
+)
+def test_a_traceback_shows_the_hint_once(client, call):
+    with pytest.raises(leasehold.ConfigError) as raised:
+        call(client)
+    for error in [raised.value, pickle.loads(pickle.dumps(raised.value))]:
+        assert "".join(traceback.format_exception(error)).count(f"hint: {error.hint}") == 1
+
+
+@pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
+def test_descriptions_show_their_names(url, kind):
+    client = kind(url)
+    described = [client.lock, client.rwlock, client.job, client.once, client.idempotent, client.election]
+    names = ["Lock", "RwLock", "Job", "Once", "Idempotent", "Election"]
+    assert [repr(describe("x")) for describe in described] == [f"<{name} 'x'>" for name in names]
+    assert repr(client.lock_all("x", str)) == "<Lock 'x', named by str>"
 
 
 def test_exceptions_survive_pickling(client, other):

@@ -181,7 +181,7 @@ def test_leaving_a_block_after_a_loss(kind, r, caplog):
 def test_thread_local(kind, r):
     with kind(r, "job") as lock:
         assert not in_thread(lock.owned)
-        with pytest.raises(LockError, match="unlocked"):
+        with pytest.raises(LockError, match="this object on this thread does not hold"):
             in_thread(lock.release)
     shared = kind(r, "job", thread_local=False)
     assert in_thread(shared.acquire) and shared.owned()

@@ -19,6 +19,8 @@ REQUIRES = " requires "
 
 def function_facts(path: str, function: Callable[..., object]) -> Iterator[str]:
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+    # Callers cannot tell an async generator from a function that returns one.
+    is_async |= path.endswith(".__aiter__")
     yield f"{path} is {'an async' if is_async else 'a'} function"
     if path.endswith("__") and not path.endswith(("__init__", "__call__")):
         return

@@ -6,6 +6,7 @@ import contextvars
 import itertools
 import queue
 import threading
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated
 
@@ -48,6 +49,18 @@ def in_moved_stack(lock):
         return stack.enter_context(lock), stack.pop_all().close
 
 
+def pushed(lock):
+    stack = contextlib.ExitStack()
+    lease = lock.__enter__()
+    stack.push(lock)
+    return lease, stack.close
+
+
+def in_test_case(lock):
+    case = unittest.TestCase()
+    return case.enterContext(lock), case.doCleanups
+
+
 def by_hand(lock):
     return lock.__enter__(), lambda: lock.__exit__(None, None, None)
 
@@ -56,8 +69,16 @@ def tokens(client, name):
     return {holder.token for holder in client.inspect(name).holders}
 
 
-@pytest.mark.parametrize("wrap", [lambda lock: lock, Wrapper], ids=["plain", "wrapped"])
-@pytest.mark.parametrize("enter", [in_generator, in_stack])
+HAS_ENTER_CONTEXT = hasattr(unittest.TestCase, "enterContext")
+
+
+@pytest.mark.parametrize(
+    ("wrap", "enter"),
+    [
+        *itertools.product([lambda lock: lock, Wrapper], [in_generator, in_stack, in_moved_stack]),
+        *itertools.product([lambda lock: lock], [pushed, in_test_case] if HAS_ENTER_CONTEXT else [pushed]),
+    ],
+)
 @pytest.mark.parametrize("on_thread", [False, True])
 def test_each_block_releases_its_own_permit(client, wrap, enter, on_thread):
     slots = wrap(client.semaphore("s", 3))
@@ -82,6 +103,44 @@ def test_a_rejected_block_does_not_release_the_holder(client, holder_enters, rej
     assert tokens(client, "x") == {lease.check()}
     leave()
     assert is_free(client, "x")
+
+
+def test_blocks_that_one_function_pushes_on_several_stacks(client):
+    slots = client.semaphore("s", 3)
+    for order in itertools.permutations(range(3)):
+        blocks = {}
+        for index in range(3):
+            blocks[index] = (slots.__enter__(), stack := contextlib.ExitStack())
+            stack.push(slots)
+        for index in order:
+            blocks.pop(index)[1].close()
+            assert tokens(client, "s") == {lease.check() for lease, _ in blocks.values()}
+
+
+def test_async_blocks_that_are_moved_pushed_or_entered_by_a_test(url, client):
+    slots = leasehold.aio.Client(url).semaphore("s", 4)
+
+    class Case(unittest.IsolatedAsyncioTestCase):
+        async def runTest(self):
+            if HAS_ENTER_CONTEXT:
+                await self.enterAsyncContext(slots)
+            before = tokens(client, "s")
+            async with contextlib.AsyncExitStack() as stack:
+                await stack.enter_async_context(slots)
+                moved = stack.pop_all()
+                lease = await slots.__aenter__()
+                stack.push_async_exit(slots)
+                await moved.aclose()
+                assert tokens(client, "s") == {*before, lease.check()}
+            assert tokens(client, "s") == before
+
+    async def main():
+        async with slots as kept:
+            result = await asyncio.to_thread(Case().run)
+            assert result.wasSuccessful(), result.errors + result.failures
+            assert tokens(client, "s") == {kept.check()}
+
+    asyncio.run(main())
 
 
 def test_the_loop_of_a_worker_thread_is_not_taken_for_a_block(client, caplog):

@@ -11,7 +11,9 @@
 `leasehold.aio` has the same API for asyncio.
 """
 
-from leasehold import aio
+import importlib
+from typing import TYPE_CHECKING
+
 from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._fence import fence, fence_table
 from leasehold._idempotent import IdempotentLease, IdempotentOptions
@@ -38,6 +40,20 @@ from leasehold.errors import (
     Unsupported,
 )
 from leasehold.info import AlreadyDone, BusyInfo, Cooldown, Entry, Holder, InProgress, Ran, Skipped, Snapshot
+
+if TYPE_CHECKING:
+    from leasehold import aio
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports `aio` at its first use, because asyncio takes longer to import than the rest."""
+        if name == "aio":
+            return importlib.import_module("leasehold.aio")
+        raise AttributeError(f"module 'leasehold' has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), "aio"})
+
 
 __version__ = VERSION
 

@@ -12,7 +12,8 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
 
 from leasehold import _native, _transactions
-from leasehold._blocks import Blocks
+from leasehold._blocks import Blocks, exit_method
+from leasehold._event_loops import check_abandoned_thread
 from leasehold._names import check_name
 from leasehold._process import logger, start_logging, warn_once
 from leasehold.errors import LeaseholdError, LeaseLost
@@ -101,8 +102,12 @@ def start_close(client: _native.Client) -> _native.Call[None]:
 
 def check_release(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
     """Checks the end of a block, before it releases its leases."""
+    if body_error is not None:
+        if any(leases):
+            check_abandoned_thread(body_error)
+        return
     frees = (lease._native.release_would_free for lease in leases if lease is not None)
-    if body_error is None and _transactions.are_possible() and any(frees):
+    if _transactions.are_possible() and any(frees):
         _transactions.check_committed(
             "a lock is released before its transaction commits, so the next holder can read old data"
         )
@@ -252,6 +257,9 @@ class BaseTerm:
         self._native.check()
         return self.token
 
+    def __repr__(self) -> str:
+        return f"<Term {self.token} {'leading' if self.leading else 'ended'}>"
+
 
 class NeedsWith:
     """A context manager that is easily mistaken for its result."""
@@ -292,6 +300,7 @@ class BaseScope:
         _scope_blocks.set((*(outer for outer in _scope_blocks.get() if outer.scope is not None), block))
         return self
 
+    @exit_method
     def __exit__(self, *_: object) -> None:
         for block in self._blocks.exit():
             block.scope = None

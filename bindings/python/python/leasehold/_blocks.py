@@ -2,23 +2,33 @@
 
 Python does not say which block `__exit__` ends, and neither does the thread, the task or the context: FastAPI enters
 and leaves a dependency on any two threads of a pool. What a block keeps is the frame of its `with` statement, or its
-`ExitStack`.
+`ExitStack`. A function that registers an exit for later, such as `ExitStack.push`, gets one that knows its entry.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dis
+import inspect
+import itertools
+import math
 import operator
 import sys
+from collections.abc import Callable
 from types import FrameType
-from typing import Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 _T = TypeVar("_T")
+_F = TypeVar("_F", bound=Callable[..., object])
 
 _DELEGATES = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
 _STACKS = (contextlib.ExitStack, contextlib.AsyncExitStack)
 _LOADS = frozenset(code for name, code in dis.opmap.items() if name.startswith("LOAD"))
+_PUSHES = frozenset([("contextlib", "push"), ("contextlib", "push_async_exit")])
+_TEST_ENTRIES = frozenset([("unittest.case", "_enter_context"), ("unittest.async_case", "enterAsyncContext")])
+
+_next_event = itertools.count().__next__
+"""Numbers the entries, exits and registrations of all threads."""
 
 
 class _Caller(NamedTuple):
@@ -26,7 +36,7 @@ class _Caller(NamedTuple):
 
     wrappers: tuple[object, ...]
     frame: FrameType | None
-    """`None` if the last wrapper is an exit stack, which anybody may close."""
+    """`None` if the last wrapper stands for an exit stack, which anybody may close."""
     instruction: int
 
     def is_ended_by(self, other: _Caller) -> bool:
@@ -52,10 +62,60 @@ def _callers(frame: FrameType | None) -> list[_Caller]:
             break
         wrappers += (frame.f_locals.get(code.co_varnames[0]),)
         if isinstance(wrappers[-1], _STACKS):
-            callers[-1] = _Caller(wrappers, None, 0)
+            # `pop_all` moves this queue to a new stack.
+            callbacks = getattr(wrappers[-1], "_exit_callbacks", wrappers[-1])
+            callers[-1] = _Caller((*wrappers[:-1], callbacks), None, 0)
             break
         frame = frame.f_back
     return callers
+
+
+class _Registration(NamedTuple):
+    """An exit that was set aside for the last block that `frame` entered before the event numbered `before`."""
+
+    frame: FrameType | None
+    before: float
+
+
+def _registered(method: Callable[..., Any], registration: _Registration) -> Callable[..., Any]:
+    """Returns an exit method in whose frame `_registration_of` finds the registration."""
+
+    def leave(*args: object, _registration: _Registration = registration) -> object:
+        return method(*args)
+
+    async def leave_async(*args: object, _registration: _Registration = registration) -> object:
+        return await method(*args)
+
+    return leave_async if inspect.iscoroutinefunction(method) else leave
+
+
+def _registration_of(frame: FrameType | None) -> _Registration | None:
+    while frame is not None and frame.f_code.co_name in _DELEGATES:
+        frame = frame.f_back
+    return frame.f_locals.get("_registration") if frame is not None and frame.f_globals is globals() else None
+
+
+class _ExitMethod:
+    """An exit method that notices when `contextlib` or `unittest` takes it from its class, to call it later."""
+
+    def __init__(self, method: Callable[..., Any]) -> None:
+        self._method = method
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        if instance is not None:
+            return self._method.__get__(instance, owner)
+        frame = sys._getframe(1)
+        function = (frame.f_globals.get("__name__"), frame.f_code.co_name)
+        if function in _PUSHES:
+            return _registered(self._method, _Registration(frame.f_back, _next_event()))
+        if function in _TEST_ENTRIES:
+            return _registered(self._method, _Registration(frame, math.inf))
+        return self._method
+
+
+def exit_method(method: _F) -> _F:
+    """Decorates the `__exit__` or `__aexit__` of a context manager that has `Blocks`."""
+    return cast(_F, _ExitMethod(method))
 
 
 class Blocks(Generic[_T]):
@@ -67,12 +127,12 @@ class Blocks(Generic[_T]):
     __slots__ = ("_events",)
 
     def __init__(self) -> None:
-        self._events: dict[object, tuple[list[_Caller], _T] | None] = {}
+        self._events: dict[int, tuple[list[_Caller], _T] | None] = {}
         """The entries in order. `None` is an exit from one of the blocks before it, but from which is unknown."""
 
     def enter(self, value: _T) -> None:
         """Records a block."""
-        self._events[object()] = (_callers(sys._getframe(1).f_back), value)
+        self._events[_next_event()] = (_callers(sys._getframe(1).f_back), value)
 
     def exit(self) -> list[_T]:
         """Records an exit, and returns the blocks that are now certain to have ended.
@@ -83,9 +143,9 @@ class Blocks(Generic[_T]):
         events = self._events.copy()
         if not events:
             raise RuntimeError("the block was not entered")
-        key = next(iter(events)) if len(events) == 1 else self._match(events, _callers(sys._getframe(1).f_back))
-        if (block := self._events.pop(key, None)) is None:
-            self._events[object()] = None
+        key = next(iter(events)) if len(events) == 1 else self._match(events, sys._getframe(1).f_back)
+        if key is None or (block := self._events.pop(key, None)) is None:
+            self._events[_next_event()] = None
             return self._settle()
         return [block[1], *self._settle()]
 
@@ -94,8 +154,15 @@ class Blocks(Generic[_T]):
         return [block[1] for block in self._events.copy().values() if block is not None]
 
     @staticmethod
-    def _match(events: dict[object, tuple[list[_Caller], _T] | None], callers: list[_Caller]) -> object:
-        for depth, caller in enumerate(callers):
+    def _match(events: dict[int, tuple[list[_Caller], _T] | None], frame: FrameType | None) -> int | None:
+        if (registration := _registration_of(frame)) is not None:
+            earlier = (
+                (key, block[0]) for key, block in reversed(events.items()) if block and key < registration.before
+            )
+            return next(
+                (key for key, callers in earlier if any(it.frame is registration.frame for it in callers)), None
+            )
+        for depth, caller in enumerate(_callers(frame)):
             for key, block in reversed(events.items()):
                 if block is not None and depth < len(block[0]) and block[0][depth].is_ended_by(caller):
                     return key

@@ -9,11 +9,12 @@ import enum
 import json
 import uuid
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeAlias, TypedDict
 
-from leasehold import _native, _transactions
+from leasehold import _native, _options, _transactions
 from leasehold._base import Duration, HeldOne
-from leasehold._names import Name, Named, adapt
+from leasehold._names import Name, Named, OfParameters, adapt
 from leasehold._process import logger
 
 
@@ -31,7 +32,7 @@ class IdempotentOptions(TypedDict, total=False):
         note: Text that `inspect` and ``leasehold status`` show during the work.
     """
 
-    fingerprint: Callable[..., object] | object
+    fingerprint: OfParameters[object] | object
     wait: Duration | None
     remember: Duration | None
     ttl: Duration | None
@@ -54,7 +55,10 @@ class BaseIdempotent:
     def __init__(self, client: _native.Client, key: Name, options: IdempotentOptions) -> None:
         rest: dict[str, Any] = dict(options)
         self._fingerprint: object = rest.pop("fingerprint", None)
-        self._named = Named(lambda key: _native.Idempotent(client, key, rest), key)
+        self._named = Named(lambda key: _options.build(partial(_native.Idempotent, client, key), rest), key)
+
+    def __repr__(self) -> str:
+        return f"<Idempotent {self._named}>"
 
     def _requests_of(self, work: Callable[..., object]) -> Callable[[Sequence[Any], Mapping[str, Any]], Request]:
         """Returns what gives the request for a call. Raises `TypeError` if a function does not fit `work`."""

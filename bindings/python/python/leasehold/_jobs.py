@@ -8,11 +8,14 @@ import itertools
 import signal
 import traceback
 from collections.abc import Iterator, Mapping
+from datetime import timedelta, tzinfo
+from functools import partial
 from types import FrameType
 from typing import Any, Literal, TypedDict, TypeVar
 
-from leasehold import _native, _transactions
+from leasehold import _native, _options, _transactions
 from leasehold._base import Duration, LockOptions, report_end
+from leasehold._event_loops import check_abandoned_thread
 from leasehold._names import Name, Named
 from leasehold._process import logger
 from leasehold.errors import ForkedLease, LeaseholdError
@@ -25,9 +28,10 @@ class JobOptions(TypedDict, total=False):
 
     Attributes:
         period: The job is skipped once it has succeeded in this period: ``"hourly"``, ``"daily"``, ``"weekly"``,
-            ``"monthly"``, a duration such as ``"15m"``, or a cron expression of five fields, or six with seconds first.
+            ``"monthly"``, a duration such as ``"15m"`` or a `timedelta`, or a cron expression of five fields, or six
+            with seconds first.
         key: The job is skipped once it has succeeded for this key, such as the version of a migration.
-        tz: The time zone of the period, such as ``"Europe/Berlin"`` or ``"local"``.
+        tz: The time zone of the period, such as ``"Europe/Berlin"``, ``"local"`` or a `ZoneInfo`.
         tolerance: A run that starts at most this long before a period counts for that period.
         wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
         standby: How long a call that cannot start stays, to take over if the run in progress is stopped, dies or fails
@@ -45,9 +49,9 @@ class JobOptions(TypedDict, total=False):
         note: Text that `inspect` and ``leasehold status`` show during a run.
     """
 
-    period: str | None
+    period: str | timedelta | None
     key: str | None
-    tz: str | None
+    tz: str | tzinfo | None
     tolerance: Duration | None
     wait: Duration | None
     standby: Duration | None
@@ -77,7 +81,7 @@ class OnceOptions(TypedDict, total=False):
 
     remember: Duration | None
     ttl: Duration | None
-    tz: str | None
+    tz: str | tzinfo | None
     wait: Duration | None
     respect_pauses: bool | None
 
@@ -98,7 +102,11 @@ def describe(client: _native.Client, method: str, name: Name, options: Mapping[s
         raise TypeError(
             "all keys of a job share its lock, so their runs would skip each other: compute the name instead"
         )
-    return Named(lambda name: _native.Job(client, method, name, dict(options)), name)
+    given = dict(options)
+    for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
+        if option in given:
+            given[option] = convert(given[option])
+    return Named(lambda name: _options.build(partial(_native.Job, client, method, name), given), name)
 
 
 def _is_handler_call(interrupted: FrameType, frame: FrameType) -> bool:
@@ -145,6 +153,7 @@ def ending(
     method: str, run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
 ) -> Iterator[_native.Call[None]]:
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
+    check_abandoned_thread(error)
     failure = _failure(method, error)
     if failure is None:
         _transactions.check_committed("a job ends before its transaction commits, so a rollback leaves it done")

@@ -8,14 +8,29 @@ import inspect
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from inspect import Parameter, Signature
-from typing import Any, Generic, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, TypeAlias, TypeVar, cast
 
 from leasehold._process import warn_once
 
-Name: TypeAlias = str | Callable[..., str]
+_R = TypeVar("_R")
+
+if TYPE_CHECKING:
+    # Any function. With only the last form, strict pyright reports the parameters of a `lambda` as unknown.
+    OfParameters: TypeAlias = (
+        Callable[Concatenate[Any, ...], _R]
+        | Callable[Concatenate[Any, Any, ...], _R]
+        | Callable[Concatenate[Any, Any, Any, ...], _R]
+        | Callable[Concatenate[Any, Any, Any, Any, ...], _R]
+        | Callable[..., _R]
+    )
+else:
+    # Python 3.10 cannot evaluate the other forms.
+    OfParameters = Callable[..., _R]
+
+Name: TypeAlias = str | OfParameters[str]
 """A name or, for a decorator, a function that returns one. That takes any of the decorated function's parameters."""
 
-Names: TypeAlias = str | Callable[..., str | Iterable[str]]
+Names: TypeAlias = str | OfParameters[str | Iterable[str]]
 """The same for `lock_all`, where a function may return several names."""
 
 _T = TypeVar("_T")
@@ -57,6 +72,9 @@ class Named(Generic[_T]):
     def is_computed(self) -> bool:
         """Whether a name depends on the arguments."""
         return self._fixed is None
+
+    def __str__(self) -> str:
+        return ", ".join(repr(name) if isinstance(name, str) else f"named by {_label(name)}" for name in self._names)
 
     def for_calls_of(self, function: Callable[..., object]) -> _OfCall[Named[_T]]:
         """Returns what gives the lock or job for a call. Raises `TypeError` if the names do not fit `function`."""

@@ -6,6 +6,7 @@ import functools
 import logging
 import sys
 import threading
+import traceback
 
 from leasehold import _native, _sys
 
@@ -15,6 +16,10 @@ _threads: dict[int, threading.Thread] = {}
 """The logging thread, by epoch. A fork from C runs no Python hook, so only the epoch shows it."""
 
 _level = logging.NOTSET
+
+_has_blocked_loop = False
+_REENTRANCY_ADVICE = "reuse the lease, or make the acquire reentrant"
+"""The engine takes all tasks of a blocked loop for one holder, and following its advice would let them all in."""
 
 
 def start_logging() -> None:
@@ -48,6 +53,19 @@ def warn_once(message: str) -> None:
     logger.warning("%s", message)
 
 
+def warn_at_caller(message: str) -> None:
+    """Logs a mistake once for each place in the program, with that place."""
+    for frame, line in traceback.walk_stack(sys._getframe()):
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib"):
+            return warn_once(f"{frame.f_code.co_filename}:{line}: {message}")
+
+
+def note_blocked_loop() -> None:
+    """Records that the program uses the blocking API in an event loop."""
+    global _has_blocked_loop
+    _has_blocked_loop = True
+
+
 def _forward(descriptor: int, epoch: int) -> None:
     while _native.epoch() == epoch:
         _sys.wait_readable(descriptor)
@@ -56,6 +74,10 @@ def _forward(descriptor: int, epoch: int) -> None:
 
 def _deliver() -> None:
     for level, message in _native.take_log_records():
+        if _has_blocked_loop:
+            message = message.replace(
+                _REENTRANCY_ADVICE, "in an `async def` use `leasehold.aio`, or else reuse the lease"
+            )
         logger.log(level, "%s", message)
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import sys
-import traceback
 import weakref
 from contextvars import ContextVar
 from typing import Any
 
-from leasehold._process import warn_once
+from leasehold._event_loops import current_task
+from leasehold._process import warn_at_caller
 
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and the transactions of SQLAlchemy's sessions that it has begun. A new task inherits both."""
@@ -38,10 +37,7 @@ def _on_begin(session: Any, transaction: Any) -> None:
 
 
 def _task_id() -> int:
-    try:
-        return id(asyncio.current_task())
-    except RuntimeError:
-        return 0
+    return id(current_task())
 
 
 def _active_transactions() -> list[Any]:
@@ -80,6 +76,4 @@ def check_committed(consequence: str) -> None:
         advice = "commit the session inside it"
     else:
         return
-    for frame, line in traceback.walk_stack(sys._getframe()):
-        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib"):
-            return warn_once(f"{frame.f_code.co_filename}:{line}: {consequence}; {advice}")
+    warn_at_caller(f"{consequence}; {advice}")

@@ -1,5 +1,6 @@
 """Leasehold's exceptions. All can be pickled."""
 
+import sys
 from typing import Literal
 
 from leasehold.info import BusyInfo
@@ -12,7 +13,7 @@ class LeaseholdError(Exception):
 
     Attributes:
         code: The CLI's error code, such as ``LH0012``. ``leasehold explain CODE`` describes it.
-        hint: What to do about the error, if there is advice.
+        hint: What to do about the error, if there is advice. A traceback shows it.
     """
 
     code: str = ""
@@ -21,6 +22,14 @@ class LeaseholdError(Exception):
     def __init__(self, message: str = "", **fields: object) -> None:
         super().__init__(message)
         vars(self).update(fields)
+        if self.hint and sys.version_info >= (3, 11):
+            self.__notes__ = [f"hint: {self.hint}"]
+
+    if sys.version_info < (3, 11):
+
+        def __str__(self) -> str:
+            # These versions have no notes.
+            return f"{super().__str__()}\nhint: {self.hint}" if self.hint else super().__str__()
 
 
 class Busy(LeaseholdError):

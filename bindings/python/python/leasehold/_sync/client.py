@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
-from leasehold import _base, _jobs, _native
+from leasehold import _base, _jobs, _native, _options
 from leasehold._base import Duration, LockOptions
 from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
@@ -54,9 +56,10 @@ class _Locks:
     _scope: _native.Scope | None = None
 
     def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
-        return Lock(
-            Named(lambda name: _native.Lock(self._client, self._scope, [name], kind, dict(options)), name), Lease
-        )
+        def describe(name: str) -> _native.Lock:
+            return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), options)
+
+        return Lock(Named(describe, name), Lease)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
@@ -87,6 +90,9 @@ class RwLock:
         """Describes the exclusive side."""
         return self._locks._lock(self._name, "write", self._options | options)
 
+    def __repr__(self) -> str:
+        return f"<RwLock {self.read()._named}>"
+
 
 class Scope(_Locks, _base.BaseScope):
     """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
@@ -98,7 +104,9 @@ class Client(_Locks, _base.BaseClient):
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         named = Named(
-            lambda *names: _native.Lock(self._client, None, names, "all", dict(options)), *names, takes_many=True
+            lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), options),
+            *names,
+            takes_many=True,
         )
         return Lock(named, LeaseSet)
 
@@ -141,15 +149,14 @@ class Client(_Locks, _base.BaseClient):
         """Describes a job that runs once for this key. See `OnceOptions`."""
         return Once(_jobs.describe(self._client, "once", key, options))
 
-    def once_per(self, period: str, name: Name, **options: Unpack[OnceOptions]) -> Once:
+    def once_per(self, period: str | timedelta, name: Name, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
-        return Once(
-            _jobs.describe(self._client, "once_per", name, dict(period=check_name(period, "a period"), **options))
-        )
+        period = check_name(_options.period_text(period), "a period")
+        return Once(_jobs.describe(self._client, "once_per", name, dict(period=period, **options)))
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
-        return Election(_native.Election(self._client, check_name(name), ttl, note))
+        return Election(_native.Election(self._client, check_name(name), ttl, note), name)
 
     def inspect(self, name: str) -> Snapshot:
         """Returns the holders, waiters and cooldown of a lock."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from leasehold import _base, _native
 from leasehold._base import Duration
+from leasehold._event_loops import check_blocking
 from leasehold._process import logger
 from leasehold._sync.wait import ends_within, wait
 from leasehold.errors import LeaseholdError, LeaseLost
@@ -26,14 +27,19 @@ class Term(_base.BaseTerm):
 class Election:
     """An election. Iterating over it waits for a term, and campaigns again after each."""
 
-    def __init__(self, native: _native.Election) -> None:
+    def __init__(self, native: _native.Election, name: str) -> None:
         self._native = native
+        self._name = name
+
+    def __repr__(self) -> str:
+        return f"<Election {self._name!r}>"
 
     def campaign(self) -> Term:
         """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
         return Term(_base.outside_block(self._native.client, self._elected()))
 
     def _elected(self) -> _native.Term:
+        check_blocking()
         while not (term := wait(self._native.campaign())).leading:
             # It ended while this thread waited for the GIL. Dropping it resigns.
             del term

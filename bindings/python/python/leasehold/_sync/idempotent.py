@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypeVar, cast
 
 from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._event_loops import check_blocking
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, replay
 from leasehold._sync.job import complete
 from leasehold._sync.wait import wait
@@ -56,6 +57,7 @@ class Idempotent(BaseIdempotent):
 
 def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     key, fingerprint = request
+    check_blocking()
     run = wait(key.begin(fingerprint))
     if isinstance(run, str):
         return cast(_R, replay(key, run))

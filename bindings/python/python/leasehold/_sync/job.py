@@ -12,6 +12,7 @@ from typing import Generic, ParamSpec, TypeVar
 from leasehold import _base, _jobs, _native
 from leasehold._base import Duration
 from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
 from leasehold._sync.wait import wait
@@ -93,6 +94,7 @@ class Runner(Generic[_S]):
         return self._run(self._named.fixed, job)
 
     def _run(self, native: _native.Job[_S], job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
+        check_blocking()
         begun = wait(native.begin())
         while isinstance(begun, _native.JobRun):
             try:
@@ -120,6 +122,9 @@ class Runner(Generic[_S]):
     def forget(self) -> bool:
         """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
         return wait(self._named.fixed.forget())
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._named}>"
 
     def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | _S]:
         """Decorates a function, so that each call goes through `run`."""
@@ -166,6 +171,7 @@ class Job(Runner[Skipped]):
         check_function(job, is_async=False)
         if stop is not None and inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
+        check_blocking()
         schedule = wait(_native.Schedule.of(self._named.fixed, catch_up))
         with _stopped_by(schedule, stop):
             while not (stop is not None and stop.is_set()) and (run := wait(schedule.next_run())) is not None:

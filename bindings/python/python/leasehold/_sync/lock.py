@@ -5,12 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from types import TracebackType
-from typing import Generic, ParamSpec, TypeVar
+from typing import Generic, NoReturn, ParamSpec, TypeVar
 
-from leasehold import _base, _native
+from leasehold import _base, _native, _options
 from leasehold._base import Duration
-from leasehold._blocks import Blocks
+from leasehold._blocks import Blocks, exit_method
 from leasehold._decorators import check_decorated, check_result
+from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.wait import ends_within
 from leasehold._sync.wait import wait as wait_for
@@ -106,6 +107,7 @@ class _ContextManager(Generic[_E]):
         self._blocks.enter(lease)
         return lease
 
+    @exit_method
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
@@ -138,7 +140,10 @@ class Lock(_ContextManager[_L]):
     def _native(self) -> _native.Lock:
         return self._named.fixed
 
-    def acquire(self, wait: Duration | None = None) -> _L:
+    def __repr__(self) -> str:
+        return f"<Lock {self._named}>"
+
+    def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, by default as long as its own `wait`. Keep the lease: it is released when it is dropped.
 
         Raises:
@@ -147,6 +152,8 @@ class Lock(_ContextManager[_L]):
             LeaseLost: The lock was granted, and lost again while this thread waited for the GIL.
             StoreError: The store failed for the client's timeout.
         """
+        _options.refuse(unknown)
+        check_blocking()
         return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
 
     def try_acquire(self) -> _L | None:
@@ -163,6 +170,7 @@ class Lock(_ContextManager[_L]):
         return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
 
     def _enter(self) -> _L:
+        check_blocking()
         return self._wrap(wait_for(self._native.acquire()))
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
@@ -189,5 +197,6 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
         self._wrap = wrap
 
     def _enter(self) -> _L | None:
+        check_blocking()
         lease = wait_for(self._start())
         return None if lease is None else self._wrap(lease)

@@ -7,6 +7,7 @@ from leasehold.aio._idempotent import Idempotent
 from leasehold.aio._job import Job, JobRun, Once
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
 from leasehold.aio._takeover import Takeover
+from leasehold.aio._uninterrupted import uninterrupted
 
 __all__ = [
     "Client",
@@ -27,4 +28,5 @@ __all__ = [
     "Term",
     "connect",
     "fence",
+    "uninterrupted",
 ]

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from leasehold import _base, _jobs, _native
+from leasehold import _base, _jobs, _native, _options
 from leasehold._base import Duration
+from leasehold._blocks import exit_method
 from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions, OnceOptions
 from leasehold._names import Name, Named, Names, check_name
@@ -71,9 +74,11 @@ class _Locks:
     def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
         rest: dict[str, Any] = dict(options)
         on_lost = rest.pop("on_lost", "raise")
-        return Lock(
-            Named(lambda name: _native.Lock(self._client, self._scope, [name], kind, rest), name), Lease, on_lost
-        )
+
+        def describe(name: str) -> _native.Lock:
+            return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
+
+        return Lock(Named(describe, name), Lease, on_lost)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
@@ -104,6 +109,9 @@ class RwLock:
         """Describes the exclusive side."""
         return self._locks._lock(self._name, "write", self._options | options)
 
+    def __repr__(self) -> str:
+        return f"<RwLock {self.read()._named}>"
+
 
 class Scope(_Locks, _base.BaseScope):
     """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
@@ -111,6 +119,7 @@ class Scope(_Locks, _base.BaseScope):
     async def __aenter__(self) -> Self:
         return self.__enter__()
 
+    @exit_method
     async def __aexit__(self, *_: object) -> None:
         self.__exit__()
 
@@ -122,7 +131,9 @@ class Client(_Locks, _base.BaseClient):
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         on_lost = options.pop("on_lost", "raise")
         named = Named(
-            lambda *names: _native.Lock(self._client, None, names, "all", dict(options)), *names, takes_many=True
+            lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), options),
+            *names,
+            takes_many=True,
         )
         return Lock(named, LeaseSet, on_lost)
 
@@ -166,16 +177,14 @@ class Client(_Locks, _base.BaseClient):
         """Describes a job that runs once for this key. See `OnceOptions`."""
         return Once(_jobs.describe(self._client, "once", key, options), "raise")
 
-    def once_per(self, period: str, name: Name, **options: Unpack[OnceOptions]) -> Once:
+    def once_per(self, period: str | timedelta, name: Name, **options: Unpack[OnceOptions]) -> Once:
         """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
-        return Once(
-            _jobs.describe(self._client, "once_per", name, dict(period=check_name(period, "a period"), **options)),
-            "raise",
-        )
+        period = check_name(_options.period_text(period), "a period")
+        return Once(_jobs.describe(self._client, "once_per", name, dict(period=period, **options)), "raise")
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
-        return Election(_native.Election(self._client, check_name(name), ttl, note))
+        return Election(_native.Election(self._client, check_name(name), ttl, note), name)
 
     async def inspect(self, name: str) -> Snapshot:
         """Returns the holders, waiters and cooldown of a lock."""

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
+import contextlib
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
+from typing import Any
 
 from leasehold import _base, _native
 from leasehold._base import Duration
 from leasehold._process import logger
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError, LeaseLost
+
+_RESIGN_SECONDS = 1.0
+"""For how long leaving an `async for` may block the event loop."""
 
 
 class Term(_base.BaseTerm):
@@ -18,8 +23,8 @@ class Term(_base.BaseTerm):
     async def sleep(self, time: Duration) -> bool:
         """Waits for `time`, or until the term ends. Returns `leading`."""
         try:
-            await asyncio.wait_for(wait(self._native.ending()), _native.seconds(time))
-        except asyncio.TimeoutError:
+            await wait(self._native.ending(), _native.seconds(time))
+        except TimeoutError:
             return self.leading
         return False
 
@@ -31,8 +36,12 @@ class Term(_base.BaseTerm):
 class Election:
     """An election. `async for` waits for a term, and campaigns again after each."""
 
-    def __init__(self, native: _native.Election) -> None:
+    def __init__(self, native: _native.Election, name: str) -> None:
         self._native = native
+        self._name = name
+
+    def __repr__(self) -> str:
+        return f"<Election {self._name!r}>"
 
     async def campaign(self) -> Term:
         """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
@@ -41,15 +50,48 @@ class Election:
     async def _elected(self) -> _native.Term:
         return await wait(self._native.campaign())
 
-    async def __aiter__(self) -> AsyncIterator[Term]:
-        while True:
-            term = Term(await self._elected())
-            try:
-                yield term
-            finally:
-                try:
-                    await term.resign()
-                except LeaseLost:
-                    pass
-                except LeaseholdError as failure:
-                    logger.warning("resigning failed, so the term ends with its TTL: %s", failure)
+    def __aiter__(self) -> AsyncIterator[Term]:
+        return _Terms(self)
+
+
+@contextlib.contextmanager
+def _resigning() -> Iterator[None]:
+    try:
+        yield
+    except LeaseLost:
+        pass
+    except LeaseholdError as failure:
+        logger.warning("resigning failed, so the term ends with its TTL: %s", failure)
+
+
+async def _terms(election: Election, current: list[_native.Term]) -> AsyncGenerator[Term, None]:
+    while True:
+        current.append(await election._elected())
+        try:
+            yield Term(current[0])
+        finally:
+            with _resigning():
+                await wait(current.pop().resign())
+
+
+class _Terms(AsyncGenerator[Term, None]):
+    """The terms of one `async for`. It resigns as soon as that loop is left.
+
+    asyncio closes an abandoned generator later, in a task that nobody awaits. uvicorn ends its process before that.
+    """
+
+    def __init__(self, election: Election) -> None:
+        self._current: list[_native.Term] = []
+        self._generator = _terms(election, self._current)
+
+    def asend(self, value: None) -> Coroutine[Any, Any, Term]:
+        return self._generator.asend(value)
+
+    def athrow(self, *error: Any) -> Coroutine[Any, Any, Term]:
+        return self._generator.athrow(*error)
+
+    def __del__(self) -> None:
+        if self._current and not sys.is_finalizing():
+            # After the timeout, the engine goes on trying in the background.
+            with _resigning(), contextlib.suppress(TimeoutError):
+                self._current[0].resign().wait(_RESIGN_SECONDS)

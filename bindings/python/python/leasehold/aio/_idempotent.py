@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._event_loops import check_abandoned_thread
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, replay
 from leasehold.aio._job import complete
 from leasehold.aio._wait import wait
@@ -60,7 +61,8 @@ async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R
         # A coroutine that is being closed cannot wait. The engine releases a dropped lease in the background.
         run.fail().cancel()
         raise
-    except BaseException:
+    except BaseException as error:
+        check_abandoned_thread(error)
         await wait(run.fail())
         raise
     try:

@@ -119,6 +119,9 @@ class Runner(Generic[_S]):
         """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
         return await wait(self._named.fixed.forget())
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._named}>"
+
     def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | _S]]:
         """Decorates a function, so that each call goes through `run`."""
         check_decorated(job, is_async=True)

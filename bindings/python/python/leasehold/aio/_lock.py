@@ -6,11 +6,11 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
-from typing import Any, Generic, Literal, ParamSpec, TypeVar, get_args
+from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, get_args
 
-from leasehold import _base, _native
+from leasehold import _base, _native, _options
 from leasehold._base import Duration
-from leasehold._blocks import Blocks
+from leasehold._blocks import Blocks, exit_method
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
 from leasehold.aio._wait import wait as wait_for
@@ -130,14 +130,16 @@ class _ContextManager(Generic[_E]):
         self._blocks.enter((lease, LossWatcher(lease, self._on_lost)))
         return lease
 
+    @exit_method
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if not (ended := self._blocks.exit()):
             _base.report_unmatched_exit((lease for lease, _ in self._blocks.undecided()), error)
+        body_error = error
         for _, watcher in ended:
             error = watcher.stop(error)
-        _base.check_release((lease for lease, _ in ended), error)
+        _base.check_release((lease for lease, _ in ended), body_error)
         # If one release raises, dropping the other calls completes them in the background.
         for release in [lease._native.release() for lease, _ in ended if lease is not None]:
             try:
@@ -160,8 +162,12 @@ class Lock(_ContextManager[_L]):
     def _native(self) -> _native.Lock:
         return self._named.fixed
 
-    async def acquire(self, wait: Duration | None = None) -> _L:
+    def __repr__(self) -> str:
+        return f"<Lock {self._named}>"
+
+    async def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
+        _options.refuse(unknown)
         return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 
     async def try_acquire(self) -> _L | None:

@@ -57,7 +57,7 @@ def _calls_of(loop: asyncio.AbstractEventLoop) -> _Calls:
     return calls
 
 
-async def wait(call: _native.Call[_T]) -> _T:
+async def wait(call: _native.Call[_T], timeout: float | None = None) -> _T:
     """Returns the call's result. Only a running task takes the result, so a cancellation cannot lose it."""
     check_logging()
     try:
@@ -69,11 +69,18 @@ async def wait(call: _native.Call[_T]) -> _T:
         ) from None
     calls = _calls_of(loop)
     caller = calls.caller()
+    deadline = None if timeout is None else loop.time() + timeout
     try:
         while isinstance(result := call.poll(caller), _native.Caller):
             woken = loop.create_future()
             calls.waiting[caller.key] = (call, woken)
-            await woken
+            if deadline is None:
+                await woken
+                continue
+            # `wait_for` would add a task, and so delay a cancellation past the end of a server's shutdown.
+            await asyncio.wait([woken], timeout=deadline - loop.time())
+            if not woken.done():
+                raise TimeoutError
         return result
     finally:
         calls.waiting.pop(caller.key, None)

@@ -228,7 +228,9 @@ class BaseLock:
 
     def _check(self, holding: Holding, action: str) -> Holding:
         if holding.token is None:
-            raise self._error(exceptions.LockError, f"Cannot {action} an unlocked lock")
+            holder = "this object on this thread" if self.thread_local else "this object"
+            message = f"Cannot {action} a lock that {holder} does not hold: it is another's, or already unlocked"
+            raise self._error(exceptions.LockError, message)
         return holding
 
     async def _find(self, holding: Holding) -> _native.TimedLease | None:

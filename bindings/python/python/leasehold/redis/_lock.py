@@ -11,6 +11,7 @@ import redis.lock
 from redis import exceptions
 
 from leasehold import _native
+from leasehold._event_loops import check_blocking
 from leasehold._sync.wait import wait
 from leasehold.redis._base import BaseLock
 from leasehold.redis._default import with_default_lock
@@ -50,6 +51,7 @@ class _Blocking(BaseLock):
         """
         if token is not None and not self._IS_COMPAT:
             raise ValueError("token= needs leasehold.redis.CompatLock, because this class uses the fencing token")
+        check_blocking()
         return _run(self._acquire(blocking, blocking_timeout, token)) is not None
 
     def release(self) -> None:

@@ -13,6 +13,7 @@ import redis.asyncio.lock
 from redis import exceptions
 
 from leasehold import _native
+from leasehold._event_loops import check_abandoned_thread
 from leasehold.aio._wait import wait
 from leasehold.redis._base import BaseLock, Holding
 from leasehold.redis._default import with_default_lock
@@ -97,6 +98,7 @@ class CompatLock(BaseLock):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        check_abandoned_thread(error)
         try:
             await self.release()
         except exceptions.RedisError as failure:

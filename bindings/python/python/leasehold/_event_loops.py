@@ -1,0 +1,53 @@
+"""Warns of the two ways in which threads and event loops defeat a lock. It does not import asyncio."""
+
+from __future__ import annotations
+
+import sys
+import traceback
+
+from leasehold import _process
+
+_THREAD_WAITS = frozenset([("asyncio.threads", "to_thread"), ("anyio._backends._asyncio", "run_sync_in_worker_thread")])
+"""The modules and names of the coroutines that leave their thread running when they are cancelled."""
+
+
+def current_task() -> object:
+    """Returns the asyncio task that is running on this thread, or `None`."""
+    if (tasks := sys.modules.get("asyncio.tasks")) is None:
+        return None
+    try:
+        return tasks.current_task()
+    except (RuntimeError, AttributeError):
+        # No loop is running, or another thread is still importing asyncio.
+        return None
+
+
+def check_blocking() -> None:
+    """Warns if the caller, who is about to wait for another holder, would block an event loop."""
+    if current_task() is not None:
+        _process.note_blocked_loop()
+        _process.warn_at_caller(
+            "the blocking API stops the event loop while it waits, forever if another task holds the lock; in an "
+            "`async def`, use a client from `leasehold.aio`, or `leasehold.redis.asyncio` for redis-py's lock"
+        )
+
+
+def check_abandoned_thread(error: BaseException | None) -> None:
+    """Warns if `error`, which ends the work under a lease, comes from a cancelled wait for a thread."""
+    cancellation = getattr(sys.modules.get("asyncio.exceptions"), "CancelledError", ())
+    seen: set[int] = set()
+    # A timeout has the cancellation as its context.
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        if isinstance(error, cancellation) and _is_from_thread_wait(error):
+            return _process.warn_once(
+                "a lock is released after a cancellation, but the thread that its task was waiting for goes on without "
+                "it; write `await leasehold.aio.uninterrupted(run_in_threadpool(...))`, also for `asyncio.to_thread`, "
+                "and lock a plain `def` endpoint with a decorator instead of a dependency"
+            )
+        error = error.__context__
+
+
+def _is_from_thread_wait(error: BaseException) -> bool:
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return bool(frames) and (frames[-1].f_globals.get("__name__"), frames[-1].f_code.co_name) in _THREAD_WAITS

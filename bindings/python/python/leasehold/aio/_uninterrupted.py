@@ -1,0 +1,58 @@
+"""Postpones a cancellation until work that cannot be cancelled has ended."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import sys
+from collections.abc import Awaitable
+from typing import Any, TypeVar
+
+from leasehold._process import logger
+
+_T = TypeVar("_T")
+
+
+class _Work(asyncio.Task[_T]):
+    """A task that outlasts the end of `asyncio.run`, which stops the loop and then cancels all tasks."""
+
+    def cancel(self, msg: Any = None) -> bool:
+        return self.get_loop().is_running() and super().cancel(msg)
+
+
+async def _result_of(work: Awaitable[_T]) -> _T:
+    return await work
+
+
+def _anyio_shield() -> contextlib.AbstractContextManager[object]:
+    """A cancelled scope of anyio would otherwise cancel the task again in each iteration of the loop."""
+    anyio = sys.modules.get("anyio")
+    return contextlib.nullcontext() if anyio is None else anyio.CancelScope(shield=True)
+
+
+async def uninterrupted(work: Awaitable[_T]) -> _T:
+    """Awaits `work` to its end. A cancellation of the caller is raised only then, so its locks stay held.
+
+    Cancelling a task does not stop a thread that it waits for. Wrap each such wait inside a lock, job or term::
+
+        async with locks.lock("report"):
+            await leasehold.aio.uninterrupted(asyncio.to_thread(build_report))
+
+    `work` runs as a task of its own. After a cancellation, its result is dropped and its exception is logged.
+    """
+    if not inspect.isawaitable(work):
+        raise TypeError(f"expected an awaitable such as `asyncio.to_thread(function)`, not {type(work).__name__}")
+    task = _Work(_result_of(work))
+    cancellation: asyncio.CancelledError | None = None
+    with _anyio_shield():
+        while not task.done():
+            try:
+                await asyncio.wait([task])
+            except asyncio.CancelledError as error:
+                cancellation = error
+    if cancellation is None:
+        return task.result()
+    if not task.cancelled() and (failure := task.exception()) is not None:
+        logger.error("work has failed after its caller was cancelled", exc_info=failure)
+    raise cancellation
