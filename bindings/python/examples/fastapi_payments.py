@@ -19,15 +19,20 @@ locks = leasehold.aio.Client()
 
 
 # Clients choose their keys, so the account is part of the key. Otherwise one client could get another's response.
-@app.post("/accounts/{account}/charges")
 @locks.idempotent(
     lambda account, idempotency_key: f"charge:{account}:{idempotency_key}", fingerprint=lambda amount: amount
 )
-async def charge(account: int, amount: int, idempotency_key: Annotated[str, Header()]) -> dict[str, str | int]:
+async def charge(account: int, amount: int, idempotency_key: str) -> dict[str, str | int]:
     """Charges the amount, and returns a receipt."""
     async with locks.lock(f"account:{account}", wait="30s"):
         balance = await asyncio.to_thread(ledger.deposit, account, -amount)
     return {"receipt": str(uuid.uuid4()), "balance": balance}
+
+
+@app.post("/accounts/{account}/charges")
+async def post_charge(account: int, amount: int, idempotency_key: Annotated[str, Header()]) -> dict[str, str | int]:
+    """A cancellation would not stop the thread, but would release the lock and leave the charge without a record."""
+    return await leasehold.aio.uninterrupted(charge(account, amount, idempotency_key))
 
 
 @app.exception_handler(leasehold.FingerprintMismatch)

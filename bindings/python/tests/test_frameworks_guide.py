@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy.ext.asyncio
-from conftest import call_asgi, output
+from conftest import call_asgi, is_free, output, until
 
 import leasehold
 
@@ -52,6 +52,13 @@ def test_fastapi(client):
     with client.lock_all("order:17", "import"):
         assert statuses() == [503, 200, 409]
     assert statuses() == [200, 200, 200]
+
+    async def serve():
+        async with app.router.lifespan_context(app):
+            await asyncio.to_thread(until, lambda: client.inspect("indexer").holders)
+        assert is_free(client, "indexer")
+
+    asyncio.run(serve())
 
 
 @pytest.mark.full

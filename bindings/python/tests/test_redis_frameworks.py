@@ -18,7 +18,7 @@ def sample(server, r):
 
     def find(text):
         (found,) = [code for code in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL) if text in code]
-        return found.replace("localhost:6379", f"{HOST}:{server.port}")
+        return found.replace("localhost", HOST).replace("6379", str(server.port))
 
     return find
 

@@ -1,0 +1,41 @@
+"""Checks the samples of the guides as a user's code, with strict pyright and mypy."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import leasehold
+
+ROOT = Path(__file__).parents[3]
+CONTINUED = ["README.md", "docs/guide/python.md", "docs/guide/jobs.md", "docs/guide/idempotent.md"]
+"""The pages whose samples form one program."""
+SEPARATE = ["docs/guide/python-frameworks.md", "docs/guide/python-redis.md"]
+CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict"]}
+
+
+def programs(page: str) -> list[str]:
+    samples = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+    assert samples
+    return ["\n".join(samples)] if page in CONTINUED else samples
+
+
+@pytest.mark.parametrize("checker", CHECKERS)
+@pytest.mark.parametrize("pages", [CONTINUED, pytest.param(SEPARATE, marks=pytest.mark.full)], ids=["api", "libraries"])
+def test_the_samples_have_no_type_error(pages: list[str], checker: str, tmp_path: Path) -> None:
+    files = []
+    for page in pages:
+        for number, program in enumerate(programs(page)):
+            files.append(f"{Path(page).stem.replace('-', '_')}_{number}.py")
+            (tmp_path / files[-1]).write_text(program)
+    settings = {"typeCheckingMode": "strict", "extraPaths": [str(Path(leasehold.__file__).parents[1])]}
+    (tmp_path / "pyrightconfig.json").write_text(json.dumps(settings))
+    # The package's own launcher would ask PyPI for a newer version.
+    environment = os.environ | {"PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"}
+    command = [sys.executable, "-m", checker, *CHECKERS[checker], *files]
+    checked = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=600)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
