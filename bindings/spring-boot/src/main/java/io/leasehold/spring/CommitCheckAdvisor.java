@@ -25,7 +25,11 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
     }
 
     private static Object invoke(MethodInvocation invocation) throws Throwable {
-        Transactions.checkBeforeCommit(CurrentLease.get());
-        return invocation.proceed();
+        Returns returns = Returns.of(invocation.getMethod());
+        if (returns.isReactive() && !Transactions.isActive()) {
+            return ReactiveCall.checkedAtEnd(returns, new LaterInvocation(invocation));
+        }
+        Transactions.checkBeforeCommit(CurrentLease.get(), CallerTransaction.isCurrent());
+        return CallerTransaction.observe(invocation::proceed);
     }
 }

@@ -1,12 +1,15 @@
 package io.leasehold.spring;
 
 import io.leasehold.Lease;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.Callable;
 
 /** Gives a {@link Locked} method its lease, for {@link Lease#check()} and {@link Lease#onLost}. */
 public final class CurrentLease {
     private static final ThreadLocal<Entry> INNERMOST = new ThreadLocal<>();
 
-    private record Entry(Lease lease, Entry outer) {
+    private record Entry(Holding holding, Entry outer) {
     }
 
     private CurrentLease() {
@@ -23,23 +26,45 @@ public final class CurrentLease {
         Entry entry = INNERMOST.get();
         if (entry == null) {
             throw new IllegalStateException("no @Locked method runs on this thread. Call the method on an injected"
-                    + " bean, not through `this`, and get the lease before moving to another thread.");
+                    + " bean, not through `this`, and get the lease before moving to another thread. A Mono or Flux"
+                    + " has it in its context, under Lease.class. In a unit test, supply one with"
+                    + " CurrentLease.callWith.");
         }
-        return entry.lease();
+        return entry.holding().lease();
     }
 
-    /** Returns the lease with which a method that runs on this thread holds a name, or {@code null}. */
-    static Lease find(String name) {
+    /**
+     * Calls code with a current lease, so that a unit test can call a method without Spring. It does not release the
+     * lease.
+     *
+     * @param <T> the type of the code's result
+     * @param lease what {@link #get()} returns meanwhile, such as a lease of {@code Leasehold.connect("memory:")}
+     * @param code the code
+     * @return what the code returned
+     * @throws Exception what the code threw
+     */
+    @SuppressWarnings("unchecked")
+    public static <T> T callWith(Lease lease, Callable<T> code) throws Exception {
+        Holding holding = new Holding(Objects.requireNonNull(lease, "lease"), Access.EXCLUSIVE);
+        try {
+            return (T) proceedWith(holding, code::call);
+        } catch (Throwable failure) {
+            throw Body.asException(failure);
+        }
+    }
+
+    /** Returns how a method that runs on this thread holds a name. */
+    static Optional<Holding> find(String name) {
         Entry entry = INNERMOST.get();
-        while (entry != null && !entry.lease().name().equals(name)) {
+        while (entry != null && !entry.holding().lease().tokens().containsKey(name)) {
             entry = entry.outer();
         }
-        return entry == null ? null : entry.lease();
+        return Optional.ofNullable(entry).map(Entry::holding);
     }
 
-    static Object proceedWith(Lease lease, Body body) throws Throwable {
+    static Object proceedWith(Holding holding, Body body) throws Throwable {
         Entry outer = INNERMOST.get();
-        INNERMOST.set(new Entry(lease, outer));
+        INNERMOST.set(new Entry(holding, outer));
         try {
             return body.proceed();
         } finally {

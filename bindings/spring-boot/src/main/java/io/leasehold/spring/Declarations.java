@@ -52,7 +52,8 @@ final class Declarations {
                     + " so it would run unlocked.");
         }
         if (KotlinDetector.isSuspendingFunction(method)) {
-            throw new IllegalArgumentException("a suspending function would go on after the release.");
+            throw new IllegalArgumentException("a suspending function would go on after the release. Annotate a"
+                    + " function that blocks, or for @Locked one that returns mono { .. }, and await that.");
         }
     }
 

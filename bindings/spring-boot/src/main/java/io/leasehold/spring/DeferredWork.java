@@ -13,6 +13,8 @@ final class DeferredWork {
             "java.util.concurrent.Flow$Publisher",
             "java.util.stream.BaseStream",
             "kotlin.sequences.Sequence",
+            "kotlinx.coroutines.Job",
+            "kotlinx.coroutines.flow.Flow",
             "org.reactivestreams.Publisher",
             "org.springframework.web.context.request.async.DeferredResult",
             "org.springframework.web.context.request.async.WebAsyncTask",
@@ -43,7 +45,8 @@ final class DeferredWork {
     static void refuse(Class<?> type) {
         if (IS_DEFERRED.get(type)) {
             throw new IllegalArgumentException("the work of a " + type.getName() + " would run after the release."
-                    + " Finish it in the method, or return a CompletableFuture, such as mono.toFuture().");
+                    + " Finish it in the method, or declare the method to return a Mono, a Flux or a"
+                    + " CompletableFuture of finished values.");
         }
     }
 

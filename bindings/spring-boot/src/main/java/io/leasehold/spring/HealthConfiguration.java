@@ -39,9 +39,9 @@ final class HealthConfiguration {
     static final class Boot4 {
         @Bean
         @ConditionalOnMissingBean(name = {"leaseholdHealthIndicator", "leaseholdHealthContributor"})
-        HealthIndicator leaseholdHealthIndicator(Leasehold client) {
+        HealthIndicator leaseholdHealthIndicator(StarterClient client) {
             return () -> {
-                Report report = Report.of(client);
+                Report report = Report.of(client.get());
                 return Health.status(report.status()).withDetails(report.details()).build();
             };
         }
@@ -54,9 +54,9 @@ final class HealthConfiguration {
     static final class Boot3 {
         @Bean
         @ConditionalOnMissingBean(name = {"leaseholdHealthIndicator", "leaseholdHealthContributor"})
-        org.springframework.boot.actuate.health.HealthIndicator leaseholdHealthIndicator(Leasehold client) {
+        org.springframework.boot.actuate.health.HealthIndicator leaseholdHealthIndicator(StarterClient client) {
             return () -> {
-                Report report = Report.of(client);
+                Report report = Report.of(client.get());
                 return org.springframework.boot.actuate.health.Health.status(report.status())
                         .withDetails(report.details()).build();
             };

@@ -30,6 +30,7 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
 
     @Override
     Object invoke(IdempotentMethod method, MethodInvocation invocation) throws Throwable {
+        EventLoops.warnIfBlocked(method.title());
         IdempotentCall call = method.call(client(), properties(), invocation.getArguments());
         try {
             if (Codecs.isText(method.result())) {
@@ -43,7 +44,7 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
 
     private static Object proceed(Lease lease, MethodInvocation invocation) throws Exception {
         try {
-            return CurrentLease.proceedWith(lease, invocation::proceed);
+            return CurrentLease.proceedWith(new Holding(lease, Access.EXCLUSIVE), invocation::proceed);
         } catch (Throwable failure) {
             throw Body.asException(failure);
         }

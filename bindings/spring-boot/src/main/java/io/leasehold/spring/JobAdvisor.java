@@ -38,8 +38,9 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
         if (CurrentJob.isRunning(method.name())) {
             return invocation.proceed();
         }
+        EventLoops.warnIfBlocked(method.title());
         try {
-            JobResult<Object> result = job(method).run(run -> CurrentJob.callWith(run, invocation::proceed));
+            JobResult<Object> result = job(method).run(run -> CurrentJob.proceedWith(run, invocation::proceed));
             if (result instanceof JobResult.Skipped<?> skip) {
                 LOG.info("A call of " + method.title() + " did not run: " + skip);
             }

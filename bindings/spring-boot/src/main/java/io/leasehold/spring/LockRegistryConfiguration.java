@@ -1,6 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Leasehold;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.context.annotation.Bean;
@@ -14,7 +13,7 @@ final class LockRegistryConfiguration {
     @Bean
     @ConditionalOnMissingBean
     @SuppressWarnings("rawtypes") // The interface has no type parameter before Spring Integration 7.
-    LockRegistry leaseholdLockRegistry(Leasehold client, LeaseholdProperties properties) {
-        return key -> client.lock(NameText.of(key)).ttl(properties.getTtl()).reentrant();
+    LockRegistry leaseholdLockRegistry(StarterClient client, LeaseholdProperties properties) {
+        return key -> client.get().lock(NameText.of(key)).ttl(properties.getTtl()).reentrant();
     }
 }

@@ -15,6 +15,11 @@ import java.lang.annotation.Target;
  * method that is declared to return a {@code CompletableFuture} or {@code CompletionStage} keeps the lock until that is
  * done. {@link CurrentLease} has the fencing token.
  *
+ * <p>A method that is declared to return a {@code Mono} or {@code Flux} is called for each subscriber, once that has
+ * the lock, and no thread waits meanwhile. The subscriber's context has the lease under the key {@code Lease.class}.
+ * Cancelling a {@code Mono} leaves its work running under the lock. Cancelling a {@code Flux} cancels its source and
+ * releases the lock.
+ *
  * <p>The call throws {@link io.leasehold.BusyException} if the lock is not free in time, and
  * {@link io.leasehold.LeaseLostException} after the method if the lock was lost meanwhile. As with
  * {@code @Transactional}, a call through {@code this} is not intercepted.
@@ -34,4 +39,28 @@ public @interface Locked {
 
     /** {@return how long the lock outlives a node that dies, such as <code>1m</code>} The default is the property's. */
     String ttl() default "";
+
+    /** {@return whether the call shares the lock with other readers} A plain lock of the same name is the writer. */
+    boolean read() default false;
+
+    /** {@return how many calls may run at once, such as <code>5</code>} All users of the name must agree on it. */
+    String permits() default "";
+
+    /**
+     * {@return a SpEL expression for a collection or an array, with one lock for each element} {@link #value} reads the
+     * element as {@code #each}. The call takes all of its 1 to 64 locks, or none.
+     *
+     * <pre>{@code @Locked(value = "'account:' + #each", each = "{#from, #to}")}</pre>
+     */
+    String each() default "";
+
+    /** {@return whether waiters are served in strict arrival order} */
+    boolean fair() default false;
+
+    /**
+     * {@return whether a call that does not get the lock returns without running the method} It then waits only if
+     * {@link #waitFor} is set. The method must return {@code void}, an {@code Optional}, a future of {@code Void} or of
+     * an {@code Optional}, a {@code Mono} or a {@code Flux}, and the result of a skipped call is empty.
+     */
+    boolean skipIfBusy() default false;
 }

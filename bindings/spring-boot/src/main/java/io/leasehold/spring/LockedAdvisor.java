@@ -1,12 +1,14 @@
 package io.leasehold.spring;
 
 import java.lang.reflect.Method;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.core.env.Environment;
 
-/** Sends the calls of {@link Locked} methods through {@link LockedCall}. */
+/** Sends each call of a {@link Locked} method through the class that fits its result and its thread. */
 final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
     LockedAdvisor(BeanFactory beans, Environment environment) {
         super(Locked.class, beans, environment);
@@ -24,6 +26,22 @@ final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
 
     @Override
     Object invoke(LockedMethod method, MethodInvocation invocation) throws Throwable {
-        return new LockedCall(method, invocation, client(), properties()).run();
+        Supplier<LockRequest> request =
+                () -> new LockRequest(method, invocation.getArguments(), client(), properties());
+        return switch (method.returns()) {
+            case VALUE -> new LockedCall(request.get(), invocation).runOnThisThread();
+            case FUTURE -> future(request.get(), invocation);
+            case MONO, FLUX -> ReactiveCall.locked(method.returns(), request, new LaterInvocation(invocation));
+        };
+    }
+
+    /** The method stays on its caller's thread, with that thread's transaction and user, wherever that may wait. */
+    private static Object future(LockRequest request, MethodInvocation invocation) throws Throwable {
+        if (!EventLoops.isCurrentThread() || Transactions.isActive()) {
+            return new LockedCall(request, invocation).runUntilDone();
+        }
+        request.requireNotHeld();
+        LaterInvocation later = new LaterInvocation(invocation);
+        return AsyncCall.run(request, lease -> (CompletionStage<?>) later.proceedWith(request.holding(lease)));
     }
 }

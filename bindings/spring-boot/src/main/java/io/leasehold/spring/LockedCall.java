@@ -1,29 +1,25 @@
 package io.leasehold.spring;
 
+import io.leasehold.BusyException;
 import io.leasehold.Lease;
-import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
-import io.leasehold.Leasehold;
 import io.leasehold.ReentrantLeaseLock;
-import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import org.aopalliance.intercept.MethodInvocation;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 
-/** One call of a {@link Locked} method. It decides when the method's work is over, and the core does the locking. */
+/**
+ * One call of a {@link Locked} method whose thread waits for the lock. It decides when the method's work is over, and
+ * the core does the locking.
+ */
 final class LockedCall {
-    private static final Log LOG = LogFactory.getLog(Locked.class);
-
-    private final LockedMethod method;
+    private final LockRequest request;
     private final MethodInvocation invocation;
-    private final String name;
-    private final LeaseLock lock;
-    private final Duration wait;
+    private final CallerTransaction caller = CallerTransaction.current();
 
     @FunctionalInterface
     private interface Acquire {
@@ -36,91 +32,108 @@ final class LockedCall {
         void close();
     }
 
-    LockedCall(LockedMethod method, MethodInvocation invocation, Leasehold client, LeaseholdProperties defaults) {
-        this.method = method;
+    LockedCall(LockRequest request, MethodInvocation invocation) {
+        this.request = request;
         this.invocation = invocation;
-        name = method.name(invocation.getArguments());
-        lock = client.lock(name).ttl(method.ttl().orElse(defaults.getTtl()));
-        wait = method.waitFor().orElse(defaults.getWaitFor());
     }
 
-    Object run() throws Throwable {
-        return method.isAsync() ? runUntilDone() : runOnThisThread();
-    }
-
-    private Object runOnThisThread() throws Throwable {
-        Lease enclosing = CurrentLease.find(name);
-        if (enclosing != null) {
-            enclosing.check();
-            return finished(CurrentLease.proceedWith(enclosing, invocation::proceed));
+    Object runOnThisThread() throws Throwable {
+        Optional<Holding> enclosing = request.enclosing();
+        if (enclosing.isPresent()) {
+            enclosing.get().lease().check();
+            return finished(CurrentLease.proceedWith(enclosing.get(), invocation::proceed));
         }
-        ReentrantLeaseLock entered = lock.reentrant();
-        Lease lease = acquire(() -> {
-            entered.lockWithin(wait);
-            return entered.lease();
-        });
-        boolean outlivesCall = entered.getHoldCount() == 1 && Transactions.holdUntilEnd(method, lease, entered::unlock);
-        Release release = outlivesCall ? lease::check : entered::unlock;
-        try (release) {
-            return finished(CurrentLease.proceedWith(lease, invocation::proceed));
-        }
+        return request.isReentrant() ? runEntered() : runWithOwnLease();
     }
 
     /** The lease belongs to the call and not to the thread, whose next call must wait for this one's future. */
-    private CompletableFuture<Object> runUntilDone() throws Throwable {
-        if (CurrentLease.find(name) != null || lock.reentrant().isHeldByCurrentThread()) {
-            throw new IllegalStateException(method.title() + ": this thread already holds " + name
-                    + ", and the returned future could outlast that. Call the method outside that lock.");
-        }
-        Lease lease = acquire(() -> lock.acquire(wait));
-        CompletableFuture<Void> transaction = new CompletableFuture<>();
-        if (!Transactions.holdUntilEnd(method, lease, () -> transaction.complete(null))) {
-            transaction.complete(null);
+    CompletableFuture<Object> runUntilDone() throws Throwable {
+        request.requireNotHeld();
+        Lease lease = acquire(() -> request.lock().acquire(request.waitFor()));
+        if (lease == null) {
+            return CompletableFuture.completedFuture(request.skippedValue());
         }
         CompletionStage<?> work;
         try {
-            work = (CompletionStage<?>) CurrentLease.proceedWith(lease, invocation::proceed);
+            work = (CompletionStage<?>) CurrentLease.proceedWith(request.holding(lease), invocation::proceed);
         } catch (Throwable failure) {
-            release(lease, transaction).join();
+            release(lease, endOfTransaction(lease)).join();
             throw failure;
         }
+        CompletableFuture<Void> transaction = endOfTransaction(lease);
         if (work == null) {
             release(lease, transaction).join();
             return null;
         }
-        // Not derived from the work: cancelling a derived future would skip the release, and the work goes on anyway.
         CompletableFuture<Object> result = new CompletableFuture<>();
-        work.whenComplete((value, failure) -> release(lease, transaction).thenAccept(loss -> {
-            if (failure == null && loss == null) {
-                result.complete(value);
-            } else {
-                result.completeExceptionally(failure == null ? loss : failure);
-            }
-        }));
+        AsyncCall.finish(request, work, () -> release(lease, transaction), result);
         return result;
+    }
+
+    private Object runEntered() throws Throwable {
+        ReentrantLeaseLock entered = request.lock().reentrant();
+        Lease lease = acquire(() -> {
+            entered.lockWithin(request.waitFor());
+            return entered.lease();
+        });
+        return lease == null ? request.skippedValue() : runThen(lease, () -> {
+            if (entered.getHoldCount() == 1 && caller.isJoined()) {
+                Transactions.holdUntilEnd(request.method(), lease, entered::unlock);
+                lease.check();
+            } else {
+                entered.unlock();
+            }
+        });
+    }
+
+    private Object runWithOwnLease() throws Throwable {
+        Lease lease = acquire(() -> request.lock().acquire(request.waitFor()));
+        return lease == null ? request.skippedValue() : runThen(lease, () -> {
+            if (caller.isJoined()) {
+                Transactions.keepUntilEnd(request.method(), request.holding(lease));
+                lease.check();
+            } else {
+                lease.close();
+            }
+        });
+    }
+
+    private Object runThen(Lease lease, Release release) throws Throwable {
+        try (release) {
+            return finished(CurrentLease.proceedWith(request.holding(lease), invocation::proceed));
+        }
+    }
+
+    private CompletableFuture<Void> endOfTransaction(Lease lease) {
+        CompletableFuture<Void> end = new CompletableFuture<>();
+        if (caller.isJoined()) {
+            Transactions.holdUntilEnd(request.method(), lease, () -> end.complete(null));
+        } else {
+            end.complete(null);
+        }
+        return end;
     }
 
     /** Returns a future of the lease's loss or of {@code null}. It does not wait for an open transaction. */
     private CompletableFuture<LeaseLostException> release(Lease lease, CompletableFuture<Void> transaction) {
         boolean isOpen = !transaction.isDone();
-        CompletableFuture<LeaseLostException> released = transaction.thenCompose(ended -> lease.releaseAsync())
-                .handle((nothing, error) -> error == null ? null : lossIn(error.getCause()));
+        CompletableFuture<LeaseLostException> released = transaction.thenCompose(ended -> request.release(lease));
         return isOpen ? CompletableFuture.completedFuture(null) : released;
     }
 
-    private LeaseLostException lossIn(Throwable error) {
-        if (error instanceof LeaseLostException loss) {
-            return loss;
-        }
-        LOG.warn("cannot release " + name + ", which ends with its TTL", error);
-        return null;
-    }
-
+    /** Returns {@code null} if the call is skipped. */
     private Lease acquire(Acquire acquire) throws Exception {
+        String title = request.method().title();
+        EventLoops.warnIfBlocked(title, "Return a Mono or a CompletableFuture from it");
         try {
             return acquire.run();
+        } catch (BusyException busy) {
+            if (request.isSkippedBy(busy)) {
+                return null;
+            }
+            throw busy;
         } catch (InterruptedException interrupted) {
-            String message = method.title() + " was interrupted while it waited for " + name;
+            String message = title + " was interrupted while it waited for " + request;
             throw Body.forInterrupt(interrupted, invocation.getMethod(), message);
         }
     }

@@ -3,8 +3,7 @@ package io.leasehold.spring;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
+import java.util.Set;
 import java.util.function.UnaryOperator;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.ResolvableType;
@@ -13,7 +12,10 @@ import org.springframework.expression.EvaluationException;
 
 /** A {@link Locked} method whose declaration has been checked. */
 record LockedMethod(
-        String title, NameExpression expression, Optional<Duration> waitFor, Optional<Duration> ttl, boolean isAsync) {
+        String title, LockForm form, Optional<Duration> waitFor, Optional<Duration> ttl, Returns returns, Busy busy) {
+
+    /** What a call does if the lock is not free in time. */
+    enum Busy { THROW, SKIP, SKIP_WITH_EMPTY_OPTIONAL }
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or under another name than was meant. */
     static LockedMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
@@ -22,13 +24,15 @@ record LockedMethod(
         Locked locked = found.synthesize();
         try {
             Declarations.checkInterceptable(method, beanClass);
-            DeferredWork.refuse(ResolvableType.forMethodReturnType(method, beanClass));
-            Class<?> result = method.getReturnType();
-            return new LockedMethod(title,
-                    new NameExpression(placeholders.apply(locked.value()), Declarations.source(found, method)),
-                    Declarations.duration("waitFor", placeholders.apply(locked.waitFor())),
-                    Declarations.ttl(placeholders.apply(locked.ttl())),
-                    result == CompletableFuture.class || result == CompletionStage.class);
+            Returns returns = Returns.of(method);
+            ResolvableType declared = ResolvableType.forMethodReturnType(method, beanClass);
+            ResolvableType value = returns == Returns.VALUE ? declared : declared.getGeneric(0);
+            DeferredWork.refuse(value);
+            Optional<Duration> waitFor = Declarations.duration("waitFor", placeholders.apply(locked.waitFor()));
+            return new LockedMethod(title, LockForm.of(locked, Declarations.source(found, method), placeholders),
+                    locked.skipIfBusy() ? Optional.of(waitFor.orElse(Duration.ZERO)) : waitFor,
+                    Declarations.ttl(placeholders.apply(locked.ttl())), returns,
+                    locked.skipIfBusy() ? skip(returns, value.toClass()) : Busy.THROW);
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
         }
@@ -42,11 +46,22 @@ record LockedMethod(
         }
     }
 
-    String name(Object[] arguments) {
+    Set<String> names(Object[] arguments) {
         try {
-            return expression.evaluate(arguments);
+            return form.names(arguments);
         } catch (IllegalArgumentException | EvaluationException error) {
             throw new IllegalArgumentException(title + ": " + error.getMessage(), error);
         }
+    }
+
+    private static Busy skip(Returns returns, Class<?> value) {
+        if (returns.isReactive() || value == void.class || value == Void.class) {
+            return Busy.SKIP;
+        }
+        if (value == Optional.class) {
+            return Busy.SKIP_WITH_EMPTY_OPTIONAL;
+        }
+        throw new IllegalArgumentException("a skipped call has no result, so with skipIfBusy the method must return"
+                + " void, an Optional, a future of Void or of an Optional, a Mono or a Flux.");
     }
 }

@@ -5,11 +5,13 @@ import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.AnnotationUtils;
@@ -26,6 +28,8 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
 
     private final ConfigurableListableBeanFactory beans;
     private final Map<Class<?>, List<Kind>> checked = new ConcurrentHashMap<>();
+    /** Bean names with their kinds. A prototype is created many times, and gets its warnings once. */
+    private final Set<List<Object>> seen = ConcurrentHashMap.newKeySet();
 
     private record Kind(Class<? extends Annotation> annotation, Class<? extends MethodAdvisor<?>> advisor) {
     }
@@ -36,7 +40,11 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
-        kindsOf(bean);
+        for (Kind kind : kindsOf(bean)) {
+            if (seen.add(Arrays.asList(name, kind))) {
+                warnOfContainerCalls(typeOf(bean), name, kind);
+            }
+        }
         return bean;
     }
 
@@ -46,7 +54,8 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         for (String name : beans.getSingletonNames()) {
             Object bean = beans.getSingleton(name);
             for (Kind kind : bean == null ? List.<Kind>of() : kindsOf(bean)) {
-                if (!isIntercepted(bean, kind) && !isMock(bean)) {
+                // A test's @MockitoBean is registered without a proxy, and runs no code of the method.
+                if (!isIntercepted(bean, kind) && !Mocks.isMock(bean)) {
                     throw new IllegalStateException("the @" + kind.annotation().getSimpleName() + " methods of the"
                             + " bean " + name + " would run unlocked, because it has no proxy. If a post-processor"
                             + " depends on it, inject it there with @Lazy.");
@@ -57,7 +66,7 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
 
     /** Returns the annotations that a bean's methods have, and checks them the first time. */
     private List<Kind> kindsOf(Object bean) {
-        Class<?> type = ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
+        Class<?> type = typeOf(bean);
         List<Kind> kinds = checked.get(type);
         if (kinds == null) {
             kinds = KINDS.stream().filter(kind -> check(type, kind)).toList();
@@ -71,8 +80,7 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         if (!AnnotationUtils.isCandidateClass(type, kind.annotation())) {
             return false;
         }
-        List<Method> methods = List.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils
-                .USER_DECLARED_METHODS.and(method -> Declarations.annotations(method).isPresent(kind.annotation()))));
+        List<Method> methods = methodsOf(type, kind);
         for (Method method : methods) {
             beans.getBean(kind.advisor()).describe(method, type);
             if (kind.annotation() == Locked.class) {
@@ -83,6 +91,23 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         }
         SelfCalls.warn(type, kind.annotation(), methods);
         return !methods.isEmpty();
+    }
+
+    private void warnOfContainerCalls(Class<?> type, String name, Kind kind) {
+        BeanDefinition definition = beans.containsBeanDefinition(name) ? beans.getMergedBeanDefinition(name) : null;
+        for (Method method : methodsOf(type, kind)) {
+            ContainerCalls.warning(kind.annotation(), method, type, definition)
+                    .ifPresent(LogFactory.getLog(Locked.class)::warn);
+        }
+    }
+
+    private static Class<?> typeOf(Object bean) {
+        return ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
+    }
+
+    private static List<Method> methodsOf(Class<?> type, Kind kind) {
+        return List.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS
+                .and(method -> Declarations.annotations(method).isPresent(kind.annotation()))));
     }
 
     /** Tests often leave scheduling off on purpose, so that is only a warning. */
@@ -107,16 +132,5 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         // The target of a scoped or lazy proxy is a bean of its own.
         return !proxy.getTargetSource().isStatic() || isIntercepted(AopProxyUtils.getSingletonTarget(bean), kind)
                 || Arrays.stream(proxy.getAdvisors()).anyMatch(kind.advisor()::isInstance);
-    }
-
-    /** A test's {@code @MockitoBean} is registered without a proxy, and runs no code of the method. */
-    private static boolean isMock(Object bean) {
-        try {
-            Class<?> mockito =
-                    ClassUtils.forName("org.mockito.internal.util.MockUtil", bean.getClass().getClassLoader());
-            return (Boolean) mockito.getMethod("isMock", Object.class).invoke(null, bean);
-        } catch (ReflectiveOperationException withoutMockito) {
-            return false;
-        }
     }
 }

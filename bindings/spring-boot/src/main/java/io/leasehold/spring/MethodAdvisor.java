@@ -42,7 +42,7 @@ abstract class MethodAdvisor<M> implements PointcutAdvisor, Ordered {
         this.annotation = annotation;
         this.environment = environment;
         pointcut = new AnnotationMatchingPointcut(null, annotation, true);
-        client = SingletonSupplier.of(() -> beans.getBean(Leasehold.class));
+        client = SingletonSupplier.of(() -> beans.getBean(StarterClient.class).get());
         properties = SingletonSupplier.of(() -> beans.getBean(LeaseholdProperties.class));
     }
 
@@ -80,6 +80,7 @@ abstract class MethodAdvisor<M> implements PointcutAdvisor, Ordered {
     private Object intercept(MethodInvocation invocation) throws Throwable {
         Object target = invocation.getThis();
         Method method = invocation.getMethod();
-        return invoke(describe(method, target == null ? method.getDeclaringClass() : target.getClass()), invocation);
+        M declared = describe(method, target == null ? method.getDeclaringClass() : target.getClass());
+        return CallerTransaction.around(invocation, () -> invoke(declared, invocation));
     }
 }

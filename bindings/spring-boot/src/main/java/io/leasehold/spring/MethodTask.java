@@ -8,7 +8,7 @@ import java.lang.reflect.UndeclaredThrowableException;
 record MethodTask(JobMethod method, Runnable runnable) implements Job.Work<Object, Exception> {
     @Override
     public Object run(JobRun run) throws Exception {
-        return CurrentJob.callWith(run, () -> {
+        return CurrentJob.proceedWith(run, () -> {
             try {
                 runnable.run();
                 return null;

@@ -1,6 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Leasehold;
 import io.micrometer.core.instrument.MeterRegistry;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -20,7 +19,7 @@ final class MetricsConfiguration {
     }
 
     @Bean
-    MetricsBinder leaseholdMetrics(Leasehold client) {
-        return new MetricsBinder(client);
+    MetricsBinder leaseholdMetrics(StarterClient client) {
+        return new MetricsBinder(client.get());
     }
 }

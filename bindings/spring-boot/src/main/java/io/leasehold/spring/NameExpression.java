@@ -1,8 +1,12 @@
 package io.leasehold.spring;
 
 import java.lang.reflect.Method;
+import java.util.Arrays;
+import java.util.Collection;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
 import org.springframework.core.DefaultParameterNameDiscoverer;
 import org.springframework.expression.EvaluationContext;
 import org.springframework.expression.ParseException;
@@ -27,6 +31,7 @@ import org.springframework.util.ObjectUtils;
 final class NameExpression {
     private static final String SPELLING =
             " Write text in single quotes and arguments with #, as in \"'order:' + #id\".";
+    private static final String ELEMENT = "each";
     private static final SpelExpressionParser PARSER = new SpelExpressionParser();
 
     private final SpelExpression expression;
@@ -35,6 +40,10 @@ final class NameExpression {
 
     /** Throws {@link IllegalArgumentException} for an expression that no call could evaluate as it was meant. */
     NameExpression(String text, Method method) {
+        this(text, method, false);
+    }
+
+    private NameExpression(String text, Method method, boolean hasElement) {
         try {
             expression = PARSER.parseRaw(text);
         } catch (ParseException error) {
@@ -49,17 +58,50 @@ final class NameExpression {
                 variables.put(names[index], index);
             }
         }
+        if (hasElement) {
+            variables.put(ELEMENT, method.getParameterCount());
+        }
         check(expression.getAST(), false, variables, names != null);
+        if (hasElement && !used.containsKey(ELEMENT)) {
+            throw new IllegalArgumentException("with each, the name must use the element, as in \"'order:' + #each\".");
+        }
         if (used.isEmpty() && variables.keySet().stream().anyMatch(name -> isTemplate(text, name))) {
             throw new IllegalArgumentException("the name is constant, so all calls would share one lock." + SPELLING);
         }
     }
 
+    /** Returns an expression that also has the variable {@code #each}, for {@link #evaluateEach}. */
+    static NameExpression forEach(String text, Method method) {
+        return new NameExpression(text, method, true);
+    }
+
     String evaluate(Object[] arguments) {
+        return NameText.of(value(arguments));
+    }
+
+    /** Returns the distinct names for the elements of another expression's value. */
+    Set<String> evaluateEach(Object[] arguments, NameExpression elements) {
+        Object value = elements.value(arguments);
+        if (!(value instanceof Collection) && !ObjectUtils.isArray(value)) {
+            throw new IllegalArgumentException("each needs a collection or an array, such as #ids or {#from, #to}.");
+        }
+        Set<String> names = new TreeSet<>();
+        Object[] variables = Arrays.copyOf(arguments, arguments.length + 1);
+        for (Object element : value instanceof Collection<?> all ? all.toArray() : ObjectUtils.toObjectArray(value)) {
+            variables[arguments.length] = element;
+            names.add(evaluate(variables));
+        }
+        if (names.isEmpty()) {
+            throw new IllegalArgumentException("each is empty, so there is nothing to lock. Do not call the method.");
+        }
+        return names;
+    }
+
+    private Object value(Object[] arguments) {
         EvaluationContext context = SimpleEvaluationContext.forReadOnlyDataBinding().withInstanceMethods().build();
         used.forEach((name, index) -> context.setVariable(name, arguments[index]));
         checkOperands(expression.getAST(), new ExpressionState(context));
-        return NameText.of(expression.getValue(context));
+        return expression.getValue(context);
     }
 
     /** SpEL would concatenate anything, and write "null" for null. A branch that is not taken may have any value. */

@@ -23,7 +23,7 @@ final class NameText {
         String type = value.getClass().getTypeName();
         if (value.getClass().isArray() || value instanceof Iterable && !(value instanceof Path)) {
             throw new IllegalArgumentException("a " + type + " cannot be part of a lock's name, because that would not"
-                    + " lock its elements. Use Leasehold.lockAll.");
+                    + " lock its elements. Use the attribute each of @Locked, or Leasehold.lockAll.");
         }
         if (value instanceof Optional) {
             throw new IllegalArgumentException("an Optional cannot be part of a lock's name. Call get() or orElse().");

@@ -4,11 +4,13 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
+import java.util.Arrays;
+import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.stream.Collectors;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.asm.ClassReader;
@@ -18,9 +20,11 @@ import org.springframework.asm.MethodVisitor;
 import org.springframework.asm.Opcodes;
 import org.springframework.asm.SpringAsmInfo;
 import org.springframework.asm.Type;
+import org.springframework.core.BridgeMethodResolver;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 
-/** Warns of a class that calls its own annotated method through {@code this}, which bypasses the proxy. */
+/** Warns of a class or supertype that calls an annotated method through {@code this}, which bypasses the proxy. */
 final class SelfCalls extends ClassVisitor {
     private static final Log LOG = LogFactory.getLog(Locked.class);
 
@@ -30,25 +34,42 @@ final class SelfCalls extends ClassVisitor {
     /** The expression of each locked method, by its name and descriptor. */
     private final Map<String, String> locked;
 
-    private SelfCalls(Class<?> type, Class<? extends Annotation> annotation, List<Method> methods) {
+    private SelfCalls(Class<?> type, Class<? extends Annotation> annotation, Map<String, String> locked) {
         super(SpringAsmInfo.ASM_VERSION);
         this.type = type;
+        this.locked = locked;
         annotationName = annotation.getSimpleName();
         internalName = Type.getInternalName(type);
-        locked = methods.stream().collect(Collectors.toMap(
-                method -> method.getName() + Type.getMethodDescriptor(method),
-                method -> Declarations.annotations(method).get(annotation).getString("value"),
-                (first, second) -> first));
     }
 
-    static void warn(Class<?> type, Class<? extends Annotation> annotation, List<Method> lockedMethods) {
+    static void warn(Class<?> beanClass, Class<? extends Annotation> annotation, List<Method> lockedMethods) {
         if (lockedMethods.isEmpty()) {
             return;
         }
-        try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
-            new ClassReader(file).accept(new SelfCalls(type, annotation, lockedMethods), ClassReader.SKIP_DEBUG);
-        } catch (IOException | IllegalArgumentException unreadable) {
-            LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
+        Map<String, String> locked = new HashMap<>();
+        // A generic superclass calls a method by the descriptor of its bridge.
+        ReflectionUtils.doWithMethods(beanClass, method -> {
+            Method bridged = BridgeMethodResolver.findBridgedMethod(method);
+            if (lockedMethods.contains(bridged)) {
+                locked.putIfAbsent(method.getName() + Type.getMethodDescriptor(method),
+                        Declarations.annotations(bridged).get(annotation).getString("value"));
+            }
+        });
+        Set<Class<?>> types = new LinkedHashSet<>();
+        addWithSupertypes(beanClass, types);
+        for (Class<?> type : types) {
+            try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
+                new ClassReader(file).accept(new SelfCalls(type, annotation, locked), ClassReader.SKIP_DEBUG);
+            } catch (IOException | IllegalArgumentException unreadable) {
+                LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
+            }
+        }
+    }
+
+    private static void addWithSupertypes(Class<?> type, Set<Class<?>> types) {
+        if (type != null && type != Object.class && types.add(type)) {
+            addWithSupertypes(type.getSuperclass(), types);
+            Arrays.stream(type.getInterfaces()).forEach(parent -> addWithSupertypes(parent, types));
         }
     }
 
@@ -84,7 +105,8 @@ final class SelfCalls extends ClassVisitor {
         @Override
         public void visitMethodInsn(int opcode, String owner, String method, String descriptor, boolean isInterface) {
             receives(descriptor.substring(descriptor.indexOf(')')));
-            calls(owner, method, descriptor);
+            // A call through `super` names the superclass.
+            calls(opcode == Opcodes.INVOKESPECIAL ? internalName : owner, method, descriptor);
         }
 
         @Override

@@ -11,7 +11,7 @@ public final class TransactionWarnings implements ReleaseObserver {
 
     @Override
     public void beforeRelease(Lease lease, boolean isJob) {
-        if (!Transactions.isOpen()) {
+        if (!Transactions.isOpen() || CallerTransaction.isUnaffected()) {
             return;
         }
         String place = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames

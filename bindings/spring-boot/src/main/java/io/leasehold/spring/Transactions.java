@@ -1,6 +1,9 @@
 package io.leasehold.spring;
 
 import io.leasehold.Lease;
+import io.leasehold.LeaseLostException;
+import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
@@ -17,33 +20,53 @@ final class Transactions {
             "org.springframework.transaction.support.TransactionSynchronizationManager",
             Transactions.class.getClassLoader());
     private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
+    /** JTA may end a transaction on another thread, so each map is concurrent. */
+    private static final ThreadLocal<Map<String, Holding>> KEPT = ThreadLocal.withInitial(ConcurrentHashMap::new);
 
     private Transactions() {
     }
 
+    /** Returns whether this thread has a transaction. */
+    static boolean isActive() {
+        return IS_PRESENT && TransactionSynchronizationManager.isActualTransactionActive();
+    }
+
     /** Returns whether this thread has a transaction that may still commit changes. */
     static boolean isOpen() {
-        return IS_PRESENT && TransactionSynchronizationManager.isActualTransactionActive()
-                && TransactionSynchronizationManager.isSynchronizationActive()
+        return isActive() && TransactionSynchronizationManager.isSynchronizationActive()
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
     }
 
-    /** Leaves the release to the end of this thread's transaction. Returns false if there is none. */
-    static boolean holdUntilEnd(LockedMethod method, Lease lease, Runnable release) {
-        if (!isOpen()) {
-            return false;
-        }
+    /** Leaves the release to the end of this thread's open transaction. */
+    static void holdUntilEnd(LockedMethod method, Lease lease, Runnable release) {
         warnOnce(method.title(), () -> method.title() + " was called inside a transaction. It keeps its lock until that"
                 + " ends, but the transaction may see data from before the lock. Put @Locked on the method that begins"
                 + " the transaction.");
-        Hold.register(lease, release);
-        return true;
+        Hold.register(lease, false, release);
     }
 
-    /** Makes this thread's transaction, if it has one, roll back if the lease is lost by its commit. */
-    static void checkBeforeCommit(Lease lease) {
+    /** Like {@link #holdUntilEnd}, for a lease that is not reentrant. Later calls find it with {@link #kept}. */
+    static void keepUntilEnd(LockedMethod method, Holding holding) {
+        Map<String, Holding> kept = KEPT.get();
+        Set<String> names = holding.lease().tokens().keySet();
+        holdUntilEnd(method, holding.lease(), () -> {
+            names.forEach(kept::remove);
+            holding.lease().close();
+        });
+        names.forEach(name -> kept.put(name, holding));
+    }
+
+    static Optional<Holding> kept(String name) {
+        return Optional.ofNullable(KEPT.get().get(name));
+    }
+
+    /**
+     * Makes this thread's transaction, if it has one, roll back if the lease is lost by its commit. A job or an
+     * idempotent call is released before its caller's transaction ends, which is no loss.
+     */
+    static void checkBeforeCommit(Lease lease, boolean isCallers) {
         if (isOpen()) {
-            Hold.register(lease, () -> { });
+            Hold.register(lease, isCallers, () -> { });
         }
     }
 
@@ -53,15 +76,21 @@ final class Transactions {
         }
     }
 
-    private record Hold(Lease lease, Runnable release) implements TransactionSynchronization {
-        static void register(Lease lease, Runnable release) {
-            TransactionSynchronizationManager.registerSynchronization(new Hold(lease, release));
+    private record Hold(Lease lease, boolean mayBeReleased, Runnable release) implements TransactionSynchronization {
+        static void register(Lease lease, boolean mayBeReleased, Runnable release) {
+            TransactionSynchronizationManager.registerSynchronization(new Hold(lease, mayBeReleased, release));
         }
 
         /** Rolls back if the lock is lost. */
         @Override
         public void beforeCommit(boolean readOnly) {
-            lease.check();
+            try {
+                lease.check();
+            } catch (LeaseLostException lost) {
+                if (!mayBeReleased || lost.reason() != LeaseLostException.Reason.RELEASED) {
+                    throw lost;
+                }
+            }
         }
 
         @Override

@@ -8,10 +8,13 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
+import kotlin.Metadata;
+import kotlin.coroutines.Continuation;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.mockito.Mockito;
+import org.reactivestreams.Publisher;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -19,10 +22,12 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
 import org.springframework.util.ReflectionUtils;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** Declarations that would run unlocked or under the wrong name are found at the start. */
 class DeclarationTest extends WithContext {
+    @Metadata // Spring 6 looks for suspending functions only in Kotlin's classes.
     abstract static class Mistakes {
         @Locked("report")
         abstract void unquoted();
@@ -52,7 +57,28 @@ class DeclarationTest extends WithContext {
         abstract void shortTtl();
 
         @Locked("'x'")
-        abstract Mono<String> mono();
+        abstract Publisher<String> publisher();
+
+        @Locked("'x'")
+        abstract Mono<Flux<String>> nested();
+
+        @Locked("'x'")
+        abstract Object suspends(Continuation<String> continuation);
+
+        @Locked(value = "'x'", permits = "0")
+        abstract void noPermits();
+
+        @Locked(value = "'x'", permits = "2", read = true)
+        abstract void twoForms();
+
+        @Locked(value = "'x:' + #ids", each = "#ids")
+        abstract void noElement(List<Long> ids);
+
+        @Locked("'x:' + #each")
+        abstract void noEach(List<Long> ids);
+
+        @Locked(value = "'x'", skipIfBusy = true)
+        abstract boolean skippedResult();
 
         @Locked("'x'")
         abstract Callable<String> callable();
@@ -124,7 +150,10 @@ class DeclarationTest extends WithContext {
     @CsvSource({"unquoted,single quotes", "unparsable,single quotes", "noHash,single quotes",
         "misspelt,no parameter ib", "quotedVariable,constant", "template,constant", "bean,no beans",
         "noUnit,with a unit", "shortTtl,100ms",
-        "mono,after the release", "callable,after the release", "futureStream,after the release",
+        "publisher,after the release", "nested,after the release", "suspends,returns mono",
+        "noPermits,positive whole", "twoForms,only one of", "noElement,must use the element",
+        "noEach,no parameter each", "skippedResult,an Optional",
+        "callable,after the release", "futureStream,after the release",
         "isFinal,a final method", "isStatic,a static method"})
     void aMistakeIsExplained(String name, String explanation) {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);

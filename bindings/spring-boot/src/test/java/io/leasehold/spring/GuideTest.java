@@ -3,6 +3,9 @@ package io.leasehold.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.leasehold.Lease;
+import io.leasehold.Leasehold;
+import io.leasehold.support.Await;
 import io.leasehold.support.Environment;
 import java.net.URI;
 import java.net.URL;
@@ -12,13 +15,17 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.function.Function;
 import java.util.regex.Pattern;
+import javax.sql.DataSource;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.BeanUtils;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.test.util.ReflectionTestUtils;
+import reactor.core.publisher.Mono;
 
 /** Compiles the samples of the Spring guide, and runs them on PostgreSQL. */
 class GuideTest extends WithContext {
@@ -26,12 +33,17 @@ class GuideTest extends WithContext {
             package shop;
             import io.leasehold.*;
             import io.leasehold.spring.*;
-            import java.util.UUID;
+            import java.time.Duration;
+            import java.util.*;
+            import org.junit.jupiter.api.Test;
             import org.springframework.jdbc.core.JdbcTemplate;
             import org.springframework.scheduling.annotation.Scheduled;
             import org.springframework.stereotype.Service;
             import org.springframework.transaction.annotation.Transactional;
             import org.springframework.transaction.support.TransactionTemplate;
+            import reactor.core.publisher.*;
+            import static org.junit.jupiter.api.Assertions.*;
+            import static org.mockito.Mockito.*;
             """;
 
     static List<String> blocks(String page, String language) throws Exception {
@@ -43,9 +55,11 @@ class GuideTest extends WithContext {
     @Test
     void theSamplesRun(CapturedOutput output) throws Exception {
         List<String> samples = blocks("java-spring.md", "java");
-        List<String> names = List.of("Orders", "Cleanup", "Payments", "Welcome");
+        List<String> names = List.of("Orders", "Shipments", "Accounts", "Prices", "Cleanup", "Payments", "Welcome",
+                "OrdersTest");
         assertThat(samples).hasSameSizeAs(names);
-        List<String> arguments = new ArrayList<>(List.of("-parameters", "-proc:none", "-d", directory.toString()));
+        List<String> arguments = new ArrayList<>(
+                List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
         for (String name : names) {
             Path source = directory.resolve(name + ".java");
             arguments.add(Files.writeString(source, HEADER + samples.get(names.indexOf(name))).toString());
@@ -55,9 +69,15 @@ class GuideTest extends WithContext {
 
         URI store = URI.create(Environment.url("postgres"));
         String schema = "guide_" + UUID.randomUUID().toString().replace("-", "");
+        // The job reads the store as soon as the application has started.
+        StoreTest.withDataSource(store).withPropertyValues("leasehold.store=datasource").run(
+                context -> new JdbcTemplate(context.getBean(DataSource.class)).execute("CREATE SCHEMA " + schema));
         try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
             Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Welcome"),
-                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class};
+                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class,
+                loader.loadClass("shop.Shipments"), loader.loadClass("shop.Accounts"), loader.loadClass("shop.Prices")};
+            ReflectionTestUtils.invokeMethod(
+                    BeanUtils.instantiateClass(loader.loadClass("shop.OrdersTest")), "shipsWithItsToken");
             StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
                     .withPropertyValues(blocks("java-spring.md", "properties").get(0).split("\n"))
                     .withPropertyValues("spring.datasource.hikari.schema=" + schema)
@@ -69,10 +89,9 @@ class GuideTest extends WithContext {
                             "autoconfigure.transaction.TransactionAutoConfiguration"))
                     .run(context -> {
                         JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
-                        jdbc.execute("CREATE SCHEMA " + schema);
                         jdbc.execute("CREATE TABLE orders AS SELECT 17 AS id, 'new' AS state, 0::bigint AS token");
-                        Object shop = context.getBean(beans[0]);
-                        assertThat(beans[0].getMethod("ship", long.class).invoke(shop, 17)).isEqualTo(true);
+                        checkShipping(context.getBean(beans[5]), context.getBean(Leasehold.class), jdbc);
+                        checkForms(context.getBean(beans[6]), context.getBean(beans[7]), jdbc);
 
                         Object payments = context.getBean(beans[2]);
                         Object receipt = ReflectionTestUtils.invokeMethod(payments, "charge", 17L, 4990L);
@@ -93,6 +112,26 @@ class GuideTest extends WithContext {
                     });
         }
         assertThat(output).contains("The job cleanup fires next at").doesNotContain("WARN");
+    }
+
+    private static void checkShipping(Object shipments, Leasehold client, JdbcTemplate jdbc) throws Exception {
+        Function<Long, String> ship = id -> ReflectionTestUtils.invokeMethod(shipments, "ship", id);
+        assertThat(ship.apply(18L)).isEqualTo("no open order 18");
+        try (Lease busy = client.lock("order:17").acquire()) {
+            assertThat(ship.apply(17L)).isEqualTo("try again later");
+            assertThat(busy.isValid()).isTrue();
+        }
+        assertThat(ship.apply(17L)).isEqualTo("shipped");
+        assertThat(jdbc.queryForObject("SELECT token FROM orders", Long.class)).isPositive();
+    }
+
+    private static void checkForms(Object accounts, Object prices, JdbcTemplate jdbc) {
+        jdbc.execute("CREATE TABLE accounts AS SELECT id, 10 AS cents FROM generate_series(1, 2) AS id");
+        ReflectionTestUtils.invokeMethod(accounts, "transfer", 2L, 1L, 3L);
+        assertThat(jdbc.queryForList("SELECT cents FROM accounts ORDER BY id", Long.class)).containsExactly(13L, 7L);
+
+        Mono<String> refreshed = ReflectionTestUtils.invokeMethod(prices, "refresh", "tea", Mono.just(450L));
+        assertThat(refreshed.block(Await.TIMEOUT)).startsWith("tea costs 450, with token ");
     }
 
     @Test

@@ -1,0 +1,132 @@
+package io.leasehold.spring;
+
+import io.leasehold.BusyException;
+import io.leasehold.Lease;
+import io.leasehold.LeaseLock;
+import io.leasehold.LeaseLostException;
+import io.leasehold.Leasehold;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+
+/** The lock that one call of a {@link Locked} method asks for, and how that relates to what its caller holds. */
+final class LockRequest {
+    private static final Log LOG = LogFactory.getLog(Locked.class);
+
+    private final LockedMethod method;
+    private final Leasehold client;
+    private final Set<String> names;
+    private final LeaseLock lock;
+    private final Duration waitFor;
+
+    LockRequest(LockedMethod method, Object[] arguments, Leasehold client, LeaseholdProperties defaults) {
+        this.method = method;
+        this.client = client;
+        names = method.names(arguments);
+        lock = method.form().lock(client, names).ttl(method.ttl().orElse(defaults.getTtl()));
+        waitFor = method.waitFor().orElse(defaults.getWaitFor());
+    }
+
+    LockedMethod method() {
+        return method;
+    }
+
+    LeaseLock lock() {
+        return lock;
+    }
+
+    Duration waitFor() {
+        return waitFor;
+    }
+
+    Holding holding(Lease lease) {
+        return new Holding(lease, method.form().access());
+    }
+
+    /** Returns whether the core has a reentrant form of this lock. */
+    boolean isReentrant() {
+        return names.size() == 1 && method.form().access() != Access.PERMIT;
+    }
+
+    /**
+     * Returns what an annotation holds on this thread, if the call can run under it. Throws if the call would wait for
+     * its own thread, or get the fencing token of another name.
+     */
+    Optional<Holding> enclosing() {
+        Optional<Holding> held = heldByAnnotation();
+        boolean conflicts = held.isPresent() ? !isCoveredBy(held.get()) : !isReentrant() && isEntered();
+        if (conflicts) {
+            throw new IllegalStateException(method.title() + ": this thread already holds " + this + " in another form"
+                    + " or with other names, so it would wait for itself. Lock all that it needs in the outer method,"
+                    + " and call one without @Locked from there.");
+        }
+        return held;
+    }
+
+    /** Refuses work that could outlast the lease of its caller. */
+    void requireNotHeld() {
+        if (heldByAnnotation().isPresent() || isEntered()) {
+            throw alreadyHeld();
+        }
+    }
+
+    /** Like {@link #requireNotHeld()}, for a lease that does not belong to a thread. */
+    void requireNotHeldBy(Lease lease) {
+        if (names.stream().anyMatch(lease.tokens()::containsKey) && lease.isValid()) {
+            throw alreadyHeld();
+        }
+    }
+
+    /** Returns whether a failure of the acquire only skips the call. */
+    boolean isSkippedBy(Throwable refusal) {
+        boolean isSkipped = refusal instanceof BusyException && method.busy() != LockedMethod.Busy.THROW;
+        if (isSkipped && LOG.isDebugEnabled()) {
+            LOG.debug(method.title() + " is skipped: " + refusal.getMessage());
+        }
+        return isSkipped;
+    }
+
+    Object skippedValue() {
+        return method.busy() == LockedMethod.Busy.SKIP_WITH_EMPTY_OPTIONAL ? Optional.empty() : null;
+    }
+
+    /** Releases without blocking, and returns a future of the lease's loss or of {@code null}. */
+    CompletableFuture<LeaseLostException> release(Lease lease) {
+        return lease.releaseAsync().handle((nothing, error) -> {
+            if (error instanceof LeaseLostException loss) {
+                return loss;
+            }
+            if (error != null) {
+                LOG.warn("cannot release " + this + ", which ends with its TTL", error);
+            }
+            return null;
+        });
+    }
+
+    @Override
+    public String toString() {
+        return String.join(", ", names);
+    }
+
+    private boolean isCoveredBy(Holding held) {
+        return held.access().covers(method.form().access()) && held.lease().tokens().keySet().equals(names);
+    }
+
+    private Optional<Holding> heldByAnnotation() {
+        return names.stream().flatMap(name -> CurrentLease.find(name).or(() -> Transactions.kept(name)).stream())
+                .findFirst();
+    }
+
+    private boolean isEntered() {
+        return names.stream().anyMatch(name -> client.lock(name).reentrant().isHeldByCurrentThread()
+                || client.readLock(name).reentrant().isHeldByCurrentThread());
+    }
+
+    private IllegalStateException alreadyHeld() {
+        return new IllegalStateException(method.title() + ": its caller already holds " + this
+                + ", and the returned work could outlast that. Call the method outside that lock.");
+    }
+}
