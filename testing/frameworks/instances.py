@@ -92,6 +92,8 @@ class FastApi(WebInstance):
 
 
 class Spring(WebInstance):
+    jar = "spring/target/counter.jar"
+
     def command(self):
         url = urlsplit(self.database)
         properties = {
@@ -104,7 +106,7 @@ class Spring(WebInstance):
             "leasehold.store": "datasource",
         }
         options = [f"--{key}={value}" for key, value in properties.items()]
-        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-jar", "spring/target/counter.jar", *options]
+        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-jar", self.jar, *options]
 
 
 class CeleryWorker(Instance):
