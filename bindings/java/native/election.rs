@@ -20,6 +20,15 @@ pub(crate) fn campaign(client: Handle, mut request: Request<'_>) -> Result<Reply
     })
 }
 
+/// Replies with the current leader, as a list of at most one.
+pub(crate) fn leader(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let election = client::get(client)?.election(request.text());
+    call::start(async move {
+        let leader = election.watch().changed().await?;
+        Ok(Reply::done().list(&leader, convert::holder))
+    })
+}
+
 /// Returns whether the leader should stop, or fails if the term is over.
 pub(crate) fn check(term: Handle, _: Request<'_>) -> Result<Reply> {
     let is_ending = TERMS.read(term, |term| term.check().map(|_| term.cancelled().is_cancelled()));

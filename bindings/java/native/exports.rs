@@ -100,6 +100,7 @@ export! {
     Java_io_leasehold_Native_refuseReplay => idempotent::refuse_replay,
     Java_io_leasehold_Native_forgetIdempotent => idempotent::forget,
     Java_io_leasehold_Native_campaign => election::campaign,
+    Java_io_leasehold_Native_leader => election::leader,
     Java_io_leasehold_Native_checkTerm => election::check,
     Java_io_leasehold_Native_termEnding => election::ending,
     Java_io_leasehold_Native_resign => election::resign,

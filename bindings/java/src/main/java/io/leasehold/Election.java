@@ -1,6 +1,7 @@
 package io.leasehold;
 
 import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
@@ -52,6 +53,17 @@ public final class Election {
     public CompletableFuture<Term> campaignAsync() {
         Function<Reply, Term> read = reply -> new Term(reply).watched(client.state(), name, null);
         return GrantFuture.start(() -> campaignAsync(new CompletableFuture<>(), read), Term::isLeading, Term::discard);
+    }
+
+    /**
+     * Asks the store who leads, without joining the election. The answer may be out of date at once, so a leader
+     * checks its own {@link Term} instead.
+     *
+     * @return the leader, with its {@linkplain #note note} and token, or nothing if there is none
+     * @throws StoreException if the store is unreachable
+     */
+    public Optional<Holder> leader() {
+        return Holder.readOptional(client.call(Native::leader, new Request().text(name)).awaitUninterruptibly());
     }
 
     /** Campaigns again if a term has ended by the time it is read, as after a pause of the JVM. */

@@ -109,6 +109,8 @@ final class Native {
 
     static native byte[] campaign(long handle, byte[] request);
 
+    static native byte[] leader(long handle, byte[] request);
+
     static native byte[] checkTerm(long handle, byte[] request);
 
     static native byte[] termEnding(long handle, byte[] request);
