@@ -2,8 +2,10 @@ package io.leasehold;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.leasehold.support.Await;
 import io.leasehold.support.Child;
 import io.leasehold.support.Environment;
+import java.io.Writer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -43,7 +45,6 @@ class GuideTest {
 
             public class Fragments {
                 public static void main(String[] args) throws InterruptedException {
-                    Ship.main(args);
                     Leasehold client = Leasehold.connect("sqlite:locks.db");
                     { %s }
                 }
@@ -57,7 +58,7 @@ class GuideTest {
         samples.addAll(blocks("../reference/older-java-apis.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
         Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));
-        Files.writeString(sources.resolve("Ship.java"), samples.get(0));
+        Files.writeString(sources.resolve("Stock.java"), samples.get(0));
         String fragments = String.join("} {", samples.subList(1, samples.size()));
         Files.writeString(sources.resolve("Fragments.java"), FRAGMENTS.formatted(fragments));
         Child.maven(project, "compile");
@@ -65,11 +66,40 @@ class GuideTest {
         String version = Native.invoke(Native::version, Native.NO_HANDLE).text();
         Path jar = Environment.mavenRepository().resolve("io/leasehold/leasehold/" + version)
                 .resolve("leasehold-" + version + ".jar");
-        List<String> command = Child.java(List.of("-cp", "target/classes:" + jar, "Fragments"));
+        String classPath = "target/classes:" + jar;
+        assertThat(run(project, Child.java(List.of("-cp", classPath, "Fragments"))))
+                .startsWith("shipping with token ").doesNotContain("WARNING", "stopping")
+                .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading",
+                        "led by 10.0.0.7:80", "next export at", "same receipt: true");
+        checkTheFirstExample(project, Child.java(List.of("-cp", classPath, "Stock")));
+    }
+
+    /** Takes the example through its error, its success and its loss. */
+    private static void checkTheFirstExample(Path project, List<String> command) throws Exception {
+        Path file = project.resolve("stock.txt");
+        assertThat(run(project, command)).startsWith("cannot update the stock");
+        Files.writeString(file, "10\n");
+        assertThat(run(project, command)).isEqualTo("7 left\n");
+        assertThat(file).hasContent("7");
+
+        // A pipe keeps the work waiting in its read until the lease is broken.
+        Files.delete(file);
+        run(project, List.of("mkfifo", file.toString()));
+        try (Leasehold operator = Leasehold.connect("sqlite:" + project.resolve("locks.db"));
+                Child child = new Child(project, Map.of(), command)) {
+            Await.until(() -> !operator.inspect("stock").holders().isEmpty());
+            try (Writer pipe = Files.newBufferedWriter(file)) {
+                operator.breakLease("stock", operator.inspect("stock").holders().get(0).token());
+                Files.delete(file);
+                pipe.write("10");
+            }
+            assertThat(child.succeed()).contains("the lock was lost").doesNotContain("7 left");
+        }
+    }
+
+    private static String run(Path project, List<String> command) throws Exception {
         try (Child child = new Child(project, Map.of(), command)) {
-            assertThat(child.succeed()).startsWith("shipping with token ").doesNotContain("WARNING", "stopping")
-                    .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading",
-                            "next export at", "same receipt: true");
+            return child.succeed();
         }
     }
 
