@@ -209,10 +209,8 @@ def test_an_unknown_extend_script_is_reported(r, caplog):
         assert lock.extend(1) and "does not run the script" in caplog.text
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("kind", [Lock, CompatLock])
-@pytest.mark.parametrize(("sleep", "hold"), [(0.1, 0.05), (0.01, 0.02)])
-def test_it_gets_its_share_among_workers_of_redis_py(kind, r, sleep, hold):
+def take_turns(r, lock_classes, sleep, hold):
+    """Returns the class that took each of 200 turns. Each worker has one, and `None` is redis-py's."""
     turns = []
 
     def work(lock_class):
@@ -222,7 +220,26 @@ def test_it_gets_its_share_among_workers_of_redis_py(kind, r, sleep, hold):
                 time.sleep(hold * random.uniform(0.5, 1.5))
             time.sleep(hold * random.uniform(0.5, 1.5))
 
-    with ThreadPoolExecutor(4) as pool:
-        list(pool.map(work, [kind, None, None, None]))
+    with ThreadPoolExecutor(len(lock_classes)) as pool:
+        list(pool.map(work, lock_classes))
+    return turns
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Lock, CompatLock])
+@pytest.mark.parametrize(("sleep", "hold"), [(0.1, 0.05), (0.01, 0.02)])
+def test_it_gets_its_share_among_workers_of_redis_py(kind, r, sleep, hold):
+    turns = take_turns(r, [kind, None, None, None], sleep, hold)
     ours, each_other = turns.count(kind), turns.count(None) / 3
     assert ours >= each_other / 2 and each_other >= ours / 8
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Lock, CompatLock])
+def test_the_last_worker_of_redis_py_gets_its_share(kind, r):
+    # Its first turn tells the others that it exists.
+    with r.lock("job"):
+        assert not kind(r, "job").acquire(blocking_timeout=0.5)
+    turns = take_turns(r, [kind, kind, kind, None], sleep=0.1, hold=0.05)
+    each_of_ours = turns.count(kind) / 3
+    assert turns.count(None) >= each_of_ours / 2 and each_of_ours >= turns.count(None) / 4

@@ -1,5 +1,6 @@
 //! Locks on Redis with a timeout that the holder can move, as in redis-py.
 
+mod sharing;
 mod stored;
 
 use std::future::poll_fn;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use leasehold_core::{ClaimId, ConfigError, Entry, Error, Lost, LostReason, Note, Result, Token};
 
+use self::sharing::Sharing;
 use self::stored::Stored;
 use super::detached;
 use super::lock::Wait;
@@ -132,7 +134,14 @@ impl TimedLock {
         if outer::may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&client.client, &options.name)).await;
         }
-        Acquire::new(client.client.clone(), options, wait, wait.is_some()).one().await
+        let acquire =
+            |wait: Option<Duration>| Acquire::new(client.client.clone(), options, wait, wait.is_some()).one();
+        if is_try {
+            return acquire(wait).await;
+        }
+        let sharing = Sharing { client, name: &self.name };
+        let wait = sharing.give_way(wait).await;
+        sharing.watch_during(acquire(wait)).await
     }
 
     /// Returns the lease that holds the lock, if it has this label or [default label](TimedLease::default_label).
