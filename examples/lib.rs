@@ -1,4 +1,5 @@
 //! Runs the Rust samples of the README and the guides as doctests.
+#![doc(test(attr(deny(warnings))))]
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

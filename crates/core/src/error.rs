@@ -315,9 +315,31 @@ impl fmt::Display for StoreError {
 }
 
 impl StdError for StoreError {
+    /// Leaves out the causes that the message or a deeper cause states, so that a report of the chain has each once. The
+    /// field [`source`](Self::source) always has the driver's error.
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.source.as_deref().map(|source| source as &(dyn StdError + 'static))
+        let first = self.source.as_deref().map(|source| source as &(dyn StdError + 'static));
+        let causes: Vec<_> = std::iter::successors(first, |cause| (*cause).source()).collect();
+        let mut start = causes.len();
+        while let Some(cause) = causes[..start].last() {
+            let text = cause.to_string();
+            let repeats = |deeper: &&dyn StdError| states(&text, &deeper.to_string());
+            if states(&self.message, &text)
+                || states(&text, &self.message)
+                || causes[start..].iter().any(repeats)
+            {
+                break;
+            }
+            start -= 1;
+        }
+        causes.get(start).copied()
     }
+}
+
+/// Returns whether `text` contains `fact`, apart from its case and the number of an error of the operating system.
+fn states(text: &str, fact: &str) -> bool {
+    let fact = fact.split_once(" (os error ").map_or(fact, |(fact, _)| fact);
+    !fact.is_empty() && text.to_lowercase().contains(&fact.to_lowercase())
 }
 
 /// The error for a feature that the store does not support.
@@ -434,6 +456,26 @@ mod tests {
             let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, "s").about(&name);
             assert_eq!(error.to_string(), "cannot access the list of pauses in s");
         }
+    }
+
+    #[test]
+    fn a_chain_of_causes_repeats_nothing() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("{0}")]
+        struct Wrapper(&'static str, #[source] std::io::Error);
+
+        let causes = |message: &str, driver: &'static str| {
+            let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, "s").with_message(message);
+            let error =
+                error.because(Wrapper(driver, std::io::Error::other("Connection refused (os error 111)")));
+            assert!(error.source.is_some());
+            let causes = std::iter::successors(StdError::source(&error), |cause| (*cause).source());
+            causes.map(|cause| cause.to_string().replace(" (os error 111)", "")).collect::<Vec<_>>()
+        };
+        assert_eq!(causes("connection refused", "cannot connect"), [""; 0]);
+        assert_eq!(causes("no server responds", "cannot connect"), ["cannot connect", "Connection refused"]);
+        assert_eq!(causes("no server responds", "I/O: Connection refused"), ["Connection refused"]);
+        assert_eq!(causes("cannot connect", "cannot connect"), ["Connection refused"]);
     }
 
     #[test]

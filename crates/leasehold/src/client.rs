@@ -373,6 +373,8 @@ impl Client {
 impl Leasehold {
     /// Opens the store at `url` with the default [`Builder`] settings.
     ///
+    /// It succeeds while a server is down, so that a program can start before its store. The first request then fails.
+    ///
     /// # Errors
     ///
     /// Returns an error if the URL is invalid, the store's Cargo feature is not enabled, or the store fails

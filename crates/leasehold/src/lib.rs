@@ -33,7 +33,8 @@
 //! | Transfer a lease to another process | [`Lease::hand_over`], [`Leasehold::take_over`] |
 //! | Check that a lease is still valid | [`Lease::check`], [`Lease::ensure`], [`Lease::lost`] |
 //! | Leader election | [`Leasehold::election`] |
-//! | Run a job once, or once per period | [`Leasehold::once`], [`Leasehold::once_per`] |
+//! | Run a job once per period, on one of several hosts | [`Leasehold::job`], [`Job::schedule`] |
+//! | Do work once for a key, and share its result | [`Leasehold::idempotent`] |
 //! | Fence writes to another system | [`Lease::token`] |
 //! | Test how your code handles a lost lease | [`sim`] |
 //! | Add a store of your own | [`backend`] |
@@ -126,6 +127,7 @@ mod sys;
 
 pub use client::Leasehold;
 pub use client::builder::Builder;
+#[doc(hidden)]
 pub use client::ledger::AsyncLedger;
 pub use client::prune::Pruned;
 pub use config::period::{Period, Zone};
@@ -142,12 +144,16 @@ pub use lease::ticket::LeaseTicket;
 pub use lease::transfer::HandOver;
 #[doc(hidden)]
 pub use leasehold_core::store_support::shell;
+// What only a store's implementation needs is documented in `backend`.
+#[doc(hidden)]
 pub use leasehold_core::{
-    Backoff, BootTime, Busy, Capabilities, Check, Clock, Code, ConfigError, Cooldown, Doctor, Effect, Entry,
-    Error, ErrorDetail, Expiry, Fencing, Health, Holder, Ledger, LockMode, LockModeSupport, LockName, Lost,
-    LostReason, Marker, MarkerKind, MarkerOutcome, MemoryStore, NameError, Note, NoteError, Op, Owner,
-    Queueing, Reach, Record, RecordId, RecordKind, Result, Scheme, Secret, Snapshot, StopDeadlines, Store,
-    StoreError, StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake, fault,
+    Backoff, Doctor, Ledger, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Store, fault,
+};
+pub use leasehold_core::{
+    BootTime, Busy, Capabilities, Check, Clock, Code, ConfigError, Cooldown, Effect, Entry, Error,
+    ErrorDetail, Expiry, Fencing, Health, Holder, LockMode, LockModeSupport, LockName, Lost, LostReason,
+    MemoryStore, NameError, Note, NoteError, Op, Owner, Queueing, Reach, Result, Scheme, Secret, Snapshot,
+    StopDeadlines, StoreError, StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake,
 };
 pub use primitives::election::leader_watch::LeaderWatch;
 pub use primitives::election::term::Term;

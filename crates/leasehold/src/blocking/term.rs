@@ -36,6 +36,7 @@ impl Term {
         look owner_id() -> &str;
         look remaining() -> Duration;
         look cancelled() -> CancellationToken;
+        wait until_cancelled() -> ();
         wait ends() -> Lost;
         end resign() -> Result<()>;
     }

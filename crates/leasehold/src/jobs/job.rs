@@ -47,11 +47,26 @@ pub struct Job {
 /// The result of running a [`Job`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
+#[must_use = "it has the work's error, if the work has failed; `into_result()?` returns that"]
 pub enum JobOutcome<T, E> {
     /// The job ran in this call.
     Ran(Result<T, E>),
     /// The job did not start.
     Skipped(Skip),
+}
+
+impl<T, E> JobOutcome<T, E> {
+    /// Returns the work's value, or `None` if the job was skipped.
+    ///
+    /// # Errors
+    ///
+    /// Returns the work's error.
+    pub fn into_result(self) -> Result<Option<T>, E> {
+        match self {
+            Self::Ran(result) => result.map(Some),
+            Self::Skipped(_) => Ok(None),
+        }
+    }
 }
 
 /// Why a [`Job`] did not start.

@@ -112,6 +112,7 @@ impl Leasehold {
 
 /// The result of running a [`Once`].
 #[derive(Debug, Clone)]
+#[must_use = "it has the work's error, if the work has failed"]
 pub enum OnceOutcome<T, E> {
     /// The job ran in this call. An `Err` leaves no marker, unless the job is [marked at its
     /// start](Once::after).

@@ -26,6 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// | Method | Purpose |
 /// |---|---|
 /// | [`lead`](Self::lead) | Campaigns in a loop and runs a closure during each term |
+/// | [`lead_with`](Self::lead_with) | The same, for an `async move` closure that captures state |
 /// | [`campaign`](Self::campaign) | Waits to become leader and returns the term |
 /// | [`watch`](Self::watch) | Observes the leader without campaigning |
 ///
@@ -122,6 +123,9 @@ impl Election {
     /// code that blocks must call [`Term::check`] before each step. Calling [`Term::resign`] inside `work`
     /// also cancels it.
     ///
+    /// The future that `work` returns cannot borrow from it. For an `async move` closure that captures state, use
+    /// [`lead_with`](Self::lead_with).
+    ///
     /// # Errors
     ///
     /// Returns an error if the name or note is invalid, the store does not accept the TTL or denies access,
@@ -166,6 +170,40 @@ impl Election {
         }
     }
 
+    /// Like [`lead`](Self::lead), for an `async move` closure that captures state. Each term calls a clone of `work`, so
+    /// it may capture `Arc`s and shared references, but no `&mut`.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// use std::ops::ControlFlow;
+    /// use std::sync::Arc;
+    ///
+    /// let client = leasehold::Leasehold::memory();
+    /// let queue = Arc::new(vec!["a", "b"]);
+    /// let election = client.election("indexer");
+    /// let indexed = election.lead_with(async move |term| {
+    ///     let token = term.check()?;
+    ///     println!("indexing {queue:?} under token {token}");
+    ///     leasehold::Result::<_>::Ok(ControlFlow::Break(queue.len()))
+    /// });
+    /// assert_eq!(indexed.await??, 2);
+    /// # Ok(()) });
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Same as [`lead`](Self::lead).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`lead`](Self::lead).
+    pub async fn lead_with<V: AfterTerm>(
+        &self,
+        work: impl AsyncFnOnce(Term) -> V + Clone,
+    ) -> Result<V::Stop> {
+        self.lead(move |term| call(work.clone(), term)).await
+    }
+
     /// Campaigns until elected, retrying while the store is unreachable.
     pub(crate) async fn next_term(&self) -> Result<Term> {
         loop {
@@ -206,6 +244,10 @@ impl Election {
     }
 }
 
+async fn call<V>(work: impl AsyncFnOnce(Term) -> V, term: Term) -> V {
+    work(term).await
+}
+
 /// Resigns after the work has finished. A failure is only logged, so the work's result is kept.
 pub(crate) async fn resign_after_work(term: Term) {
     let (name, token) = (term.name().clone(), term.token());
@@ -220,7 +262,7 @@ pub(crate) async fn resign_after_work(term: Term) {
 /// The return type of a leader's closure, which decides whether to campaign again.
 ///
 /// `()` always campaigns again. [`ControlFlow`] campaigns again on `Continue`; on `Break`, [`Election::lead`]
-/// returns the contained value.
+/// returns the contained value. A [`Result`] stops with its error, and otherwise does as its value does.
 pub trait AfterTerm {
     /// The value that [`Election::lead`] returns.
     type Stop;
@@ -242,5 +284,13 @@ impl<B> AfterTerm for ControlFlow<B> {
 
     fn stop(self) -> Option<B> {
         self.break_value()
+    }
+}
+
+impl<V: AfterTerm, E> AfterTerm for Result<V, E> {
+    type Stop = Result<V::Stop, E>;
+
+    fn stop(self) -> Option<Self::Stop> {
+        self.map(V::stop).transpose()
     }
 }

@@ -16,6 +16,7 @@ use crate::primitives::pair::LeasePair;
 
 /// The result of [`Lock::try_run`](crate::Lock::try_run).
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[must_use = "the closure may have been skipped, or have returned an error"]
 pub enum Outcome<T> {
     /// The closure ran and returned this value.
     Ran(T),

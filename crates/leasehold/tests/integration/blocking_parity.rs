@@ -10,6 +10,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
     ("Builder::here", "the released name of `on_local_set`"),
     ("Builder::history_rules", "only the command uses it"),
+    ("Election::lead_with", "a blocking closure can capture state in `lead`"),
     ("Scope::check", "it belongs to `config::Scope`, not to the lock scope"),
 ];
 

@@ -8,6 +8,7 @@ mod jobs;
 mod pins;
 mod quorum;
 mod sim;
+mod store_errors;
 
 /// Returns whether a source file has only items for the bindings, the CLI and the service, which are no public API.
 fn is_for_front_ends(path: &std::path::Path) -> bool {

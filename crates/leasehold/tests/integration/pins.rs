@@ -250,6 +250,11 @@ fn election_and_once_futures_are_send() {
     let election = client.election("x");
     drop(send(election.campaign()));
     drop(send(election.lead(|term| async move { ControlFlow::Break(term.ends().await) })));
+    let state = std::sync::Arc::new(String::new());
+    drop(send(election.lead_with(async move |term| {
+        term.until_cancelled().await;
+        term.check().map(|_| ControlFlow::Break(state.len()))
+    })));
     drop(send(election.watch().changed()));
     let term = smol::block_on(election.campaign()).unwrap();
     drop(send(term.ends()));

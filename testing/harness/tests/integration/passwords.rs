@@ -73,9 +73,10 @@ async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
         };
         tokio::join!(lease.release(), write).0.unwrap();
     };
-    tokio::join!(run, follow).0.unwrap();
+    assert!(matches!(tokio::join!(run, follow).0.unwrap(), leasehold::JobOutcome::Ran(Ok(()))));
     assert!(by_file.inspect("first").await.unwrap().holders.is_empty());
-    job.run(async |_| -> Result<(), Error> { panic!("the job has run again") }).await.unwrap();
+    let again = job.run(async |_| -> Result<(), Error> { panic!("the job has run again") }).await.unwrap();
+    assert!(matches!(again, leasehold::JobOutcome::Skipped(_)));
 }
 
 fn rotate_redis(server: &leasehold_harness::servers::Server, password: &str) {

@@ -112,6 +112,15 @@ impl Term {
         if self.shared.is_forked() { self.shared.cancelled() } else { self.warned.clone() }
     }
 
+    /// Waits until the leader should shut down, which is when [`cancelled`](Self::cancelled) fires. Suitable for `select!`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn until_cancelled(&self) {
+        self.cancelled().cancelled_owned().await;
+    }
+
     /// Waits until the term ends and returns the reason. Suitable for `select!`.
     ///
     /// # Cancel safety

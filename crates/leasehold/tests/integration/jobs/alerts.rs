@@ -169,7 +169,10 @@ async fn a_skip_shows_the_pause_of_an_older_version() {
 #[tokio::test]
 async fn a_pause_does_not_excuse_a_job_that_ignores_it() {
     let world = World::new();
-    world.client.once_per("hourly", "a").run(async |_| Ok::<(), ()>(())).await.unwrap();
+    assert!(matches!(
+        world.client.once_per("hourly", "a").run(async |_| Ok::<(), ()>(())).await.unwrap(),
+        leasehold::OnceOutcome::Ran(Ok(()))
+    ));
     world.pause_for("a", DAY).await;
     assert_eq!(world.state_in(MINUTE).await, JobState::Late);
 }

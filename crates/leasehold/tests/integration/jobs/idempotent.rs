@@ -90,7 +90,10 @@ async fn a_result_that_cannot_be_stored_still_marks_the_key() {
     assert_eq!(call(&client.idempotent("map"), not_json.clone()).await.unwrap(), not_json);
     assert!(call(&client.idempotent("nan"), f64::NAN).await.unwrap().is_nan());
     call(&client.idempotent("text"), "secret".to_owned()).await.unwrap();
-    client.once("once").run(async |_| Ok::<_, ()>(())).await.unwrap();
+    assert!(matches!(
+        client.once("once").run(async |_| Ok::<_, ()>(())).await.unwrap(),
+        leasehold::OnceOutcome::Ran(Ok(()))
+    ));
     for (key, why) in [
         ("large", "larger than 64 KiB"),
         ("map", "encoded as JSON"),

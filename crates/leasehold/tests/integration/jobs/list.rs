@@ -31,7 +31,10 @@ async fn a_name_joins_with_a_period_or_a_limit() {
     {
         succeed(&job).await;
     }
-    world.client.once_per("weekly", "once").run(async |_| Ok::<(), ()>(())).await.unwrap();
+    assert!(matches!(
+        world.client.once_per("weekly", "once").run(async |_| Ok::<(), ()>(())).await.unwrap(),
+        leasehold::OnceOutcome::Ran(Ok(()))
+    ));
     let names: Vec<_> = world.jobs().await.into_iter().map(|job| job.name.to_string()).collect();
     assert_eq!(names, ["daily", "limit", "once"]);
 }
@@ -84,7 +87,7 @@ async fn a_first_run_that_hangs_is_overdue() {
         assert_eq!(world.job().await.last_start.unwrap().0, MINUTE * 3 / 2);
         Ok::<(), ()>(())
     });
-    hangs.await.unwrap();
+    assert!(matches!(hangs.await.unwrap(), leasehold::JobOutcome::Ran(_)));
 }
 
 #[tokio::test]
@@ -122,7 +125,10 @@ async fn nothing_is_expected_outside_the_hours_of_a_cron_expression() {
 async fn a_pause_silences_only_a_job_that_obeys_it() {
     let world = World::new();
     succeed(&world.client.job("obeys").period("hourly")).await;
-    world.client.once_per("hourly", "runs-on").run(async |_| Ok::<(), ()>(())).await.unwrap();
+    assert!(matches!(
+        world.client.once_per("hourly", "runs-on").run(async |_| Ok::<(), ()>(())).await.unwrap(),
+        leasehold::OnceOutcome::Ran(Ok(()))
+    ));
     world.pause("*").await;
     world.clock.advance(DAY);
     let states: Vec<_> = world.jobs().await.iter().map(list::JobStatus::state).collect();
@@ -149,7 +155,7 @@ async fn a_retired_job_stays_out_until_it_runs_again() {
         world.clock.advance(MINUTE);
         Ok::<(), ()>(())
     });
-    again.await.unwrap();
+    assert!(matches!(again.await.unwrap(), leasehold::JobOutcome::Ran(_)));
     assert!(world.jobs().await.is_empty(), "the end of a run does not undo a retirement");
     world.old_run("a", "ok", Some(HOUR)).await;
     assert_eq!(world.state_after(MINUTE).await, JobState::Ok);

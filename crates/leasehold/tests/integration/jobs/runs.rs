@@ -120,7 +120,10 @@ async fn a_pause_stops_a_job_and_a_once_only_on_request() {
 #[tokio::test]
 async fn a_keyed_once_writes_only_its_marker() {
     let world = World::new();
-    world.client.once("order:17").run(async |_| Ok::<(), ()>(())).await.unwrap();
+    assert!(matches!(
+        world.client.once("order:17").run(async |_| Ok::<(), ()>(())).await.unwrap(),
+        leasehold::OnceOutcome::Ran(Ok(()))
+    ));
     assert_eq!(world.records("order:17").await, []);
     assert_eq!(world.store.marks(MarkerKind::Job, &name("order:17")).await.unwrap(), []);
 }
