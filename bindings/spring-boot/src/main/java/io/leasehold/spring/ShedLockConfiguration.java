@@ -1,6 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Leasehold;
 import io.leasehold.shedlock.FailureRecordingPostProcessor;
 import io.leasehold.shedlock.LeaseholdLockProvider;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -15,8 +14,8 @@ import org.springframework.context.annotation.Configuration;
 final class ShedLockConfiguration {
     @Bean
     @ConditionalOnMissingBean(LockProvider.class)
-    LeaseholdLockProvider leaseholdLockProvider(Leasehold client, LeaseholdProperties properties) {
-        LeaseholdLockProvider.Builder builder = LeaseholdLockProvider.builder(client).ttl(properties.getTtl())
+    LeaseholdLockProvider leaseholdLockProvider(StarterClient client, LeaseholdProperties properties) {
+        LeaseholdLockProvider.Builder builder = LeaseholdLockProvider.builder(client.get()).ttl(properties.getTtl())
                 .respectPauses(properties.getShedlock().isRespectPauses());
         if (properties.getShedlock().isJdbcNodesUseDbTime()) {
             builder.jdbcNodesUseDbTime();
