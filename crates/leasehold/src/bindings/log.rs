@@ -3,7 +3,6 @@
 use std::fmt::{self, Write as _};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use leasehold_core::LostReason;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
@@ -17,8 +16,6 @@ static MIN_LEVEL: AtomicU8 = AtomicU8::new(30);
 
 /// Passes each event of at least `level` to `sink`, which must not block. The levels are 10 for debug, 20 for info, 30
 /// for warnings and 40 for errors. A later call changes only the level.
-///
-/// A lease that ends at its holder's own time limit is passed on as a warning. Applications alert on errors.
 pub fn forward(level: u8, sink: fn(u8, String)) {
     let changed = MIN_LEVEL.swap(level, Ordering::SeqCst) != level;
     // A native module has its own copy of `tracing`, so only an earlier call can have set the subscriber.
@@ -46,13 +43,10 @@ impl Subscriber for Forwarder {
     }
 
     fn event(&self, event: &Event<'_>) {
+        let Some(level) = number(*event.metadata().level()) else { return };
         let mut text = Text::default();
         event.record(&mut text);
-        let level = *event.metadata().level();
-        let level = if text.is_time_limit && level == Level::ERROR { Level::WARN } else { level };
-        if let Some(number) = number(level).filter(|number| *number >= MIN_LEVEL.load(Ordering::SeqCst)) {
-            (self.0)(number, text.message + &text.fields);
-        }
+        (self.0)(level, text.message + &text.fields);
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -72,15 +66,10 @@ impl Subscriber for Forwarder {
 struct Text {
     message: String,
     fields: String,
-    /// Whether the event is about a lease that its deadline or `max_hold` has ended.
-    is_time_limit: bool,
 }
 
 impl Visit for Text {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "reason" {
-            self.is_time_limit = format!("{value:?}") == LostReason::HeldTooLong.to_string();
-        }
         // Writing to a string cannot fail.
         _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),

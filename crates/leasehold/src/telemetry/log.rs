@@ -57,6 +57,10 @@ pub(crate) fn trace(event: &Event) {
         Event::Endangered { name, token, remaining } => {
             tracing::warn!(target: TARGET, %name, %token, remaining_ms = ms(remaining), "renewal not confirmed, the lease may be lost");
         }
+        // The holder has chosen that limit, and applications alert on errors.
+        Event::Lost { name, token, reason: reason @ leasehold_core::LostReason::HeldTooLong } => {
+            tracing::warn!(target: TARGET, %name, %token, %reason, "lost");
+        }
         Event::Lost { name, token, reason } => {
             tracing::error!(target: TARGET, %name, %token, %reason, "lost")
         }
