@@ -88,7 +88,7 @@ def test_an_abandoned_thread_is_reported(url: str, work: Work, caplog: Any, form
         work.may_end.set()
 
     asyncio.run(main())
-    assert ADVICE in caplog.text
+    assert ADVICE in caplog.text and f"{__file__}:" in caplog.text
 
 
 @pytest.mark.parametrize("is_async", [False, True])

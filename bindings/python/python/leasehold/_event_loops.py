@@ -9,6 +9,7 @@ from leasehold import _process
 
 _THREAD_WAITS = frozenset([("asyncio.threads", "to_thread"), ("anyio._backends._asyncio", "run_sync_in_worker_thread")])
 """The modules and names of the coroutines that leave their thread running when they are cancelled."""
+_LIBRARIES = frozenset(["leasehold", "contextlib", "asyncio", "anyio", "starlette", "fastapi"])
 
 
 def current_task() -> object:
@@ -41,9 +42,9 @@ def check_abandoned_thread(error: BaseException | None) -> None:
         seen.add(id(error))
         if isinstance(error, cancellation) and _is_from_thread_wait(error):
             return _process.warn_once(
-                "a lock is released after a cancellation, but the thread that its task was waiting for goes on without "
-                "it; write `await leasehold.aio.uninterrupted(run_in_threadpool(...))`, also for `asyncio.to_thread`, "
-                "and lock a plain `def` endpoint with a decorator instead of a dependency"
+                f"{_place_of(error)}a lock is released after a cancellation, but the thread that its task was waiting "
+                "for goes on without it; write `await leasehold.aio.uninterrupted(run_in_threadpool(...))`, also for "
+                "`asyncio.to_thread`, and lock a plain `def` endpoint with a decorator instead of a dependency"
             )
         error = error.__context__
 
@@ -51,3 +52,11 @@ def check_abandoned_thread(error: BaseException | None) -> None:
 def _is_from_thread_wait(error: BaseException) -> bool:
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     return bool(frames) and (frames[-1].f_globals.get("__name__"), frames[-1].f_code.co_name) in _THREAD_WAITS
+
+
+def _place_of(error: BaseException) -> str:
+    """Returns `FILE:LINE: ` for the program's own code that `error` passed first, so that each place gets a warning."""
+    for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in _LIBRARIES:
+            return f"{frame.f_code.co_filename}:{line}: "
+    return ""

@@ -1,6 +1,8 @@
 package io.leasehold.spring;
 
+import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializationFeature;
 import io.leasehold.JsonCodec;
 import java.io.IOException;
 import java.lang.reflect.Type;
@@ -21,12 +23,15 @@ record Jackson2(ObjectMapper mapper, Type type) implements JsonCodec<Object> {
 
     @Override
     public String toJson(Object value) throws IOException {
-        return mapper.writerFor(mapper.constructType(type)).writeValueAsString(value);
+        // A timestamp would lose a time's offset.
+        return mapper.writerFor(mapper.constructType(type)).without(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
+                .writeValueAsString(value);
     }
 
     @Override
     public Object fromJson(String json) throws IOException {
-        return mapper.readValue(json, mapper.constructType(type));
+        return mapper.readerFor(mapper.constructType(type))
+                .without(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE).readValue(json);
     }
 
     /** A mapper of XML or YAML has the same class. */

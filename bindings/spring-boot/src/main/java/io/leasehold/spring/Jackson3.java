@@ -4,6 +4,7 @@ import io.leasehold.JsonCodec;
 import java.lang.reflect.Type;
 import java.util.function.Function;
 import org.springframework.beans.factory.BeanFactory;
+import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.json.JsonMapper;
 
 /** A codec on Jackson 3, which Spring Boot 4 uses. This class is loaded only if the application has that. */
@@ -25,6 +26,8 @@ record Jackson3(JsonMapper mapper, Type type) implements JsonCodec<Object> {
 
     @Override
     public Object fromJson(String json) {
-        return mapper.readValue(json, mapper.constructType(type));
+        // A time keeps its offset.
+        return mapper.readerFor(mapper.constructType(type)).without(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
+                .readValue(json);
     }
 }

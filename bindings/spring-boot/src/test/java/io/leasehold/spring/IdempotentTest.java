@@ -14,6 +14,7 @@ import java.io.File;
 import java.io.IOException;
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -60,6 +61,11 @@ class IdempotentTest extends WithContext {
         @Idempotent("'count'")
         public int count() {
             return ++charges;
+        }
+
+        @Idempotent("'time'")
+        public OffsetDateTime time(OffsetDateTime time) {
+            return time;
         }
 
         @Idempotent("'task'")
@@ -159,6 +165,13 @@ class IdempotentTest extends WithContext {
                 .run(context -> context.getBean(Payments.class).charge(new Order(3, 10)));
         assertThat(other.idempotent("charge:2").run(lease -> "again")).isEqualTo("[{\"charge_number\":1}]");
         assertThat(other.idempotent("charge:3").run(lease -> "again")).isEqualTo("[{\"charge-number\":1}]");
+    }
+
+    @Test
+    void aTimeKeepsItsOffset() {
+        OffsetDateTime time = OffsetDateTime.parse("2026-01-01T00:30+02:00");
+        application(Payments.class).withBean(JsonMapper.class, JsonMapper::new).run(context ->
+                assertThat(context.getBean(Payments.class).time(time)).hasToString(time.toString()));
     }
 
     @Test
