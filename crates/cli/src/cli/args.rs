@@ -34,7 +34,6 @@ use crate::runner::args::RunArgs;
 const MAIN_EXAMPLES: &str = "\
 Examples:
   leasehold run report:daily -- ./report.sh     hold the lock report:daily while the command runs
-  leasehold status report:daily                 show who holds it
   leasehold explain                             list help topics and error codes";
 
 /// Distributed locks: run a command on one of N servers.

@@ -19,10 +19,10 @@ const GROUPS: [(&str, &[&str]); 5] = [
 pub(super) fn apply(parser: Command) -> Command {
     let heading = *parser.get_styles().get_header();
     let literal = *parser.get_styles().get_literal();
-    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
     for (title, names) in GROUPS {
         // Writing to a String cannot fail.
-        let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
+        let _ = writeln!(template, "{heading}{title}:{heading:#}");
         for command in names.iter().filter_map(|name| parser.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
             let aliases = command.get_visible_aliases().collect::<Vec<_>>().join(", ");

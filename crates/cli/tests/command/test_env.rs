@@ -69,6 +69,7 @@ impl TestEnv {
     }
 
     fn on(capabilities: &'static Capabilities) -> Self {
+        avoid_midnight();
         let dir = tempfile::tempdir().unwrap();
         Self { store: capabilities.start(dir.path()), capabilities, dir }
     }
@@ -307,6 +308,15 @@ pub(crate) fn spawn_in_terminal(env: &TestEnv, line: &str) -> Running {
 pub(crate) fn signal(pid: u32, name: &str) {
     let status = kill_command().args(["-s", name, &pid.to_string()]).status().unwrap();
     assert!(status.success(), "kill -s {name} {pid}");
+}
+
+/// Waits for the next day if it is about to begin, because many tests expect their runs to be in one daily period.
+fn avoid_midnight() {
+    const DAY: u64 = 86_400;
+    let left = Duration::from_secs(DAY - Clock::system().wall_micros() / 1_000_000 % DAY);
+    if left <= TIMEOUT {
+        std::thread::sleep(left);
+    }
 }
 
 /// Polls until the condition holds.

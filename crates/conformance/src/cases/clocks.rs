@@ -47,7 +47,9 @@ async fn c10_two_clients_see_the_same_time_left(ctx: &Context) -> Check {
         };
         // Allow for millisecond rounding and the time between the two reads.
         let apart = one.left.abs_diff(two.left);
-        let most = took + std::time::Duration::from_millis(2);
+        // etcd reports whole seconds, and one may end between the reads.
+        let is_coarse = one.left.subsec_nanos() == 0 && two.left.subsec_nanos() == 0;
+        let most = took + std::time::Duration::from_millis(if is_coarse { 1000 } else { 2 });
         let same = apart <= most || ctx.features.quorum;
         ensure!(same, "one sees {:?} left, the other {:?}", one.left, two.left);
         for seen in [one, two] {

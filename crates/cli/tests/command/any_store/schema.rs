@@ -112,6 +112,10 @@ fn check_25_json_output_matches_its_schema() {
         ("resume", "resume d*"),
         ("forget", "forget demo --once k"),
         ("prune", "prune --dry-run"),
+        (
+            "cron",
+            &format!("cron --check {}", env.write("crontab", "@daily leasehold run a -- true").display()),
+        ),
         ("init", "init"),
         ("init", "init --print fence.sql"),
         ("break", &format!("break demo --token {token} --yes")),

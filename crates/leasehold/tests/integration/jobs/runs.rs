@@ -145,7 +145,7 @@ async fn invalid_options_are_refused_before_the_work() {
     let job = World::new().client.job("a");
     for (job, text) in [
         (job.clone().period("report"), "not a period"),
-        (job.clone().period("dayly"), "invalid period"),
+        (job.clone().period("dayly"), "invalid period \"dayly\""),
         (job.clone().period("daily").tz("Mars/Olympus"), "time zone"),
         (job.clone().period("hourly").tolerance(HOUR), "half the period"),
         (job.key(" "), "empty"),

@@ -19,8 +19,13 @@ impl Plan {
     pub fn of_schedulers(seed: u64, periods: u32) -> Result<Self, jiff::Error> {
         let mut rng = Rng::with_seed(seed);
         let ttl = pick(&mut rng, &[9000, 30_000]);
-        let schedules = [Schedule::Every(15), Schedule::Every(60), DAILY, Schedule::At(Days::All, 150)];
-        let schedule = schedules[usize::try_from(seed % 4).unwrap_or_default()];
+        // A scheduler wakes each minute, so long periods are slow to simulate. The first seeds have short ones.
+        let schedule = match seed % 12 {
+            1..=8 => Schedule::Every(pick(&mut rng, &[5, 15])),
+            9 => Schedule::Every(60),
+            10 => DAILY,
+            _ => Schedule::At(Days::All, 150),
+        };
         let line = Line {
             tolerance: 0,
             standby: 0,
