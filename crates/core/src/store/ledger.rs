@@ -169,8 +169,7 @@ pub trait Ledger: Send + Sync {
         let mut written = Vec::new();
         let mut result = Ok(());
         for (index, marker) in markers.iter().enumerate() {
-            let key = format!("lh:room:{index}");
-            let trial = Marker { key, lasting: Duration::from_millis(1), ..marker.clone() };
+            let trial = trial_marker(marker, index);
             result = self.mark(&trial).await.map(drop);
             if result.is_err() {
                 break;
@@ -266,5 +265,36 @@ pub trait Ledger: Send + Sync {
     /// Returns the means to remove expired data and old records. The default is `None`.
     fn sweeper(&self) -> Option<&dyn Sweeper> {
         None
+    }
+}
+
+/// Returns a marker that needs as much room as `marker`. A reader may see it, so it has none of that marker's text.
+fn trial_marker(marker: &Marker, index: usize) -> Marker {
+    Marker {
+        key: format!("lh:room:{index}"),
+        text: "-".repeat(marker.text.len()),
+        lasting: Duration::from_millis(1),
+        ..marker.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trial_marker_has_the_size_of_the_real_one_but_names_no_period() {
+        let marker = Marker {
+            kind: MarkerKind::Once,
+            name: LockName::parse("report").unwrap(),
+            key: "2026-12-31".to_owned(),
+            by: String::new(),
+            text: r#"{"kind":"slot","period":"daily","tz":"UTC"}"#.to_owned(),
+            lasting: Duration::from_secs(60),
+            age: Duration::ZERO,
+        };
+        let trial = trial_marker(&marker, 0);
+        assert_eq!(trial.text.len(), marker.text.len());
+        assert!(!trial.text.contains("daily"), "a standby would take its key for a later day");
     }
 }

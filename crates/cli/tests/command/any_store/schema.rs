@@ -147,8 +147,8 @@ fn check_25_json_output_matches_its_schema() {
         "every schema is checked against real output"
     );
     let help = stdout(&env.leasehold(["-h"]).output().unwrap());
-    let known =
-        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let groups = help.lines().skip_while(|line| *line != "Run commands:").take_while(|line| !line.is_empty());
+    let known = groups.filter(|line| line.starts_with(' ')).chain(["help"]);
     let known: BTreeSet<String> =
         known.filter_map(|line| Some(line.split_whitespace().next()?.to_owned())).collect();
     commands.extend(WITHOUT_SCHEMA.iter().map(|(command, _)| (*command).to_owned()));
