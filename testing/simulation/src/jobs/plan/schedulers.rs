@@ -63,7 +63,9 @@ impl Plan {
                 }
                 let later_downtimes =
                     downtimes.iter().map(|downtime| downtime.start).filter(|start| *start > at);
-                let until = later_downtimes.fold(at + rng.i64(period / 4..period * 3), i64::min);
+                // The calendar ends soon after the scenario.
+                let planned = (at + rng.i64(period / 4..period * 3)).min(self.start + self.length + period);
+                let until = later_downtimes.fold(planned, i64::min);
                 let trouble = Trouble::draw(rng);
                 schedulers.push(Firing {
                     at,
