@@ -58,14 +58,19 @@ def instances(project: Path) -> Iterator[list[WebFlux]]:
             instance.kill()
 
 
-def hang_up(instance: WebFlux, route: str, request: str) -> str:
+def time_out(instance: WebFlux, route: str, request: str, after: float) -> str:
+    """Sends a request whose work takes longer than its time limit."""
+    return instance.call(route, request=request, seconds=after + 0.1, limit=after)
+
+
+def hang_up(instance: WebFlux, route: str, request: str, after: float) -> str:
     """Sends a slow request, and closes the connection without reading the response."""
     with closing(http.client.HTTPConnection("127.0.0.1", instance.port, timeout=TIMEOUT)) as connection:
         try:
-            connection.request("POST", f"/{route}?request={request}&seconds=0.3&limit={TIMEOUT}")
+            connection.request("POST", f"/{route}?request={request}&seconds={after + 0.1}&limit={TIMEOUT}")
         except ConnectionError:
             return "refused"
-        time.sleep(0.2)
+        time.sleep(after)
         return "disconnected"
 
 
@@ -76,9 +81,9 @@ def send_increments(instance: WebFlux, route: str, outcomes: dict[str, str], sto
             return
         request = f"{route}-{instance.name}-{number}"
         if route in UNCANCELLABLE and number % 6 == 1:
-            outcomes[request] = instance.call(route, request=request, seconds=0.3, limit=0.2)
+            outcomes[request] = time_out(instance, route, request, 0.2)
         elif route in UNCANCELLABLE and number % 6 == 4:
-            outcomes[request] = hang_up(instance, route, request)
+            outcomes[request] = hang_up(instance, route, request, 0.2)
         else:
             outcomes[request] = instance.call(route, request=request, seconds=0.005, limit=TIMEOUT)
         if outcomes[request] == "refused":
@@ -106,27 +111,31 @@ def test_no_update_is_lost_through_cancellations_and_restarts(db: Any, instances
     outcomes: dict[str, str] = {}
     stopped = threading.Event()
 
-    def committed(label: str = "%") -> set[str]:
-        return {request for (request,) in db.execute("SELECT request FROM increments WHERE instance LIKE %s", [label])}
+    def committed() -> set[str]:
+        return {request for (request,) in db.execute("SELECT request FROM increments")}
 
-    def wait_for_cancellations(instance: WebFlux) -> None:
-        """Waits until the work of each route has outlasted a timeout and a client."""
-        wanted = set(itertools.product(UNCANCELLABLE, ["cancelled", "disconnected"]))
-
-        def seen() -> set[tuple[str, str | None]]:
-            return {(request.split("-")[0], outcomes.get(request)) for request in committed(instance.label)}
-
-        until(lambda: seen() >= wanted or any(sender.done() for sender in senders))
+    def cancel_during_work(instance: WebFlux) -> None:
+        """Makes the work of each route outlast a timeout and a client, while the other requests go on."""
+        for route, cancel in itertools.product(UNCANCELLABLE, [time_out, hang_up]):
+            # A request that is cancelled while it still waits for the lock does no work, so the next gets longer.
+            for after in (1, 2, 4, 8):
+                request = f"{route}-{instance.label}-{cancel.__name__}-{after}"
+                outcomes[request] = cancel(instance, route, request, after)
+                assert outcomes[request] in ("cancelled", "disconnected")
+                assert instance.call(route, request=f"{request}-next", seconds=0, limit=TIMEOUT) == "done"
+                if request in committed():
+                    break
+            assert request in committed()
 
     targets = list(itertools.product(instances, [*UNCANCELLABLE, "flux"]))
     with ThreadPoolExecutor(len(targets)) as pool:
         senders = [pool.submit(send_increments, *target, outcomes, stopped) for target in targets]
         try:
             for instance in instances:
-                wait_for_cancellations(instance)
+                cancel_during_work(instance)
                 instance.stop()
                 instance.start()
-                wait_for_cancellations(instance)
+                cancel_during_work(instance)
         finally:
             stopped.set()
         for sender in senders:
