@@ -53,10 +53,9 @@ struct Operation<'a> {
 
 impl Api {
     fn leases(&mut self) {
-        let (busy, lost) = (
-            "The lock is held, in cooldown, paused or done. An idempotent key that is done has its `result`.",
-            "The lease has ended.",
-        );
+        let busy =
+            "The lock is held, in cooldown, paused or done. An idempotent key that is done has its `result`.";
+        let lost = "The lease has ended.";
         let reused = "The idempotent key was used with another fingerprint.";
         let lease = ("header", "Lease", "The `lease` of the acquire's response.");
         self.add("post", "/v1/locks/{name}", "acquire", "Acquires a lock.")
