@@ -16,8 +16,13 @@ pub(crate) const LOG: &str = "LEASEHOLD_LOG";
 
 /// Loads the configuration with these flags as overrides.
 pub(crate) fn config(global: &Global) -> Result<Config, Failure> {
+    Ok(Config::load(overrides(global))?)
+}
+
+/// Returns the flags that take precedence over the environment and the configuration file.
+pub(crate) fn overrides(global: &Global) -> Overrides {
     let Global { store, namespace, scope, timeout, config, log, .. } = global.clone();
-    Ok(Config::load(Overrides { store, namespace, scope, timeout, config, log })?)
+    Overrides { store, namespace, scope, timeout, config, log }
 }
 
 /// Warns of suspect settings, and when the local default file is used although the configuration suggests another store.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold::config::{Config, LockSettings, Overrides, StoreChoice, StoreDown, exact};
+use leasehold::config::{Config, LockSettings, StoreChoice, StoreDown, exact};
 use leasehold::jobs::schedule::{Firings, ScheduledJob};
 use leasehold::{Clock, Code, Zone};
 
@@ -199,8 +199,7 @@ impl Reader<'_> {
         {
             return Ok(config.clone());
         }
-        let Global { store, namespace, scope, timeout, config, log, .. } = global.clone();
-        let overrides = Overrides { store, namespace, scope, timeout, config, log };
+        let overrides = settings::overrides(global);
         let config = Rc::new(Config::load_with_variables(overrides, variables)?);
         self.config = Some((variables.clone(), flags, config.clone()));
         Ok(config)
