@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use leasehold::Clock;
-use leasehold::config::OnceAfter;
 
 use super::line;
 use super::table::Entry;
@@ -27,7 +26,7 @@ fn check_period(entry: &Entry) -> Option<Problem> {
         let message = format!("{period} is a constant key, so most firings are skipped");
         return Some(crontab::problem(message, "write a period such as daily, or none"));
     }
-    let counts_attempts = !job.excludes_standby && once.after == OnceAfter::Success;
+    let counts_attempts = job.allows_standby();
     let has_retries = job.settings.recovery.is_some_and(|recovery| recovery.retries > 0);
     if !counts_attempts || has_retries || once.spec == *job.firings.as_period() {
         return None;

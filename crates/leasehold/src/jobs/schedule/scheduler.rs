@@ -52,6 +52,14 @@ pub struct ScheduledJob {
     pub catch_up: Duration,
 }
 
+impl ScheduledJob {
+    /// Returns whether another scheduler may stand by to take over a firing.
+    pub fn allows_standby(&self) -> bool {
+        let needs_success = self.settings.once.as_ref().is_some_and(|once| once.after == OnceAfter::Success);
+        needs_success && !self.excludes_standby
+    }
+}
+
 /// How far a scheduler has got. One that is created with a clone carries on from there, as after a reload.
 #[derive(Debug, Clone)]
 pub struct Progress(Arc<Mutex<Position>>);
@@ -304,8 +312,7 @@ impl Scheduler {
 
     /// Returns how long a firing is pursued unless the next comes first, or `None` if the job cannot have a standby.
     fn standby(&self) -> Option<Duration> {
-        let is_allowed = !self.job.excludes_standby && self.once.after == OnceAfter::Success;
-        is_allowed.then(|| self.job.settings.standby().unwrap_or(MAX_DURATION))
+        self.job.allows_standby().then(|| self.job.settings.standby().unwrap_or(MAX_DURATION))
     }
 
     /// Creates the standby for the latest firing.
