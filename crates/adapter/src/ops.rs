@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
     Result, ServerTime, State,
@@ -152,12 +153,12 @@ async fn change_each<B: Backend, R: Sync, T: Send>(
 pub(crate) async fn claim<B: Backend>(
     client: &Client<B>,
     claim: &Claim,
-    allowance: Duration,
+    kind: ClaimKind,
 ) -> Result<ClaimStatus> {
     let mut has_tried_write = false;
     let apply = |view: &mut View| {
         let lifetime = view.refreshable_for(claim.id).filter(|_| client.link.profile.has_refresh);
-        let (result, effect) = apply_claim(client, view, claim, allowance);
+        let (result, effect) = apply_claim(client, view, claim, kind);
         let Some(lifetime) = lifetime.filter(|_| effect == Effect::Wait) else { return (result, effect) };
         // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
         let wanted = view.lifetime_of(claim.id);
@@ -175,7 +176,7 @@ pub(crate) async fn claim_each<B: Backend>(
     on_result: impl Fn(usize, Result<ClaimStatus>) + Sync,
 ) {
     let requests: Vec<_> = claims.iter().map(|claim| (&claim.name, claim)).collect();
-    let apply = |view: &mut View, claim: &&Claim| apply_claim(client, view, claim, Duration::ZERO);
+    let apply = |view: &mut View, claim: &&Claim| apply_claim(client, view, claim, ClaimKind::Ordinary);
     change_each(client, Op::Claim, &requests, apply, |index, result| on_result(index, finish_claim(result)))
         .await;
 }
@@ -184,14 +185,12 @@ fn apply_claim<B: Backend>(
     client: &Client<B>,
     view: &mut View,
     claim: &Claim,
-    allowance: Duration,
+    kind: ClaimKind,
 ) -> (Result<ClaimStatus>, Effect) {
     let is_held = view.queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
     let position = view.position_of(claim.id);
     let state = match client.link.profile.timing {
-        Timing::StoreClock => {
-            view.queue.claim_with_allowance(view.at, claim, allowance, &mut view.counter, None)
-        }
+        Timing::StoreClock => kind.submit(&mut view.queue, view.at, claim, &mut view.counter, None),
         Timing::Observed | Timing::CoarseClock => {
             let attempt =
                 Claim { turn: QueuePolicy::Now, tokens: 1, seen: None, not_after: None, ..claim.clone() };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{ClaimKind, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
@@ -83,11 +83,15 @@ impl<B: Backend> Store for Adapter<B> {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.claim_with_allowance(claim, Duration::ZERO).await
+        ops::claim(self.client(), claim, ClaimKind::Ordinary).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        ops::claim(self.client(), claim, allowance).await
+        ops::claim(self.client(), claim, ClaimKind::SlowLink(allowance)).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        ops::claim(self.client(), claim, ClaimKind::Woken).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

@@ -14,7 +14,8 @@ fn fixture(timing: Timing) -> Fixture {
     let clock = Clock::frozen();
     let map = map::Map { timing, clock: clock.clone(), data: Default::default() };
     let [one, two] = [map.clone(), map].map(|map| Adapter::with_clock(map, clock.clone()));
-    let fixture = Fixture::new(one).second(two).clock(clock).one_clock().trims_skips_first();
+    let fixture =
+        Fixture::new(one).second(two).clock(clock).one_clock().trims_skips_first().full_grant_when_woken();
     if timing == Timing::Observed { fixture.observes_expiry() } else { fixture }
 }
 

@@ -26,6 +26,7 @@ mod try_acquire;
 mod upgrade;
 mod waiter_ttl;
 mod waits;
+mod woken;
 mod workload;
 
 /// One test case.
@@ -83,6 +84,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         waits::CASES,
         renewal::CASES,
         waiter_ttl::CASES,
+        woken::CASES,
         clocks::CASES,
         cancellation::CASES,
         cooldown::CASES,

@@ -16,6 +16,7 @@ pub struct Fixture {
     pub(crate) one_clock: bool,
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
+    pub(crate) full_grant_when_woken: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
     pub(crate) observes_expiry: bool,
@@ -33,6 +34,7 @@ impl Fixture {
             one_clock: false,
             quorum: false,
             direct_handoff: false,
+            full_grant_when_woken: false,
             client_expiry: false,
             trims_skips_first: false,
             observes_expiry: false,
@@ -84,6 +86,13 @@ impl Fixture {
         self
     }
 
+    /// Declares that the store implements [`Store::claim_when_woken`], so that a woken waiter gets the full TTL.
+    #[must_use]
+    pub fn full_grant_when_woken(mut self) -> Self {
+        self.full_grant_when_woken = true;
+        self
+    }
+
     /// Declares that the client of a store with sessions removes its own leases and queue entries once they are no
     /// longer renewed. The expiry cases then apply to it, except those that need a deadline per claim in the server.
     #[must_use]
@@ -125,6 +134,7 @@ impl fmt::Debug for Fixture {
             one_clock,
             quorum,
             direct_handoff,
+            full_grant_when_woken,
             client_expiry,
             trims_skips_first,
             observes_expiry,
@@ -138,6 +148,7 @@ impl fmt::Debug for Fixture {
             .field("one_clock", one_clock)
             .field("quorum", quorum)
             .field("direct_handoff", direct_handoff)
+            .field("full_grant_when_woken", full_grant_when_woken)
             .field("client_expiry", client_expiry)
             .field("trims_skips_first", trims_skips_first)
             .field("observes_expiry", observes_expiry)

@@ -85,6 +85,11 @@ impl leasehold_core::wrapper::Wrapper for TrackedStore {
         self.inner.claim_with_allowance(claim, allowance).await.map(stale_as_waiting)
     }
 
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        let _open = self.calls.enter(format!("claim_when_woken({:?})", claim.name));
+        self.inner.claim_when_woken(claim).await.map(stale_as_waiting)
+    }
+
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         let _open = self.calls.enter(format!("claim_fresh({} claims)", claims.len()));
         self.inner.claim_fresh(claims, &|index, result| on_result(index, result.map(stale_as_waiting))).await;

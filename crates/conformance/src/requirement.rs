@@ -29,6 +29,8 @@ pub(crate) enum Requirement {
     Unwatched,
     /// Notifications for waiters.
     Push,
+    /// The full TTL for a waiter that has just been woken.
+    FullGrantWhenWoken,
     /// Markers and records.
     Ledger,
     /// A ledger that removes skips before other records.
@@ -55,6 +57,7 @@ pub(crate) struct Features {
     pub(crate) one_clock: bool,
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
+    pub(crate) full_grant_when_woken: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
     pub(crate) observes_expiry: bool,
@@ -97,6 +100,7 @@ impl Requirement {
                 (!features.observes_expiry, "the store's leases end only when they are watched")
             }
             Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
+            Self::FullGrantWhenWoken => (features.full_grant_when_woken, "a woken waiter gets a short grant"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
             Self::SkipsFirst => (features.trims_skips_first, "the ledger does not remove skips first"),
             Self::OneCopy => (!features.quorum, "the nodes of a quorum order concurrent writes differently"),

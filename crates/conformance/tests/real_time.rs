@@ -6,7 +6,9 @@ use leasehold_conformance::{Fixture, Suite};
 use leasehold_core::MemoryStore;
 
 fn main() -> ExitCode {
-    Suite::new("memory in real time", || async { Ok(Fixture::new(MemoryStore::new()).trims_skips_first()) })
-        .as_one()
-        .main()
+    Suite::new("memory in real time", || async {
+        Ok(Fixture::new(MemoryStore::new()).trims_skips_first().full_grant_when_woken())
+    })
+    .as_one()
+    .main()
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
-use crate::store_support::{batch_result, check_distinct_names, queue_claim_status, retention};
+use crate::store_support::{ClaimKind, batch_result, check_distinct_names, queue_claim_status, retention};
 use crate::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment,
@@ -111,6 +111,14 @@ impl MemoryStore {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        self.with_queue(&claim.name, |at, queue, counters| {
+            let state = kind.submit(queue, at, claim, counters.of(claim), None);
+            let state = state.map_err(|rejection| rejection.into_error("memory:", claim))?;
+            Ok(queue_claim_status(queue, claim.id, state, at))
+        })
+    }
+
     fn moment(&self) -> Moment {
         let clock = &self.0.clock;
         Moment { boot: clock.now(), wall: ServerTime::from_micros(clock.wall_micros()) }
@@ -197,11 +205,11 @@ impl Store for MemoryStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.with_queue(&claim.name, |at, queue, counters| {
-            let state = queue.claim(at, claim, counters.of(claim), None);
-            let state = state.map_err(|rejection| rejection.into_error("memory:", claim))?;
-            Ok(queue_claim_status(queue, claim.id, state, at))
-        })
+        self.submit(claim, ClaimKind::Ordinary)
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.submit(claim, ClaimKind::Woken)
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {

@@ -66,7 +66,9 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///    whatever the claim's TTL. A grant to a claim that has waited is short (1.4 s) until it is renewed. Each
 ///    dead or frozen waiter therefore delays the others by at most 2 s. A waiter on a slow link may ask to
 ///    extend both times ([`claim_with_allowance`](Store::claim_with_allowance)). If it dies, it delays the
-///    others by that allowance, or by its TTL on a store that has no other way to provide one.
+///    others by that allowance, or by its TTL on a store that has no other way to provide one. A waiter that has
+///    just been woken may ask for a grant with the full TTL ([`claim_when_woken`](Store::claim_when_woken)). If it
+///    dies while that request is in flight, it delays the others by its TTL, as any holder does.
 /// 10. **Requests and responses carry durations, never instants.** Only the store's clock decides expiry.
 ///     In a store without a clock, a lease instead ends for each client once that client has seen it unrenewed for its
 ///     whole TTL, on its boot clock. A client that has not watched a seemingly dead holder for that long gets
@@ -150,6 +152,23 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// As [`claim`](Self::claim).
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let _ = allowance;
+        self.claim(claim).await
+    }
+
+    /// Like [`claim`](Self::claim), for a waiter whose wait for [`changed`](Self::changed) has just ended. The request
+    /// shows that the waiter is alive, so a new grant should have the full TTL, and inspection should show a confirmed
+    /// holder. A queue entry and a repeated grant last no longer than usual.
+    ///
+    /// The default calls `claim`. Its grant is short, so the engine renews it, which takes one more request.
+    ///
+    /// # Errors
+    ///
+    /// As [`claim`](Self::claim).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`claim`](Self::claim).
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.claim(claim).await
     }
 

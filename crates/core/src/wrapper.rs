@@ -54,6 +54,12 @@ pub trait Wrapper: fmt::Debug + fmt::Display + Send + Sync + 'static {
         self.around(Op::Claim, Some(&claim.name), self.inner().claim_with_allowance(claim, allowance)).await
     }
 
+    /// [`Store::claim_when_woken`]. It calls [`Wrapper::claim`], so that a wrapper which changes claims there misses none.
+    /// Forward it to the wrapped store instead to save a renewal after each wait.
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        Wrapper::claim(self, claim).await
+    }
+
     /// [`Store::claim_fresh`].
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         let batch = Batch::new(claims.len(), on_result);
@@ -175,6 +181,10 @@ impl<W: Wrapper> Store for W {
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         Wrapper::claim_with_allowance(self, claim, allowance).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        Wrapper::claim_when_woken(self, claim).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

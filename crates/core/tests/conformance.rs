@@ -9,6 +9,6 @@ fn main() -> ExitCode {
     leasehold_conformance::main("memory", || async {
         let clock = Clock::frozen();
         let store = MemoryStore::with_clock(clock.clone());
-        Ok(Fixture::new(store.clone()).second(store).clock(clock).trims_skips_first())
+        Ok(Fixture::new(store.clone()).second(store).clock(clock).trims_skips_first().full_grant_when_woken())
     })
 }

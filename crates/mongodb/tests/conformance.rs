@@ -59,5 +59,5 @@ fn fixture(shared: &Shared, start: Start) -> Check<Fixture> {
     let url =
         format!("{}&timeout=10s&collection=case{}", deployment.url, NEXT.fetch_add(1, Ordering::Relaxed))
             .parse()?;
-    Ok(Fixture::new(open(&url)?).second(open(&url)?).trims_skips_first())
+    Ok(Fixture::new(open(&url)?).second(open(&url)?).trims_skips_first().full_grant_when_woken())
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
@@ -127,7 +128,11 @@ impl Store for SqliteStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        acquire::claim(self.client(), claim, self.1).await
+        acquire::claim(self.client(), claim, ClaimKind::Ordinary, self.1).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        acquire::claim(self.client(), claim, ClaimKind::Woken, self.1).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

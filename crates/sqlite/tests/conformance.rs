@@ -16,5 +16,5 @@ fn fixture() -> Check<Fixture> {
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url, clock.clone())?;
     let second = SqliteStore::open_with(&url, clock.clone())?;
-    Ok(Fixture::new(store).second(second).clock(clock).trims_skips_first().guard(dir))
+    Ok(Fixture::new(store).second(second).clock(clock).trims_skips_first().full_grant_when_woken().guard(dir))
 }

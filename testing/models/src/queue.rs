@@ -7,6 +7,7 @@
 mod client;
 mod config;
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{BootTime, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit};
 use stateright::{Model, Property};
 
@@ -105,11 +106,16 @@ pub enum Event {
     Claim(u8),
     /// A client sends its claim, and the response is lost.
     ClaimWithoutResponse(u8),
+    /// A waiter that has just been woken asks for the full TTL.
+    ClaimWhenWoken(u8),
+    /// The same, and the response is lost.
+    ClaimWhenWokenWithoutResponse(u8),
     /// A client renews its lease.
     Renew(u8),
     /// A client releases or cancels its claim.
     Release(u8),
-    /// A holder releases its lease, and the store grants the lock to the first waiter in the same step.
+    /// A holder releases its lease, and the store grants the lock to the first waiter in the same step, as older
+    /// releases do.
     ReleaseAndGrant(u8),
     /// A client transfers its lease to another.
     Transfer(u8, u8),
@@ -176,10 +182,15 @@ impl QueueModel {
                 self.advance_time(world, then);
             }
             Event::Request(client) => self.request(world, client, None),
-            Event::Claim(client) => self.claim(world, client, true),
+            Event::Claim(client) => self.claim(world, client, ClaimKind::Ordinary, true),
             Event::ClaimWithoutResponse(client) => {
                 world.budget.losses -= 1;
-                self.claim(world, client, false);
+                self.claim(world, client, ClaimKind::Ordinary, false);
+            }
+            Event::ClaimWhenWoken(client) => self.claim(world, client, ClaimKind::Woken, true),
+            Event::ClaimWhenWokenWithoutResponse(client) => {
+                world.budget.losses -= 1;
+                self.claim(world, client, ClaimKind::Woken, false);
             }
             Event::Renew(client) => self.renew(world, client),
             Event::Release(client) => {
@@ -229,6 +240,12 @@ impl QueueModel {
                     events.push(Event::Claim(number));
                     if budget.losses > 0 {
                         events.push(Event::ClaimWithoutResponse(number));
+                    }
+                }
+                if self.is_notified(world, client) {
+                    events.push(Event::ClaimWhenWoken(number));
+                    if budget.losses > 0 {
+                        events.push(Event::ClaimWhenWokenWithoutResponse(number));
                     }
                 }
                 if budget.cancels > 0 {

@@ -180,6 +180,14 @@ impl leasehold_core::wrapper::Wrapper for Buggified {
         self.delayed(self.batched(self.store.claim_with_allowance(claim, allowance))).await
     }
 
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        let mut status = self.delayed(self.batched(self.store.claim_when_woken(claim))).await?;
+        if self.points.fires(Point::ClaimRepeated) {
+            status = self.store.claim_when_woken(claim).await.map_err(|_| self.unknown(Op::Claim))?;
+        }
+        self.claim_response(status)
+    }
+
     /// Never repeats a claim, because clause 20 relies on it being sent once.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         let (sender, results) = mpsc::channel();

@@ -85,9 +85,9 @@ impl Queue {
         counter: &mut Counter,
         life: Option<Arc<str>>,
     ) -> Result<State, Rejection> {
-        let held = self.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
+        let was_held = self.is_held_by(claim.id);
         let mut state = self.claim(at, claim, counter, life)?;
-        if let Some(entry) = self.members.iter_mut().find(|entry| entry.id == claim.id && !held) {
+        if !was_held {
             let lifetime = match &mut state {
                 State::Granted(grant) => {
                     grant.ttl = grant.ttl.max(allowance.min(claim.ttl));
@@ -95,9 +95,42 @@ impl Queue {
                 }
                 _ => allowance,
             };
-            entry.until = entry.until.max(at.boot.after(lifetime));
+            self.keep_until(claim.id, at.boot.after(lifetime));
         }
         Ok(state)
+    }
+
+    /// Like [`claim`](Self::claim), but a new grant has the claim's full TTL, even after a wait. A queue entry and a
+    /// repeated grant last no longer than usual.
+    ///
+    /// # Errors
+    ///
+    /// As [`claim`](Self::claim).
+    pub fn claim_when_woken(
+        &mut self,
+        at: Moment,
+        claim: &Claim,
+        counter: &mut Counter,
+        life: Option<Arc<str>>,
+    ) -> Result<State, Rejection> {
+        let was_held = self.is_held_by(claim.id);
+        let mut state = self.claim(at, claim, counter, life)?;
+        if !was_held && let State::Granted(grant) = &mut state {
+            grant.ttl = claim.ttl;
+            self.keep_until(claim.id, at.boot.after(claim.ttl));
+        }
+        Ok(state)
+    }
+
+    fn is_held_by(&self, id: ClaimId) -> bool {
+        self.members.iter().any(|entry| entry.id == id && entry.held.is_some())
+    }
+
+    /// Makes an entry last at least until this time.
+    fn keep_until(&mut self, id: ClaimId, until: BootTime) {
+        if let Some(entry) = self.members.iter_mut().find(|entry| entry.id == id) {
+            entry.until = entry.until.max(until);
+        }
     }
 
     fn grant(

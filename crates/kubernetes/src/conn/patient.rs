@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Clock, Error, LockName, Op, Store};
+use async_trait::async_trait;
+use leasehold_core::{Claim, ClaimStatus, Clock, Error, LockName, Op, Result, Store};
 
 use crate::config::pace::Pace;
 use crate::config::plugin::PluginSlot;
@@ -17,9 +18,14 @@ pub(crate) struct Patient<S> {
     pub(crate) clock: Clock,
 }
 
+#[async_trait]
 impl<S: Store> leasehold_core::wrapper::Wrapper for Patient<S> {
     fn inner(&self) -> &dyn Store {
         &self.store
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.store.claim_when_woken(claim).await
     }
 
     fn extra_time(&self) -> Duration {

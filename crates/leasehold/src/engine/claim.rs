@@ -8,6 +8,7 @@ pub(crate) mod policy;
 
 use std::time::Duration;
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{BootTime, Entry, Error, Snapshot, StoreError, WAITER_TTL, fault};
 
 use self::allowance::ClaimLatency;
@@ -54,7 +55,7 @@ pub(crate) enum Step {
     /// Send the claim, after persisting it if `persist` is set.
     Send {
         persist: bool,
-        allowance: Option<Duration>,
+        kind: ClaimKind,
         timeout: Duration,
     },
     /// Wait for a change of the lock.
@@ -368,7 +369,8 @@ impl Machine {
                 self.id.in_flight = true;
                 let may_queue = self.policy.on_busy == OnBusy::Wait && self.policy.kind != Kind::Conversion;
                 let allowance = self.latency.allowance().filter(|_| may_queue);
-                Step::Send { persist, allowance, timeout: limited(left) }
+                let kind = allowance.map_or(ClaimKind::Ordinary, ClaimKind::SlowLink);
+                Step::Send { persist, kind, timeout: limited(left) }
             }
         }
     }
@@ -460,7 +462,14 @@ impl Machine {
         if self.immediate_wakeups > MAX_IMMEDIATE_WAKEUPS {
             return self.back_off(now, None);
         }
-        self.request(now, timing)
+        let mut step = self.request(now, timing);
+        // Only this claim gets the full TTL. A shared id stays short, because nobody may be left to release it.
+        if let Step::Send { kind: kind @ ClaimKind::Ordinary, .. } = &mut step
+            && self.policy.kind == Kind::Single
+        {
+            *kind = ClaimKind::Woken;
+        }
+        step
     }
 
     fn on_inspected(&mut self, blocker: Blocker, now: BootTime) -> Step {

@@ -324,6 +324,11 @@ impl Store for Quorum {
         self.claim(claim).await
     }
 
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        // Without a queue, every grant has the full TTL.
+        self.claim(claim).await
+    }
+
     /// Every claim keeps its tombstone, because a slow node may receive it after the quorum has answered.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         self.claim_batch(claims, on_result).await;

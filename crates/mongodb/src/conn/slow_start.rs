@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use leasehold_core::Store;
+use async_trait::async_trait;
+use leasehold_core::{Claim, ClaimStatus, Result, Store};
 
 use crate::config::Handshake;
 
@@ -13,9 +14,14 @@ pub(crate) struct SlowStart<S> {
     pub(crate) handshake: Handshake,
 }
 
+#[async_trait]
 impl<S: Store> leasehold_core::wrapper::Wrapper for SlowStart<S> {
     fn inner(&self) -> &dyn Store {
         &self.store
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.store.claim_when_woken(claim).await
     }
 
     fn extra_time(&self) -> Duration {

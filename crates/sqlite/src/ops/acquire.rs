@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::store_support::{batch_result, queue_claim_status};
+use leasehold_core::store_support::{ClaimKind, batch_result, queue_claim_status};
 use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, OnResult, Op, Queue, Rejection, Result};
 
 use crate::state::Client;
@@ -22,8 +22,13 @@ pub(crate) enum Lifetime {
 /// The queue's answer to a claim.
 type Submitted = std::result::Result<ClaimStatus, Rejection>;
 
-pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) -> Result<ClaimStatus> {
-    let status = client.run_batched(Op::Claim, operation(client, claim, lifetime)).await?;
+pub(crate) async fn claim(
+    client: &Client,
+    claim: &Claim,
+    kind: ClaimKind,
+    lifetime: Lifetime,
+) -> Result<ClaimStatus> {
+    let status = client.run_batched(Op::Claim, operation(client, claim, kind, lifetime)).await?;
     status.map_err(|rejection| rejection.into_error(&client.label, claim))
 }
 
@@ -33,7 +38,8 @@ pub(crate) async fn claim_fresh(
     lifetime: Lifetime,
     on_result: OnResult<'_, ClaimStatus>,
 ) {
-    let operations = claims.iter().map(|claim| operation(client, claim, lifetime)).collect();
+    let operations =
+        claims.iter().map(|claim| operation(client, claim, ClaimKind::Ordinary, lifetime)).collect();
     let report = |index: usize, result: Result<Submitted>| {
         let to_error = |rejection: Rejection| rejection.into_error(&client.label, &claims[index]);
         on_result(index, result.and_then(|status| status.map_err(to_error)));
@@ -41,13 +47,13 @@ pub(crate) async fn claim_fresh(
     client.run_all(Op::Claim, operations, report).await;
 }
 
-fn operation(client: &Client, claim: &Claim, lifetime: Lifetime) -> Operation<Submitted> {
+fn operation(client: &Client, claim: &Claim, kind: ClaimKind, lifetime: Lifetime) -> Operation<Submitted> {
     let (request, check) = (claim.clone(), client.worker.progress.claim_check());
     let work = move |tx: &mut Transaction<'_>| {
         check()?;
         let life = tx.life()?;
         tx.update(&request.name, Some(request.id), |queue, at, counter| {
-            let state = queue.claim(at, &request, counter, Some(life.clone()))?;
+            let state = kind.submit(queue, at, &request, counter, Some(life.clone()))?;
             set_liveness(queue, &request, &life, lifetime);
             Ok(queue_claim_status(queue, request.id, state, at))
         })

@@ -1,5 +1,6 @@
 //! A queued client: when it polls, how it handles responses, and how long its silence may block others.
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     BootTime, Claim, Grant, LONG_WAIT, LockMode, Note, QueueEntry, QueuePolicy, Readiness, ReleaseMode,
     Renewal, SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
@@ -108,8 +109,11 @@ impl QueueModel {
 
     /// Returns whether the client has an action due now.
     pub(super) fn is_due(&self, world: &World, client: &Client) -> bool {
-        let notified = || self.readiness(world, client) == Some(Readiness::Ready);
-        client.is_alive() && (client.next <= world.time || notified())
+        client.is_alive() && (client.next <= world.time || self.is_notified(world, client))
+    }
+
+    pub(super) fn is_notified(&self, world: &World, client: &Client) -> bool {
+        self.readiness(world, client) == Some(Readiness::Ready)
     }
 
     pub(super) fn request(&self, world: &mut World, number: u8, succeeds: Option<Id>) {
@@ -121,7 +125,7 @@ impl QueueModel {
     }
 
     /// Executes the client's claim, and delivers the response if `responds` is set.
-    pub(super) fn claim(&self, world: &mut World, number: u8, responds: bool) {
+    pub(super) fn claim(&self, world: &mut World, number: u8, kind: ClaimKind, responds: bool) {
         let at = world.now();
         let time = world.time;
         let client = &mut world.clients[usize::from(number)];
@@ -141,7 +145,7 @@ impl QueueModel {
         let (share, turn) = (self.lock_mode(number), self.policy(number));
         let succeeds_id = succeeds.map(claim_id);
         let claim = Claim { share, turn, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
-        let response = world.queue.claim(at, &claim, &mut world.counter, None);
+        let response = kind.submit(&mut world.queue, at, &claim, &mut world.counter, None);
         self.extend_for_mutants(world, id, mine.is_some());
         let client = &mut world.clients[usize::from(number)];
         let since = client.since.filter(|_| client.keeps_position(time)).unwrap_or(time);
@@ -337,7 +341,7 @@ impl QueueModel {
             Phase::Idle | Phase::Dead => return,
             Phase::Waiting { queued: true, .. } => in_millis(WAITER_TTL.max(SHORT_GRANT)),
             Phase::Holding { expires_at, .. } => expires_at.saturating_sub(world.time),
-            // A newcomer is granted the full TTL, even if the response was lost.
+            // A newcomer or a woken waiter is granted the full TTL, even if the response was lost.
             Phase::Waiting { queued: false, .. } | Phase::Transferring { .. } => in_millis(self.ttl),
         };
         world.allow_idle(delay);

@@ -149,6 +149,10 @@ impl Wrapper for Link {
         if self.carry(op).await { response } else { Err(error().unknown().into()) }
     }
 
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.around(Op::Claim, Some(&claim.name), self.world.store.claim_when_woken(claim)).await
+    }
+
     /// Sends each claim as an ordinary request, because a batch reports its results before they have travelled.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         claim_each(self, claims, on_result).await;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker, MarkerKind,
-    MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept, Unsupported,
+    Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker,
+    MarkerKind, MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept,
+    Unsupported,
 };
 
 use super::clock::FakeClock;
@@ -143,6 +144,10 @@ impl leasehold_core::wrapper::Wrapper for Synced {
     fn capabilities(&self) -> Capabilities {
         let all = self.store.capabilities();
         Capabilities { together: all.together && !self.apart, ..all }
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.around(Op::Claim, Some(&claim.name), self.store.claim_when_woken(claim)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
@@ -280,6 +285,10 @@ impl leasehold_core::wrapper::Wrapper for Settled {
         let response = request.await;
         self.in_flight.wait_until_idle().await;
         response
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.around(Op::Claim, Some(&claim.name), self.store.claim_when_woken(claim)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {

@@ -55,6 +55,8 @@ struct World {
     faults: &'static [Fault],
     faulty: std::ops::Range<BootTime>,
     stored: Stored,
+    /// The kind of the last claim.
+    kind: ClaimKind,
     requests: u32,
 }
 
@@ -90,6 +92,7 @@ impl World {
             faults,
             faulty,
             stored: Stored::Nothing,
+            kind: ClaimKind::Ordinary,
             requests: 0,
         }
     }
@@ -101,6 +104,9 @@ impl World {
             Stored::Held { .. } if is_renewal => Stored::Held { until: now.after(full), is_full: true },
             Stored::Nothing if now >= self.free_at => Stored::Held { until: now.after(full), is_full: true },
             Stored::Nothing if self.policy.on_busy == OnBusy::Wait => Stored::Queued,
+            Stored::Queued if now >= self.free_at && self.kind == ClaimKind::Woken => {
+                Stored::Held { until: now.after(full), is_full: true }
+            }
             Stored::Queued if now >= self.free_at => {
                 Stored::Held { until: now.after(full.min(SHORT_GRANT)), is_full: full <= SHORT_GRANT }
             }
@@ -171,7 +177,13 @@ impl World {
                 "seed {seed}: it spins"
             );
             input = match step {
-                Step::Send { persist, timeout, .. } => {
+                Step::Send { persist, kind, timeout } => {
+                    let is_woken = matches!(input, Input::Changed) && self.policy.kind == Kind::Single;
+                    assert!(
+                        kind != ClaimKind::Woken || is_woken,
+                        "seed {seed}: only a wake-up asks for more"
+                    );
+                    self.kind = kind;
                     assert!(persist || !is_fresh, "seed {seed}: a fresh claim is repeated");
                     assert_eq!(
                         machine.must_withdraw(),

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     BatchResult, BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Note,
     Op, ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
@@ -110,9 +111,7 @@ impl Driver {
     /// Executes one step, and returns the result if it was the last.
     pub(super) async fn step(&mut self) -> Option<Result<PerLock<Granted>, Refusal>> {
         let input = match self.step.take().unwrap_or_else(|| self.advance(Input::Time)) {
-            Step::Send { persist, allowance, timeout } => {
-                Box::pin(self.send(persist, allowance, timeout)).await
-            }
+            Step::Send { persist, kind, timeout } => Box::pin(self.send(persist, kind, timeout)).await,
             Step::Wait { until } => match self.engine.watch(&self.busy.name, &self.cursor, until).await {
                 Ok(true) => Input::Changed,
                 Ok(false) => Input::Time,
@@ -149,7 +148,7 @@ impl Driver {
         step
     }
 
-    async fn send(&mut self, persist: bool, allowance: Option<Duration>, timeout: Duration) -> Input {
+    async fn send(&mut self, persist: bool, kind: ClaimKind, timeout: Duration) -> Input {
         let Self { engine, claims, held, .. } = self;
         let (store, name) = (&engine.store, claims[0].name.clone());
         let request = async {
@@ -158,9 +157,12 @@ impl Driver {
                 *held = None;
             }
             claims.iter_mut().for_each(|claim| claim.not_after = engine.not_after());
-            let standing = match (&claims[..], allowance) {
-                ([claim], Some(allowance)) => store.claim_with_allowance(claim, allowance).await?,
-                ([claim], None) => store.claim(claim).await?,
+            let standing = match (&claims[..], kind) {
+                ([claim], ClaimKind::Ordinary) => store.claim(claim).await?,
+                ([claim], ClaimKind::SlowLink(allowance)) => {
+                    store.claim_with_allowance(claim, allowance).await?
+                }
+                ([claim], ClaimKind::Woken) => store.claim_when_woken(claim).await?,
                 (set, _) => return store.claim_all(set).await,
             };
             Ok(BatchResult::All(vec![standing]))
