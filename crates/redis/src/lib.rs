@@ -22,8 +22,8 @@
 //! - **Tokens increase** across a flush, a restart without data and a failover to a stale replica. The
 //!   exception is a server whose clock is behind by more than the time since the last grant, when no running
 //!   client has seen the last token.
-//! - **Waiters are notified.** A release wakes only the waiters that can now be admitted. A handoff costs one
-//!   script and one notification, regardless of the number of waiters.
+//! - **Waiters are notified.** A release wakes only the waiters that can now be admitted. A handoff costs two
+//!   scripts and one notification, regardless of the number of waiters.
 //! - **Every request has a timeout** and is never resent implicitly. A silent connection is replaced, and
 //!   each kind of server error has its own message.
 //! - Passwords are never printed. docs/stores/redis.md lists the minimum permissions.

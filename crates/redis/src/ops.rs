@@ -119,12 +119,6 @@ impl Context {
         self.clock.now().after(wait)
     }
 
-    /// Returns whether a script's grant counts at once. One that needs replica confirmation or is subject to
-    /// `restart_delay` cannot be handed over by another client's release.
-    fn grants_at_once(&self) -> bool {
-        self.settings.min_replicas == 0 && self.settings.restart_delay.is_zero()
-    }
-
     /// Returns whether a claim that is sent only once goes without a tombstone.
     fn skips_tombstones(&self) -> bool {
         !self.settings.always_tombstones && self.quorum.is_none()

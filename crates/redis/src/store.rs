@@ -95,10 +95,14 @@ impl Store for RedisStore {
         self.0.acquire(claim, Submission::Ordinary).await
     }
 
-    /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough, provided the
-    /// grant starts with the waiter's own request and not with another client's release.
+    /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough. Subscribing takes
+    /// several, so the waiter polls instead.
     async fn claim_with_allowance(&self, claim: &Claim, _allowance: Duration) -> Result<ClaimStatus> {
         self.0.acquire(claim, Submission::Polling).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.0.acquire(claim, Submission::Woken).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

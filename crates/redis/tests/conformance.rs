@@ -57,7 +57,10 @@ fn by_url(url: String) -> Suite {
             url.options
                 .insert("prefix".to_owned(), format!("{{leasehold-test-{}}}:", hex_id(ClaimId::random()?)));
             Check::Ok(
-                Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?).trims_skips_first(),
+                Fixture::new(RedisStore::open(&url)?)
+                    .second(RedisStore::open(&url)?)
+                    .trims_skips_first()
+                    .full_grant_when_woken(),
             )
         }
     };
@@ -71,6 +74,7 @@ fn fixture(setup: Setup) -> Check<Fixture> {
         return Ok(Fixture::new(RedisStore::open(&url)?)
             .second(RedisStore::open(&url)?)
             .trims_skips_first()
+            .full_grant_when_woken()
             .guard(pooled));
     }
     let clock = Clock::frozen();
@@ -78,7 +82,11 @@ fn fixture(setup: Setup) -> Check<Fixture> {
     let second_setup = if setup == Setup::Endpoint { Setup::Cluster } else { setup };
     let (store, second) = (synced(&server, setup, &clock), synced(&server, second_setup, &clock));
     // The guard is dropped last, after every other reference to the server.
-    let fixture =
-        Fixture::new(store).second(second).clock(clock).one_clock().trims_skips_first().guard(pooled);
-    Ok(if setup.has_direct_handoff() { fixture.passes_on() } else { fixture })
+    Ok(Fixture::new(store)
+        .second(second)
+        .clock(clock)
+        .one_clock()
+        .trims_skips_first()
+        .full_grant_when_woken()
+        .guard(pooled))
 }

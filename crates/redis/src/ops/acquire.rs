@@ -10,7 +10,6 @@ use crate::error;
 use crate::schema::claim::{ClaimReply, append_claim, append_fast_path};
 use crate::schema::keys::{KeyRule, Keys};
 use crate::schema::script::CLAIM;
-use crate::watch::handoff::Queued;
 use crate::watch::keyspace::keyspace_channel;
 use crate::watch::registry::Inbox;
 
@@ -20,8 +19,10 @@ pub(crate) enum Submission {
     Ordinary,
     /// Its id has never been sent, so a free lock is granted without a tombstone.
     Fresh,
-    /// As a waiter, it is neither notified nor handed the lock on release.
+    /// As a waiter, it is not notified.
     Polling,
+    /// Its waiter has just been woken, so a grant has the full TTL.
+    Woken,
 }
 
 impl Context {
@@ -64,7 +65,7 @@ impl Context {
         keys: &Keys,
         rule: KeyRule,
         inbox: Option<&Inbox>,
-        is_fresh: bool,
+        submission: Submission,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
         let mut call = CLAIM
             .call(4 + rule.queue_suffixes().len() + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
@@ -75,9 +76,9 @@ impl Context {
         call.arg(claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into()));
         keys.append_queue(rule, &mut call);
         claim.succeeds.iter().for_each(|id| keys.append_tombstone(*id, &mut call));
-        let accepts_handoff = self.grants_at_once() && rule == KeyRule::Any;
-        append_fast_path(claim, is_fresh, &mut call);
-        append_claim(claim, inbox.map_or("", |inbox| &inbox.channel), accepts_handoff, &mut call);
+        append_fast_path(claim, submission == Submission::Fresh, &mut call);
+        let channel = inbox.map_or("", |inbox| &inbox.channel);
+        append_claim(claim, channel, submission == Submission::Woken, &mut call);
         ClaimReply::parse(claim, keys, attempt.run(&CLAIM, &call).await?)
     }
 
@@ -93,23 +94,19 @@ impl Context {
     ) -> error::Result<Result<ClaimStatus, Rejection>> {
         let Self { waiters, clock, router, settings, .. } = self;
         let node = &attempt.node;
-        let (notify, is_fresh) = (submission != Submission::Polling, submission == Submission::Fresh);
+        let notify = submission != Submission::Polling;
         node.link.check_restart_delay(&attempt.conn)?;
-        if let Some((grant, at)) = waiters.handoff(claim, &attempt.conn, clock.now()) {
-            waiters.unregister(claim.id);
-            return Ok(Ok(ClaimReply::granted(grant, at).into_status(claim, 0)));
-        }
         let rule = attempt.key_rule().await?;
         let waits = claim.turn != QueuePolicy::Now;
         let slot = router.slot(keys.plain());
         let mut inbox = waiters.inbox(node, slot);
         // A notification can arrive before the response, so register the waiter before sending the claim.
         let mut subscribed = notify && waiters.is_subscribed(&inbox);
-        let mut sent = clock.now();
+        let sent = clock.now();
         let mut sequence =
             if waits && subscribed { waiters.register(claim.id, sent, Some(&inbox)) } else { 0 };
         let mut reply = match self
-            .run_claim_script(attempt, claim, keys, rule, subscribed.then_some(&inbox), is_fresh)
+            .run_claim_script(attempt, claim, keys, rule, subscribed.then_some(&inbox), submission)
             .await?
         {
             Ok(reply) => reply,
@@ -128,12 +125,11 @@ impl Context {
             let subscription = Box::pin(waiters.subscribe(node, slot)).await;
             subscribed = subscription.is_ok();
             inbox = subscription.unwrap_or(inbox);
-            sent = clock.now();
-            sequence = waiters.register(claim.id, sent, Some(&inbox));
+            sequence = waiters.register(claim.id, clock.now(), Some(&inbox));
             if subscribed {
-                reply = match Box::pin(self.run_claim_script(attempt, claim, keys, rule, Some(&inbox), false))
-                    .await?
-                {
+                let repeat =
+                    self.run_claim_script(attempt, claim, keys, rule, Some(&inbox), Submission::Ordinary);
+                reply = match Box::pin(repeat).await? {
                     Ok(reply) => reply,
                     Err(rejection) => return Ok(Err(rejection)),
                 };
@@ -143,9 +139,7 @@ impl Context {
             // A queue entry expires unless it is refreshed, so the waiter must also wake up in time for that.
             let retry = reply.retry.unwrap_or(WAITER_TTL);
             let retry = if reply.upgrade_pending { retry } else { retry.min(WAITER_TTL) };
-            let conn = Arc::downgrade(&attempt.conn);
-            let queued = Queued { sent, at: reply.at, reshape: claim.reshape, conn };
-            waiters.set_queued(claim.id, queued, subscribed.then(|| self.deadline_after(retry)));
+            waiters.set_next_poll(claim.id, subscribed.then(|| self.deadline_after(retry)));
             if let Some(holder) = &reply.foreign {
                 self.foreign_polls.plan(&claim.name, claim.id, holder, clock.now());
             }

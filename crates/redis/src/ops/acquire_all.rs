@@ -106,6 +106,6 @@ fn claim_all_call(claims: &[Claim], all_keys: &[Keys], first: &Keys, rule: KeyRu
     // A proxy routes a script by its first key, so that must belong to a lock.
     all_keys.iter().for_each(|keys| keys.append_to(&mut call));
     call.arg(first.token_counter(rule)).arg(extra_keys);
-    claims.iter().for_each(|claim| call.write_arg_fmt(EncodedClaim { claim, channel: "", run: 0 }));
+    claims.iter().for_each(|claim| call.write_arg_fmt(EncodedClaim { claim, channel: "" }));
     Ok(call)
 }

@@ -160,24 +160,18 @@ pub(crate) fn tombstone_millis(claim: &Claim) -> u64 {
     2 * u64::from(short_millis(claim.ttl)) + 9999
 }
 
-/// Appends the last argument of the claim script: the full claim, including whether it accepts a direct handoff.
-pub(crate) fn append_claim(claim: &Claim, channel: &str, allows_handoff: bool, call: &mut Cmd) {
-    let accepts_handoff = is_direct_grant(claim) && allows_handoff && claim.turn != QueuePolicy::Now;
-    call.write_arg_fmt(EncodedClaim {
-        claim,
-        channel,
-        run: if accepts_handoff { claim.tokens.max(1) } else { 0 },
-    });
-}
-
-fn is_direct_grant(claim: &Claim) -> bool {
-    is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none()
+/// Appends the last arguments of the claim script: the full claim, and a flag if its waiter has just been woken.
+pub(crate) fn append_claim(claim: &Claim, channel: &str, is_woken: bool, call: &mut Cmd) {
+    call.write_arg_fmt(EncodedClaim { claim, channel });
+    if is_woken {
+        call.arg("woken");
+    }
 }
 
 /// Returns whether the claim qualifies for the fast path, which grants a free lock as a plain lease with the
 /// server time as its only token and skips the queue state machine.
 pub(crate) fn is_fast_path(claim: &Claim) -> bool {
-    is_direct_grant(claim) && claim.tokens <= 1
+    is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none() && claim.tokens <= 1
 }
 
 /// Returns whether the claim asks for a plain lease with a token that a quorum proposes.
@@ -253,13 +247,11 @@ impl<T: fmt::Display> fmt::Display for LuaEscaped<T> {
 pub(crate) struct EncodedClaim<'a> {
     pub(crate) claim: &'a Claim,
     pub(crate) channel: &'a str,
-    /// The number of tokens to grant in a direct handoff, or 0 if the claim does not accept one.
-    pub(crate) run: u32,
 }
 
 impl fmt::Display for EncodedClaim<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { claim, channel, run } = self;
+        let Self { claim, channel } = self;
         // Destructured in full, so that a new field cannot be left out by accident.
         let Claim {
             name: _,
@@ -286,9 +278,10 @@ impl fmt::Display for EncodedClaim<'_> {
         };
         let [ttl, delay, least] =
             [*ttl, (*delay).min(MAX_LOCK_DELAY), (*at_least).min(MAX_LOCK_DELAY)].map(short_millis);
-        // The claim starts with its queue entry, to which the script only has to append the time.
+        // The claim starts with its queue entry, to which the script only has to append the time. Older releases
+        // grant the lock directly to a waiter whose fourth number is not zero.
         write!(f, "{}{turn}", Hex(*id))?;
-        for number in [share.take(), share.of(), 0, *run, ttl, delay, least, *reshape] {
+        for number in [share.take(), share.of(), 0, 0, ttl, delay, least, *reshape] {
             write_hex(&number.to_be_bytes(), f)?;
         }
         write!(f, "|{}|{}|{}|", tokens.max(&1), OrEmpty(*seen), OrEmpty(*proposed))?;

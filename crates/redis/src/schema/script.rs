@@ -38,7 +38,7 @@ scripts! {
     /// Submits several claims atomically.
     CLAIM_ALL = ["constants", "claim_all_header", "declared", "counter", "queue", "admission", "claim_all"];
     /// Releases a lease or withdraws a waiter.
-    RELEASE = ["constants", "token_counter", "handoff", "release_fast", "declared", "queue", "release"];
+    RELEASE = ["constants", "release_fast", "declared", "queue", "release"];
     /// Releases a plain lease without waiters, and does nothing in any other case.
     RELEASE_FREE = ["release_free"];
     /// Releases many plain leases without waiters.

@@ -5,17 +5,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, ClaimId, Grant, ServerTime, fault};
+use leasehold_core::{BootTime, ClaimId, fault};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::conn::cluster::NodeObserver;
-use crate::conn::link::Connection;
 use crate::conn::router::Node;
 use crate::error::{Failure, Result};
-use crate::schema::keys::tag_for;
-use crate::watch::handoff::{Handoff, Queued};
+use crate::schema::keys::{parse_id, tag_for};
 use crate::watch::keyspace::{self, KeyspaceCommand, KeyspaceSubscriptions};
 use crate::watch::pubsub::{self, Event, Sink, Stream};
 
@@ -77,10 +75,6 @@ struct Waiter {
     sequence: u64,
     /// Where notifications arrive, if this client sent the claim and expects any.
     inbox: Option<Inbox>,
-    /// The response to the latest request. Cleared before the next one is sent.
-    queued: Option<Queued>,
-    /// The grant from a direct handoff, if a notification carried one.
-    handoff: Option<Handoff>,
 }
 
 /// A receiver for one claim's notifications.
@@ -163,8 +157,6 @@ impl Waiters {
             touched: now,
             sequence,
             inbox: None,
-            queued: None,
-            handoff: None,
         };
         if inner
             .by_claim
@@ -177,31 +169,14 @@ impl Waiters {
         waiter.before = *waiter.notifications.borrow();
         (waiter.until, waiter.touched, waiter.sequence) = (None, now, sequence);
         waiter.inbox = inbox.cloned();
-        waiter.queued = None;
         sequence
     }
 
-    /// Records the response to a waiting claim, and when to poll if no notification arrives.
-    pub(crate) fn set_queued(&self, id: ClaimId, queued: Queued, until: Option<BootTime>) {
+    /// Records when a waiting claim must poll if no notification arrives.
+    pub(crate) fn set_next_poll(&self, id: ClaimId, until: Option<BootTime>) {
         if let Some(waiter) = self.lock().by_claim.get_mut(&id) {
-            (waiter.until, waiter.queued) = (until, Some(queued));
+            waiter.until = until;
         }
-    }
-
-    /// Returns the grant from a direct handoff and the server time of the last response, if the handoff can
-    /// be verified.
-    pub(crate) fn handoff(
-        &self,
-        claim: &Claim,
-        conn: &Arc<Connection>,
-        now: BootTime,
-    ) -> Option<(Grant, ServerTime)> {
-        let inner = self.lock();
-        let Waiter { queued: Some(queued), handoff: Some(handoff), .. } = inner.by_claim.get(&claim.id)?
-        else {
-            return None;
-        };
-        Some((handoff.remaining(claim, queued, conn, now)?, queued.at))
     }
 
     /// Returns a receiver for a registered claim's notifications.
@@ -262,11 +237,9 @@ impl Waiters {
             }
             Event::Message { channel, text } => {
                 if !keyspace::is_keyspace_channel(&channel) {
-                    let parsed = Handoff::parse(&text);
-                    if let Some((waiter, handoff)) =
-                        parsed.and_then(|(id, got)| Some((inner.by_claim.get_mut(&id)?, got)))
-                    {
-                        waiter.handoff = handoff;
+                    // An older release may append a grant, which the repeated claim finds in the store.
+                    let id = text.split('|').next().and_then(parse_id);
+                    if let Some(waiter) = id.and_then(|id| inner.by_claim.get(&id)) {
                         waiter.notify();
                     }
                 } else if keyspace::is_removal(&text) {

@@ -208,12 +208,12 @@ async fn handoffs(waiters: usize) {
         );
         let next = &claims[at + 1];
         stores[at + 1].changed(&next.name, &cursors[at + 1]).await.unwrap();
-        let state = stores[at + 1].claim(next).await.unwrap().state;
-        assert!(matches!(state, State::Granted(_)), "{state:?}");
+        let state = stores[at + 1].claim_when_woken(next).await.unwrap().state;
+        assert!(matches!(state, State::Granted(grant) if grant.ttl == next.ttl), "{state:?}");
     }
     let counted = counts.since();
     let handoffs_done = u64::try_from(waiters - 1).unwrap();
-    assert_eq!(scripts(&counted), handoffs_done, "{counted:?}");
+    assert_eq!(scripts(&counted), 2 * handoffs_done, "{counted:?}");
     assert_eq!(counted.get("publish"), Some(&handoffs_done), "one notification per handoff");
     println!(
         "{handoffs_done} handoffs with {waiters} waiters: {counted:?}, {} each",
@@ -222,17 +222,17 @@ async fn handoffs(waiters: usize) {
 }
 
 #[tokio::test]
-async fn handoff_costs_one_script_with_one_waiter() {
+async fn handoff_costs_two_scripts_with_one_waiter() {
     handoffs(2).await;
 }
 
 #[tokio::test]
-async fn handoff_costs_one_script_with_16_waiters() {
+async fn handoff_costs_two_scripts_with_16_waiters() {
     handoffs(16).await;
 }
 
 #[tokio::test]
-async fn handoff_costs_one_script_with_128_waiters() {
+async fn handoff_costs_two_scripts_with_128_waiters() {
     handoffs(128).await;
 }
 

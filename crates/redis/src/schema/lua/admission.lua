@@ -145,10 +145,6 @@ end
 
 local function enqueue(claim)
   local entry = new_entry(claim, claim.take, claim.of, now)
-  -- A direct handoff takes its tokens from the clock alone.
-  if claim.run > 0 and claim.seen < now then
-    entry = with_mode(entry, claim.take, claim.of, 0, claim.run, claim.conversion)
-  end
   redis.call('ZADD', WAITERS, num(next_position()), entry)
   redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), claim.id)
   redis.call('HSET', INDEX, claim.id, claim.owner .. '|' .. claim.note)
@@ -239,8 +235,8 @@ function ACTIONS.grant(claim, verdict)
   local waiter_at = verdict[2]
   local position = waiter_at and tonumber(redis.call('ZSCORE', WAITERS, waiters[waiter_at]))
     or (#waiters + #holders == 0 and 1 or next_position())
-  -- A waiter may have died unnoticed, so its first grant is short.
-  local duration = waiter_at and math.min(claim.ttl, SHORT_GRANT) or claim.ttl
+  -- A waiter may have died unnoticed, so its first grant is short, unless it has just answered a wake-up.
+  local duration = waiter_at and not claim.is_woken and math.min(claim.ttl, SHORT_GRANT) or claim.ttl
   if waiter_at then
     -- Keep the parameters that it was queued with.
     local entry = waiters[waiter_at]
@@ -394,16 +390,14 @@ local function rejection_reply(claim, verdict)
   return {verdict[1], now, verdict[2], verdict[3]}
 end
 
--- Parses a claim on the lock with this index key. The text starts like a queue entry, with the number of tokens for a
--- direct handoff in place of the pending upgrade's limit.
+-- Parses a claim on the lock with this index key. The text starts like a queue entry.
 local function parse_claim(text, index)
   local claim, seen, proposed, not_after, old = {}
   claim.tokens, seen, proposed, not_after, old, claim.channel, claim.owner, claim.note =
     string.match(text, '^|(%d+)|(%d*)|(%d*)|(%d*)|(%x*)|([^|]*)|([^|]*)|(.*)$', 98)
   claim.id, claim.policy, claim.take, claim.of, claim.ttl = id_of(text), string.sub(text, 33, 33), take_of(text),
     limit_of(text), ttl_of(text)
-  claim.run, claim.delay, claim.at_least, claim.conversion = hex(text, 58), hex(text, 74), hex(text, 82),
-    conversion_of(text)
+  claim.delay, claim.at_least, claim.conversion = hex(text, 74), hex(text, 82), conversion_of(text)
   claim.tokens, claim.seen, claim.proposed, claim.not_after = tonumber(claim.tokens), tonumber(seen) or 0,
     tonumber(proposed), tonumber(not_after)
   claim.old = old ~= '' and old or nil

@@ -3,7 +3,7 @@
 if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
   local current, index, base = redis.pcall('GET', KEYS[1]), KEYS[2], string.sub(KEYS[2], 1, -2)
   local id, waiters_key, deadlines_key = string.sub(ARGV[5], 1, 32), base .. 'p', base .. 'u'
-  -- A lock that was freed for other libraries (see handoff.lua) goes to its first waiter, if that can be notified.
+  -- A lock that has just been released goes to its first waiter, if that can be notified.
   -- Overtaking it would cost both claims a run of admission.lua.
   local function reaches_first_waiter()
     local first = string.sub(redis.call('ZRANGE', waiters_key, '0', '0')[1] or '', 1, 32)
@@ -35,8 +35,8 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
         and tonumber(redis.call('ZSCORE', deadlines_key, id) or 0) > now_micros then
         local last = redis.call('GETSET', KEYS[4], now)
         if not last or #last < 16 or (#last == 16 and last < now) then
-          -- A waiter may have died unnoticed, so its first grant is short.
-          local duration = tonumber(ARGV[2]) > 1399 and '1399' or ARGV[2]
+          -- A waiter may have died unnoticed, so its first grant is short, unless it has just answered a wake-up.
+          local duration = not ARGV[6] and tonumber(ARGV[2]) > 1399 and '1399' or ARGV[2]
           redis.call('SET', KEYS[1], string.format(ARGV[1], now, now, now), 'PX', duration)
           redis.call('SET', KEYS[3], '1', 'PX', string.format('%d', duration + ARGV[2] + 10001))
           redis.call('ZREM', waiters_key, first)

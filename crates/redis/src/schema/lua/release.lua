@@ -29,11 +29,6 @@ elseif waiter_at then
   if channel and channel ~= ARGV[2] then notify(channel, id) end
   drop_waiter(waiter_at)
 end
-if reply == 'R' and not (current or cooldown) and #holders == 0 and waiters[1] and hex(waiters[1], 58) > 0 then
-  local delivered
-  repeat delivered = hand_off(PLAIN_KEY, INDEX) until delivered ~= false
-  freed = not delivered
-end
 if freed then wake() end
 if lost then reply = 'O' end
 -- An ordinary claim has had its tombstone since the grant, so this needs no memory.

@@ -35,7 +35,7 @@ fn fair(text: &str) -> Claim {
 async fn scripts_declare_their_keys() {
     let Some((servers, proxy)) = behind(Rule::DeclaredKeys, 1) else { return };
     let (one, two) = (open(&proxy.url()), open(&proxy.url()));
-    // This waiter accepts a direct handoff, which the releasing client must not attempt.
+    // This waiter uses undeclared keys, and the releasing client must not.
     let direct = store(&servers[0], "?timeout=30s");
     let (holder, waiter) = (claim("job"), fair("job"));
     granted(&one, &holder).await;

@@ -161,7 +161,7 @@ async fn handoff_gives_no_unreplicated_grant() {
     granted(&one, &holder).await;
     waits(&two, &waiter).await;
     end(&one, &holder).await;
-    assert_too_few(&two.claim(&waiter).await.unwrap_err());
+    assert_too_few(&two.claim_when_woken(&waiter).await.unwrap_err());
 }
 
 #[tokio::test]

@@ -96,10 +96,6 @@ impl Setup {
     pub(crate) fn spreads_locks(self) -> bool {
         matches!(self, Self::Cluster | Self::Endpoint | Self::TairProxy | Self::RedissonCluster)
     }
-
-    pub(crate) fn has_direct_handoff(self) -> bool {
-        !self.spreads_locks() && !matches!(self, Self::OneSlot | Self::DeclaredKeys | Self::Redisson)
-    }
 }
 
 /// The ACL user from the docs, in config file syntax: its name and permissions.

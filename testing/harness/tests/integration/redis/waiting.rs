@@ -8,7 +8,7 @@ use leasehold_harness::servers::redis::Redis;
 use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
 
 #[tokio::test]
-async fn handoff_takes_three_commands_and_one_push() {
+async fn handoff_takes_two_commands() {
     let Some(server) = or_skip(Redis::default().start()) else { return };
     for waiters in [1, 16] {
         let (hold, duration) = (Duration::from_millis(1), Duration::from_secs(30));
@@ -19,9 +19,10 @@ async fn handoff_takes_three_commands_and_one_push() {
         // Allow for loading the scripts, the initial enqueues, and long-time waiters refreshing their queue
         // entries.
         let overhead = 8.0 + waiters as f64 * (2.0 + notified.lasted.as_secs_f64() / 0.5);
-        // A release, a claim and the renewal of its short grant. The fourth command re-enqueues the client.
-        assert!(notified.sent * handoffs <= 4.0 * handoffs + overhead, "{notified}");
-        assert!(notified.pushed * handoffs <= handoffs + overhead, "{notified}");
+        // A release and a claim. The third command re-enqueues the client.
+        assert!(notified.sent * handoffs <= 3.0 * handoffs + overhead, "{notified}");
+        // A claim that arrives while the lock is free notifies the first waiter once more.
+        assert!(notified.pushed * handoffs <= 2.0 * handoffs + overhead, "{notified}");
         let min = notified.turns.iter().min().unwrap();
         assert!(notified.gaps.len() >= 200 && *min > 0, "{notified}");
     }

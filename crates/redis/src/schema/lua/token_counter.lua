@@ -1,1 +1,0 @@
-local TOKENS = 'leasehold:tokens' -- the token counter outside a cluster
