@@ -237,7 +237,12 @@ impl Client {
     /// Makes the timers notice a lease's new deadline.
     pub(crate) fn deadline_moved(&self, shared: &Arc<LeaseInner>) -> Result<()> {
         self.shared.expiry.reschedule(shared);
-        self.send(Command::Recheck(vec![shared.clone()]))
+        // The watchdog checks every lease before it expires, and finds a later deadline then.
+        let is_before_expiry = shared.deadline().is_some_and(|deadline| deadline < shared.until());
+        if is_before_expiry || self.handle()?.is_closed() {
+            return self.send(Command::Recheck(vec![shared.clone()]));
+        }
+        Ok(())
     }
 
     pub(crate) fn next_seq(&self) -> u64 {

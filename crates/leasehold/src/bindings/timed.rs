@@ -91,7 +91,7 @@ impl TimedLock {
             lease => lease?,
         };
         let (token, timer) = (lease.token(), self.timer);
-        let ticket = if timer == Timer::Store { Some(credentials(client, &lease).await?) } else { None };
+        let ticket = if timer == Timer::Store { Some(first_ticket(&lease)?) } else { None };
         let state = match ticket.clone().zip(stored_timeout) {
             Some((ticket, timeout)) => {
                 lease.keep();
@@ -188,6 +188,14 @@ fn note_of(label: &[u8]) -> Result<String> {
 
 fn hex(id: ClaimId) -> String {
     format!("{:032x}", u128::from_be_bytes(id.to_bytes()))
+}
+
+/// Returns the ticket of a detached lease that has just been acquired, without waiting for the engine.
+fn first_ticket(lease: &Lease) -> Result<LeaseTicket> {
+    lease.check()?;
+    let shared = lease.shared();
+    let claim = shared.detached_claim().ok_or(Lost::new(LostReason::Released))?;
+    Ok(LeaseTicket { claim, tenure: shared.tenure(), transferring: false })
 }
 
 /// Like [`Lease::ticket`], without a request.

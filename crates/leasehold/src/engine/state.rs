@@ -179,6 +179,12 @@ impl LeaseInner {
         Claim { name, id: renewal.claim_id, share, reshape: renewal.reshape, ..self.terms.claim.clone() }
     }
 
+    /// Returns the claim of a detached lease as it was granted, or `None` for any other lease.
+    pub(crate) fn detached_claim(&self) -> Option<Claim> {
+        let id = self.reports()?.borrow().id;
+        Some(Claim { name: self.name.clone(), id, ..self.terms.claim.clone() })
+    }
+
     /// Makes the lease report the result of each renewal, as a detached lease does.
     pub(crate) fn start_reports(&self, first: Report) {
         self.extras().reports.get_or_init(|| watch::Sender::new(first));

@@ -22,6 +22,7 @@ mod many_callers;
 mod once;
 mod queue;
 mod reentrant;
+mod requests;
 mod rwlock;
 mod semaphore;
 mod short_waits;

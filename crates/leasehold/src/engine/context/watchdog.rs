@@ -19,8 +19,12 @@ use crate::engine::state::renewal::RenewalState;
 use crate::engine::state::{Extended, LeaseInner};
 use crate::engine::{errors, options, panics};
 
-/// Renewals due within this window are batched into one wake-up and one round trip.
+/// Checks that are due within this window share one wake-up.
 pub(crate) const BATCH_WINDOW: Duration = Duration::from_millis(10);
+/// The maximum number of renewals per request, so that one request does not block the store for long.
+pub(crate) const MAX_BATCH: usize = 100;
+/// A lease is renewed early by up to its TTL divided by this, to share a request with others.
+const EARLY_RENEWAL_DIVISOR: u32 = 30;
 /// The number of leases to scan before yielding to other tasks.
 const SCAN_CHUNK: usize = 1024;
 
@@ -118,6 +122,11 @@ impl Entry {
             handoff.lease.extend(until)
         });
         extended.unwrap_or_else(|| self.lease.extend(until))
+    }
+
+    /// Returns whether the lease's next check is a regular renewal, as opposed to a retry or a deadline.
+    fn awaits_renewal(&self) -> bool {
+        self.check_at == self.renew_at && self.renewal.failures == 0 && !self.in_flight && !self.expiring
     }
 
     /// Returns `at`, or the first time before it at which the lease may have to end.
@@ -347,12 +356,30 @@ impl Watchdog {
         self.inner.borrow().schedule.0.first().map(|(at, _)| *at)
     }
 
-    /// Removes and returns the checks that are due now, or soon enough to join the same batch.
+    /// Removes and returns the checks that are due now. If they include renewals, those that are due soon fill up the
+    /// last batch.
     pub(crate) fn due(&self, now: BootTime) -> Vec<Key> {
-        let (soon, mut due) = (now.after(BATCH_WINDOW), Vec::new());
         let Inner { entries, schedule: Schedule(schedule), .. } = &mut *self.inner.borrow_mut();
-        while let Some((_, slot)) = schedule.first().filter(|(at, _)| *at <= soon) {
-            due.extend(entries.get(*slot as usize).map(|entry| Key::of(&entry.lease)));
+        let mut due = Vec::new();
+        let mut renewals = 0_usize;
+        while let Some(&(at, slot)) = schedule.first() {
+            let entry = entries.get_mut(slot as usize);
+            let is_due = at <= now.after(BATCH_WINDOW);
+            let is_renewal = entry.as_deref().is_some_and(Entry::awaits_renewal);
+            match entry {
+                Some(entry) if is_due => due.push(Key::of(&entry.lease)),
+                None => {}
+                Some(entry) => {
+                    let has_room = !renewals.is_multiple_of(MAX_BATCH);
+                    let is_near = at <= now.after(entry.renewal.granted / EARLY_RENEWAL_DIVISOR);
+                    if !(is_renewal && has_room && is_near) {
+                        break;
+                    }
+                    entry.renew_at = now;
+                    due.push(Key::of(&entry.lease));
+                }
+            }
+            renewals += usize::from(is_renewal);
             schedule.pop_first();
         }
         due

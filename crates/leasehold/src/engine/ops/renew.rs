@@ -13,15 +13,12 @@ use leasehold_core::{
 
 use self::timer::Timer;
 use crate::engine::context::Engine;
-use crate::engine::context::watchdog::{BATCH_WINDOW, Key};
+use crate::engine::context::watchdog::{BATCH_WINDOW, Key, MAX_BATCH};
 use crate::engine::ops::{breaks, release};
 use crate::engine::options::{self, Validity};
 use crate::engine::shared::inbox;
 use crate::engine::state::LeaseInner;
 use crate::telemetry::event::Event;
-
-/// The maximum number of renewals per request, so that one request does not block the store for long.
-const MAX_BATCH: usize = 100;
 
 /// The leases that one request renews.
 #[derive(Default)]

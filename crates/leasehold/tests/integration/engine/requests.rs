@@ -1,0 +1,57 @@
+//! How many requests a handoff and the renewal of many leases take.
+
+use std::sync::Arc;
+
+use futures_util::future::join;
+use leasehold::sim::Sim;
+use leasehold::{Leasehold, Op};
+
+use crate::engine::common::{FaultyStore, ms, until};
+
+#[tokio::test]
+async fn woken_waiter_has_its_full_ttl_without_a_renewal() {
+    let sim = Sim::new();
+    let holder = sim.host("holder");
+    let waiter = sim.host("waiter");
+    let held = holder.lock("x").acquire().await.unwrap();
+    let release = async {
+        until("the waiter waits", async || sim.faults(&waiter).requests(Op::Wait) > 0).await;
+        held.release().await.unwrap();
+    };
+    let (lease, ()) = join(waiter.lock("x").ttl(ms(30_000)).acquire(), release).await;
+    let _lease = lease.unwrap();
+    assert_eq!(sim.faults(&waiter).requests(Op::Renew), 0);
+    assert_eq!(holder.inspect("x").await.unwrap().holders[0].left, ms(30_000));
+}
+
+/// Such a wrapper may rename locks, so no claim may bypass it.
+#[tokio::test]
+async fn wrapper_that_replaces_claim_sees_the_claim_after_a_wake_up() {
+    let store = Arc::new(FaultyStore::new());
+    let holder = Leasehold::builder().store(Arc::new(store.inner.clone()));
+    let waiter = Leasehold::builder().store(store.clone());
+    let held = holder.lock("x").acquire().await.unwrap();
+    let release = async {
+        until("the waiter waits", async || store.asked(Op::Wait) > 0).await;
+        held.release().await.unwrap();
+    };
+    let (lease, ()) = join(waiter.lock("x").ttl(ms(30_000)).acquire(), release).await;
+    let _lease = lease.unwrap();
+    assert_eq!(store.asked(Op::Renew), 1, "the short grant of `claim` is renewed");
+    assert!(holder.inspect("x").await.unwrap().holders[0].left > ms(15_000));
+}
+
+#[tokio::test]
+async fn leases_within_a_thirtieth_of_their_ttl_share_a_renewal() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let mut leases = Vec::new();
+    for number in 0..30 {
+        leases.push(client.lock(format!("x:{number}")).ttl(ms(30_000)).acquire().await.unwrap());
+        sim.advance(ms(95)).await;
+    }
+    sim.advance(ms(12_000)).await;
+    // Each request has the eleven leases of one second, or the rest.
+    assert_eq!(sim.faults(&client).requests(Op::Renew), 3);
+    assert!(leases.iter().all(|lease| lease.remaining() > ms(20_000)));
+}
