@@ -17,7 +17,8 @@ const PACKAGES: [(&str, &str); 5] = [
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
-/// The peers need Go, a JDK and Maven.
+/// The peers need Go, a JDK and Maven. If `BENCH_BASELINE` is the path of another build of `leasehold-bench`, the
+/// `handoff` parts also compare with its library.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, or groups such as `trips`; writes no page without --publish

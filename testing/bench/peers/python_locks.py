@@ -80,5 +80,5 @@ if subject in ("asyncio", "redis-py-asyncio"):
 elif subject == "blocking":
     serve_blocking(leasehold.connect(url).lock)
 else:
-    lock_class = {"redis-py": None, "replacement": leasehold.redis.Lock}[subject]
+    lock_class = {"redis-py": None, "compat": leasehold.redis.CompatLock, "replacement": leasehold.redis.Lock}[subject]
     serve_blocking(functools.partial(redis.Redis.from_url(url).lock, timeout=TTL_SECONDS, lock_class=lock_class))

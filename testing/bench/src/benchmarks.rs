@@ -2,8 +2,11 @@
 
 mod costs;
 mod cron;
+mod depth;
+mod handoff;
 mod languages;
 mod redis;
+mod renewals;
 mod stores;
 mod trips;
 
@@ -19,6 +22,8 @@ type Measure = fn(Budget) -> Rows;
 /// The parts, in the order of the page.
 const PARTS: &[(&str, Measure)] = &[
     ("redis", redis::plain),
+    ("fenced", redis::fenced),
+    ("unbatched", redis::unbatched),
     ("tls", redis::tls),
     ("redlock", redis::redlock),
     ("cluster", redis::cluster),
@@ -27,17 +32,31 @@ const PARTS: &[(&str, Measure)] = &[
     ("python", languages::python),
     ("java", languages::java),
     ("postgres", stores::postgres),
+    ("advisory", stores::advisory),
     ("mariadb", stores::mariadb),
     ("etcd", stores::etcd),
     ("zookeeper", stores::zookeeper),
     ("sqlite", stores::sqlite),
     ("kubernetes", stores::kubernetes),
     ("mongodb", stores::mongodb),
+    ("handoff-redis", handoff::redis),
+    ("handoff-postgres", handoff::postgres),
+    ("handoff-mysql", handoff::mysql),
+    ("handoff-mariadb", handoff::mariadb),
+    ("handoff-etcd", handoff::etcd),
+    ("handoff-zookeeper", handoff::zookeeper),
+    ("handoff-mongodb", handoff::mongodb),
     ("contended-redis", redis::contended),
     ("contended-postgres", stores::contended_postgres),
     ("contended-mariadb", stores::contended_mariadb),
     ("contended-etcd", stores::contended_etcd),
     ("contended-zookeeper", stores::contended_zookeeper),
+    ("depth-redis", depth::redis),
+    ("depth-postgres", depth::postgres),
+    ("depth-mysql", depth::mysql),
+    ("depth-mariadb", depth::mariadb),
+    ("depth-etcd", depth::etcd),
+    ("depth-zookeeper", depth::zookeeper),
     ("trips-redis", trips::redis),
     ("trips-postgres", trips::postgres),
     ("trips-mysql", trips::mysql),
@@ -45,6 +64,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("trips-zookeeper", trips::zookeeper),
     ("http", costs::http),
     ("held", costs::held),
+    ("renewals", renewals::etcd),
     ("semaphore", costs::semaphore),
     ("aged", costs::aged),
     ("cron", cron::hourly_jobs),

@@ -7,14 +7,18 @@ use std::collections::VecDeque;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use leasehold::Clock;
+use leasehold_core::BootTime;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
+    timerfd_create, timerfd_settime,
 };
 
 /// Event keys. Lower keys are indices of streams: a client at each even index, followed by its server.
@@ -26,28 +30,59 @@ const STOP: u64 = u64::MAX - 2;
 #[derive(Debug)]
 pub(crate) struct DelayProxy {
     address: SocketAddr,
+    depth: Arc<AtomicU32>,
     /// Closing it ends the thread.
     running: PipeWriter,
-    thread: JoinHandle<io::Result<u32>>,
+    thread: JoinHandle<io::Result<Totals>>,
+}
+
+/// What a proxy has measured.
+#[derive(Debug, Default)]
+pub(crate) struct Totals {
+    /// The number of sequential round trips.
+    ///
+    /// A request is one round trip later than the latest reply that any connection had received before it. TCP's
+    /// handshake does not count, but a server's greeting does.
+    pub(crate) trips: u32,
+    pub(crate) replies: u32,
+    /// How long the replies were held back, in all.
+    pub(crate) delayed: Duration,
+    pub(crate) cpu_time: Duration,
+}
+
+/// Bytes from the server, or none for a close.
+struct Reply {
+    arrived: BootTime,
+    /// The key of the client's stream.
+    to: usize,
+    trip: u32,
+    depth: u32,
+    bytes: Vec<u8>,
 }
 
 impl DelayProxy {
     pub(crate) fn start(server: SocketAddr, delay: Duration) -> io::Result<Self> {
-        let (listener, (stop, running)) = (TcpListener::bind("127.0.0.1:0")?, io::pipe()?);
+        let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        let thread = std::thread::spawn(move || forward(&listener, server, delay, &stop));
-        Ok(Self { address, running, thread })
+        let (stop, running) = io::pipe()?;
+        let depth = Arc::new(AtomicU32::new(0));
+        let shared = depth.clone();
+        let thread = std::thread::spawn(move || forward(&listener, server, delay, &stop, &shared));
+        Ok(Self { address, depth, running, thread })
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Ends the proxy. Returns the number of sequential round trips, or the error that ended it earlier.
-    ///
-    /// A request is one round trip later than the latest reply that any connection had received before it. TCP's
-    /// handshake does not count, but a server's greeting does.
-    pub(crate) fn stop(self) -> io::Result<u32> {
+    /// Returns the causal depth so far. It counts like [`Totals::trips`], except that whatever the server sends follows
+    /// the latest request on any connection. A notification thus ends the round trip that a release began.
+    pub(crate) fn depth(&self) -> u32 {
+        self.depth.load(Ordering::SeqCst)
+    }
+
+    /// Ends the proxy. Returns its totals, or the error that ended it earlier.
+    pub(crate) fn stop(self) -> io::Result<Totals> {
         drop(self.running);
         self.thread.join().map_err(|_| io::Error::other("the proxy panicked"))?
     }
@@ -58,7 +93,8 @@ fn forward(
     server: SocketAddr,
     delay: Duration,
     stop: &PipeReader,
-) -> io::Result<u32> {
+    depth: &AtomicU32,
+) -> io::Result<Totals> {
     let poller = epoll::create(CreateFlags::CLOEXEC)?;
     let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
     let watch = |source: &dyn AsFd, key| epoll::add(&poller, source, EventData::new_u64(key), EventFlags::IN);
@@ -66,60 +102,87 @@ fn forward(
     watch(stop, STOP)?;
     // Edge-triggered, so that the timer need not be read.
     epoll::add(&poller, &timer, EventData::new_u64(TIMER), EventFlags::IN | EventFlags::ET)?;
-    let (mut streams, mut replies) = (Vec::<TcpStream>::new(), VecDeque::new());
-    let (mut events, mut buffer) = (Vec::with_capacity(256), vec![0; 1 << 16]);
-    let (clock, mut armed) = (Clock::system(), None);
-    // The round trips so far, and the one that each connection is in.
-    let (mut trips, mut current) = (0, Vec::new());
+    // A stream that has ended is `None`.
+    let mut streams = Vec::<Option<TcpStream>>::new();
+    let mut replies = VecDeque::new();
+    let mut events = Vec::with_capacity(256);
+    let mut buffer = vec![0; 1 << 16];
+    let clock = Clock::system();
+    let mut armed = None;
+    let mut totals = Totals::default();
+    // The round trip that each connection is in.
+    let mut current = Vec::new();
+    let mut request_depth = 0;
     loop {
         rustix::io::retry_on_intr(|| epoll::wait(&poller, spare_capacity(&mut events), None))?;
         for event in events.drain(..) {
             match event.data.u64() {
-                STOP => return Ok(trips),
+                STOP => {
+                    let cpu_time =
+                        clock_gettime(ClockId::ThreadCPUTime).try_into().map_err(io::Error::other)?;
+                    return Ok(Totals { cpu_time, ..totals });
+                }
                 TIMER => armed = None,
                 LISTENER => {
-                    current.push(trips + 1);
+                    current.push(totals.trips + 1);
+                    request_depth = depth.load(Ordering::SeqCst) + 1;
                     for stream in [listener.accept()?.0, TcpStream::connect(server)?] {
                         stream.set_nodelay(true)?;
                         watch(&stream, streams.len() as u64)?;
-                        streams.push(stream);
+                        streams.push(Some(stream));
                     }
                 }
                 key => {
-                    let (from, to) = (key as usize, key as usize ^ 1);
-                    let bytes = streams[from].read(&mut buffer).map_or(&[][..], |count| &buffer[..count]);
+                    let from = key as usize;
+                    let to = from ^ 1;
+                    let Some(stream) = &mut streams[from] else { continue };
+                    let bytes = stream.read(&mut buffer).map_or(&[][..], |count| &buffer[..count]);
                     if bytes.is_empty() {
-                        epoll::delete(&poller, &streams[from])?;
+                        epoll::delete(&poller, &*stream)?;
+                        streams[from] = None;
                     }
                     if from < to {
-                        current[from / 2] = trips + 1;
-                        pass_on(&streams[to], bytes);
+                        current[from / 2] = totals.trips + 1;
+                        request_depth = depth.load(Ordering::SeqCst) + 1;
+                        pass_on(streams[to].as_ref(), bytes);
                     } else {
                         let trip = if bytes.is_empty() { 0 } else { current[from / 2] };
-                        replies.push_back((clock.now().after(delay), to, trip, bytes.to_vec()));
+                        let bytes = bytes.to_vec();
+                        replies.push_back(Reply {
+                            arrived: clock.now(),
+                            to,
+                            trip,
+                            depth: request_depth,
+                            bytes,
+                        });
                     }
                 }
             }
         }
-        while let Some((due, to, trip, bytes)) = replies.front() {
-            let left = due.since(clock.now());
-            if !left.is_zero() {
-                if armed.replace(*due) != Some(*due) {
-                    let it_value = Timespec::try_from(left).map_err(io::Error::other)?;
+        while let Some(reply) = replies.front() {
+            let due = reply.arrived.after(delay);
+            let now = clock.now();
+            if now < due {
+                if armed.replace(due) != Some(due) {
+                    let it_value = Timespec::try_from(due.since(now)).map_err(io::Error::other)?;
                     let once = Itimerspec { it_interval: Timespec::default(), it_value };
                     timerfd_settime(&timer, TimerfdTimerFlags::empty(), &once)?;
                 }
                 break;
             }
-            trips = trips.max(*trip);
-            pass_on(&streams[*to], bytes);
+            totals.trips = totals.trips.max(reply.trip);
+            totals.replies += 1;
+            totals.delayed += now.since(reply.arrived);
+            depth.fetch_max(reply.depth, Ordering::SeqCst);
+            pass_on(streams[reply.to].as_ref(), &reply.bytes);
             replies.pop_front();
         }
     }
 }
 
 /// Writes the bytes, or closes the stream if there are none. An error needs no handling: reading that stream fails next.
-fn pass_on(mut stream: &TcpStream, bytes: &[u8]) {
+fn pass_on(stream: Option<&TcpStream>, bytes: &[u8]) {
+    let Some(mut stream) = stream else { return };
     drop(if bytes.is_empty() { stream.shutdown(Shutdown::Both) } else { stream.write_all(bytes) });
 }
 
@@ -144,7 +207,7 @@ mod tests {
             drop(client);
             assert_eq!(server.read(&mut bytes).unwrap(), 0);
         }
-        assert_eq!(proxy.stop().unwrap(), 2);
+        assert_eq!(proxy.stop().unwrap().trips, 2);
     }
 
     #[test]
@@ -163,7 +226,11 @@ mod tests {
         }
         // Nobody waits for a request without a reply.
         send(&pairs[0].0, &pairs[0].1);
-        assert_eq!(proxy.stop().unwrap(), 3);
+        assert_eq!(proxy.depth(), 3);
+        // A notification on another connection adds to the depth only.
+        send(&pairs[1].1, &pairs[1].0);
+        assert_eq!(proxy.depth(), 4);
+        assert_eq!(proxy.stop().unwrap().trips, 3);
     }
 
     #[test]
@@ -173,6 +240,6 @@ mod tests {
         let client = TcpStream::connect(proxy.address()).unwrap();
         listener.accept().unwrap().0.write_all(b"bye").unwrap();
         assert_eq!(io::read_to_string(client).unwrap(), "bye");
-        assert_eq!(proxy.stop().unwrap(), 1);
+        assert_eq!(proxy.stop().unwrap().trips, 1);
     }
 }

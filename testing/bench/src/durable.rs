@@ -39,6 +39,13 @@ pub(crate) fn mariadb() -> Result<Server, BoxError> {
     Ok(defaults.into_iter().fold(Mysqld::mariadb().line(CONNECTIONS), Mysqld::line).start()?)
 }
 
+pub(crate) fn mysql() -> Result<Server, BoxError> {
+    require_disk()?;
+    // These restore the defaults that the tests lower.
+    let defaults = ["innodb-log-buffer-size = 64M", "innodb-use-native-aio = ON", "innodb-doublewrite = ON"];
+    Ok(defaults.into_iter().fold(Mysqld::mysql().line(CONNECTIONS), Mysqld::line).start()?)
+}
+
 pub(crate) fn etcd() -> Result<Server, BoxError> {
     require_disk()?;
     Ok(Etcd::default().without_login().start()?)

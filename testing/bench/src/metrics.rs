@@ -74,11 +74,19 @@ impl Metrics {
     }
 }
 
-/// A subject's median results.
-#[derive(Debug, Clone, Copy)]
+/// A subject's results.
+#[derive(Debug, Clone)]
 pub(crate) struct Measured {
     pub(crate) name: &'static str,
+    /// The medians of the rounds.
     pub(crate) metrics: Metrics,
+    pub(crate) rounds: Vec<Metrics>,
+}
+
+impl Measured {
+    pub(crate) fn new(name: &'static str, rounds: Vec<Metrics>) -> Self {
+        Self { name, metrics: Metrics::median(&rounds), rounds }
+    }
 }
 
 impl fmt::Display for Measured {

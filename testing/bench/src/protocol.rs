@@ -17,6 +17,8 @@ pub struct RoundRequest {
     pub new_names: bool,
     /// A file in which each holder records itself, to count holder changes.
     pub baton: Option<String>,
+    /// How long each lock is held, in milliseconds.
+    pub hold_ms: u64,
     /// Whether to count allocations, which adds overhead.
     pub counts: bool,
 }
@@ -25,7 +27,7 @@ impl RoundRequest {
     /// Returns a one-second round in which each task has its own lock.
     #[must_use]
     pub fn uncontended(tasks: usize) -> Self {
-        Self { tasks, millis: 1000, name: None, new_names: false, baton: None, counts: false }
+        Self { tasks, millis: 1000, name: None, new_names: false, baton: None, hold_ms: 0, counts: false }
     }
 
     /// Returns a round in which each lock has a new name.

@@ -130,7 +130,7 @@ fn claim_id<'a>(acquire: &[u8], release: &'a [u8], earlier: &[u8]) -> Result<&'a
 }
 
 /// Sends the commands of an acquire or a release, in one round trip.
-async fn send(
+pub(crate) async fn send(
     connection: &mut MultiplexedConnection,
     templates: &[Template],
     lock: &str,

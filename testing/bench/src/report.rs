@@ -109,10 +109,10 @@ mod tests {
     use crate::metrics::{Measured, Metrics};
 
     fn side(figure: f64) -> Measured {
-        Measured {
-            name: "rslock",
-            metrics: Metrics { rate: figure, p50: figure, p99: 2000.0, ..Metrics::default() },
-        }
+        Measured::new(
+            "rslock",
+            vec![Metrics { rate: figure, p50: figure, p99: 2000.0, ..Metrics::default() }],
+        )
     }
 
     fn outcome(part: &str, source: &str, rows: &[Row]) -> Outcome {
@@ -127,6 +127,14 @@ mod tests {
         assert_eq!(shown, [("**0.50**", 0.5), ("**2.00**", 0.5), ("0.50", 2.0)]);
         let svg = chart::draw(&rows.each_ref()).unwrap();
         assert_eq!(["class=\"loss\"", "class=\"win\""].map(|class| svg.matches(class).count()), [2, 1]);
+    }
+
+    #[test]
+    fn a_ratio_has_the_spread_of_its_rounds() {
+        let round = |changes| Metrics { changes, rate: 500.0, ..Metrics::default() };
+        let ours = Measured::new("ours", [90.0, 40.0, 120.0].map(round).to_vec());
+        let theirs = Measured::new("theirs", [100.0, 80.0, 100.0].map(round).to_vec());
+        assert_eq!(Row::handoffs("", &ours, &theirs).cells[4], "**0.90** (0.50–1.20)");
     }
 
     #[test]

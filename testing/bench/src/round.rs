@@ -72,6 +72,10 @@ pub(crate) async fn run_round<L: LockClient>(
                 }
                 let held = client.acquire(&lock).await?;
                 let changed = baton.as_ref().map_or(Ok(false), |baton| record_holder(baton, me))?;
+                if request.hold_ms > 0 {
+                    // Tokio's timer would add up to a millisecond. The process has no other task.
+                    std::thread::sleep(Duration::from_millis(request.hold_ms));
+                }
                 client.release(&lock, held).await?;
                 let ended = clock.now();
                 if ends_on_time && ended > until {

@@ -71,6 +71,8 @@ impl<'a> Runner<'a> {
 
     /// Runs one round of one subject. If it fails, its processes are killed.
     pub(crate) fn run_once(&mut self, subject: Subject, request: &RoundRequest) -> Result<Metrics, BoxError> {
+        let processes = if subject.shares_a_process() { 1 } else { self.processes };
+        let request = &RoundRequest { tasks: request.tasks * self.processes / processes, ..request.clone() };
         let mut children = match self.running.iter().position(|(other, _)| *other == subject) {
             Some(at) => self.running.swap_remove(at).1,
             None => {
@@ -78,7 +80,7 @@ impl<'a> Runner<'a> {
                 let mut command =
                     subject.command(own.map_or(&self.url, |(_, url)| url), self.budget.jvm_warm_up)?;
                 let start = |_| SubjectProcess::start(subject.name, &mut command);
-                (0..self.processes).map(start).collect::<Result<_, _>>()?
+                (0..processes).map(start).collect::<Result<_, _>>()?
             }
         };
         let metrics = measure_round(&mut children, self.redis, request)?;
@@ -92,6 +94,15 @@ impl<'a> Runner<'a> {
         subjects: [Subject; N],
         request: &RoundRequest,
     ) -> Result<[Measured; N], BoxError> {
+        into_array(self.measure_all(&subjects, request)?)
+    }
+
+    /// Like `measure`, for any number of subjects.
+    pub(crate) fn measure_all(
+        &mut self,
+        subjects: &[Subject],
+        request: &RoundRequest,
+    ) -> Result<Vec<Measured>, BoxError> {
         self.interleave(subjects, request, self.budget, 1)
     }
 
@@ -101,17 +112,17 @@ impl<'a> Runner<'a> {
         &mut self,
         subjects: [Subject; N],
     ) -> Result<[Measured; N], BoxError> {
-        self.interleave(subjects, &RoundRequest::new_names(1), self.budget.halved(), 4)
+        into_array(self.interleave(&subjects, &RoundRequest::new_names(1), self.budget.halved(), 4)?)
     }
 
-    fn interleave<const N: usize>(
+    fn interleave(
         &mut self,
-        subjects: [Subject; N],
+        subjects: &[Subject],
         request: &RoundRequest,
         budget: Budget,
         slices: usize,
-    ) -> Result<[Measured; N], BoxError> {
-        let mut all = subjects.map(|subject| (subject, Vec::new()));
+    ) -> Result<Vec<Measured>, BoxError> {
+        let mut all: Vec<_> = subjects.iter().map(|subject| (*subject, Vec::new())).collect();
         let lengths = std::iter::repeat_n(budget.millis / slices as u64, budget.rounds * slices);
         for millis in [budget.warm_up].into_iter().chain(lengths) {
             let request = RoundRequest { millis: millis.max(1), ..request.clone() };
@@ -121,13 +132,18 @@ impl<'a> Runner<'a> {
                 results.push(self.run_once(*subject, &request)?);
             }
         }
-        Ok(all.map(|(subject, results)| {
+        let measured = all.into_iter().map(|(subject, results)| {
             let rounds: Vec<_> = results[1..].chunks(slices).map(Metrics::mean).collect();
-            let measured = Measured { name: subject.name, metrics: Metrics::median(&rounds) };
+            let measured = Measured::new(subject.name, rounds);
             println!("{} × {measured}", request.tasks * self.processes);
             measured
-        }))
+        });
+        Ok(measured.collect())
     }
+}
+
+fn into_array<const N: usize>(measured: Vec<Measured>) -> Result<[Measured; N], BoxError> {
+    measured.try_into().map_err(|_| "a subject has no results".into())
 }
 
 /// Runs one round in all of a subject's processes concurrently.

@@ -1,11 +1,13 @@
 //! The benchmark subjects, one module per kind.
 
+mod advisory;
 mod etcd;
 mod holder;
 mod http;
 mod library;
 mod peers;
 mod polling;
+mod replay;
 mod semaphore;
 mod sqlite;
 mod third_party;
@@ -23,6 +25,9 @@ use tokio::runtime::{Builder, Runtime};
 use self::library::{Library, Style};
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::round::{LockClient, run_round};
+
+/// The environment variable with the path of another build of this program.
+pub(crate) const BASELINE_VARIABLE: &str = "BENCH_BASELINE";
 
 /// A lock implementation to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,8 +50,12 @@ enum Program {
     Go(&'static str),
     /// A class in `peers`, and its arguments before the URL.
     Java(&'static [&'static str]),
+    /// A library of `ContendedPeer`, whose contenders are separate clients in one JVM.
+    JavaContenders(&'static str),
     /// The Java binding.
     JavaBinding,
+    /// Leasehold in the executable that [`BASELINE_VARIABLE`] names.
+    Baseline,
 }
 
 const fn multi_thread(name: &'static str, what: &'static str) -> Subject {
@@ -59,6 +68,10 @@ const fn one_thread(name: &'static str, what: &'static str) -> Subject {
 
 /// Leasehold.
 pub(crate) const LEASEHOLD: Subject = multi_thread("Leasehold", "ours");
+/// Leasehold, in another build of this program.
+pub(crate) const BASELINE: Subject = Subject { name: "the baseline", program: Program::Baseline };
+/// The commands of one Leasehold lock on Redis, sent for every lock without batching.
+pub(crate) const LEASEHOLD_UNBATCHED: Subject = multi_thread("Leasehold, not batched", "replay");
 /// Leasehold with strict FIFO order.
 pub(crate) const LEASEHOLD_FAIR: Subject = multi_thread("Leasehold, fair", "ours-fair");
 /// Leasehold, without waiting for the reply to a release.
@@ -82,6 +95,9 @@ pub(crate) const PYTHON_ASYNCIO: Subject = Subject { name: "Leasehold", program:
 /// The Python package's replacement for the lock of redis-py, on one thread.
 pub(crate) const PYTHON_REDIS_LOCK: Subject =
     Subject { name: "leasehold.redis.Lock", program: Program::Python("replacement") };
+/// The replacement that also has the meaning of redis-py's lock, on one thread.
+pub(crate) const PYTHON_COMPAT_LOCK: Subject =
+    Subject { name: "CompatLock", program: Program::Python("compat") };
 /// The Java binding's reentrant lock.
 pub(crate) const JAVA: Subject = Subject { name: "Leasehold", program: Program::JavaBinding };
 /// The same, for a URL with Redisson's layout.
@@ -105,6 +121,19 @@ pub(crate) const REDISSON: Subject =
 /// Redisson's lock, on blocking threads.
 pub(crate) const REDISSON_THREADS: Subject =
     Subject { name: "Redisson", program: Program::Java(&["RedissonPeer", "threads"]) };
+/// Redisson's lock with fencing tokens, through its asynchronous API.
+pub(crate) const REDISSON_FENCED: Subject =
+    Subject { name: "Redisson's `RFencedLock`", program: Program::Java(&["RedissonPeer", "fenced"]) };
+/// Redisson's lock, under contention.
+pub(crate) const REDISSON_CONTENDERS: Subject =
+    Subject { name: REDISSON.name, program: Program::JavaContenders("redisson") };
+/// Redisson's lock with fencing tokens, under contention.
+pub(crate) const REDISSON_FENCED_CONTENDERS: Subject =
+    Subject { name: REDISSON_FENCED.name, program: Program::JavaContenders("redisson-fenced") };
+/// PostgreSQL's advisory lock.
+pub(crate) const ADVISORY_LOCK: Subject = multi_thread("`pg_advisory_lock`", "advisory");
+/// The advisory lock of MySQL and MariaDB.
+pub(crate) const GET_LOCK: Subject = multi_thread("`GET_LOCK`", "advisory");
 /// ShedLock's JDBC provider.
 pub(crate) const SHEDLOCK: Subject =
     Subject { name: "ShedLock JDBC", program: Program::Java(&["ShedLockPeer"]) };
@@ -118,6 +147,9 @@ pub(crate) const TWO_WRITES: Subject = one_thread("two writes", "two-writes");
 pub(crate) const ETCD_LOCK: Subject = one_thread("etcd's Lock API", "etcd-lock");
 /// Curator's `InterProcessMutex`.
 pub(crate) const CURATOR: Subject = Subject { name: "Curator", program: Program::Java(&["CuratorPeer"]) };
+/// The same, under contention.
+pub(crate) const CURATOR_CONTENDERS: Subject =
+    Subject { name: CURATOR.name, program: Program::JavaContenders("curator") };
 /// The lock of the crate `zookeeper-client`. Multi-threaded, so that the session stays alive between rounds.
 pub(crate) const ZOOKEEPER_RECIPE: Subject = multi_thread("zookeeper-client", "zookeeper-recipe");
 
@@ -130,8 +162,19 @@ impl Subject {
             Program::Python(subject) => peers::python(subject, url),
             Program::Go(library) => peers::go(library, &addresses(url)?),
             Program::Java(main) => peers::java(main, url, jvm_warm_up),
+            Program::JavaContenders(library) => peers::java(&["ContendedPeer", library], url, jvm_warm_up),
             Program::JavaBinding => peers::java_binding(url, jvm_warm_up),
+            Program::Baseline => {
+                let mut command = Command::new(std::env::var(BASELINE_VARIABLE)?);
+                command.args(["play", "ours", url]);
+                Ok(command)
+            }
         }
+    }
+
+    /// Returns whether one process runs all contenders.
+    pub(crate) fn shares_a_process(&self) -> bool {
+        matches!(self.program, Program::JavaContenders(_))
     }
 }
 
@@ -159,6 +202,8 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "ours" => run(&runtime, runtime.block_on(Library::open(url, Style::Default))?),
         "ours-fair" => run(&runtime, runtime.block_on(Library::open(url, Style::Fair))?),
         "ours-not-awaiting" => run(&runtime, runtime.block_on(Library::open(url, Style::NotAwaiting))?),
+        "replay" => run(&runtime, runtime.block_on(replay::Replay::open(url))?),
+        "advisory" => run(&runtime, advisory::Advisory::new(url)),
         "etcd-lock" => run(&runtime, runtime.block_on(etcd::Etcd::open(url))?),
         "zookeeper-recipe" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url))?),
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),

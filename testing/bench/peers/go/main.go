@@ -1,5 +1,4 @@
-// Command peers benchmarks redsync or rueidislock, with a new name for each lock. See src/protocol.rs for the
-// protocol.
+// Command peers benchmarks redsync or rueidislock. See src/protocol.rs for the protocol.
 //
 //	peers redsync|rueidislock HOST:PORT...
 package main
@@ -29,19 +28,30 @@ import (
 type request struct {
 	Tasks  int   `json:"tasks"`
 	Millis int64 `json:"millis"`
+	// A contended round has these as well.
+	Name   string `json:"name"`
+	Baton  string `json:"baton"`
+	HoldMs int64  `json:"hold_ms"`
 }
 
 type result struct {
-	Pairs int   `json:"pairs"`
-	Spent int64 `json:"spent_us"`
-	P50   int64 `json:"p50_us"`
-	P99   int64 `json:"p99_us"`
+	Pairs   int   `json:"pairs"`
+	Least   int   `json:"least"`
+	Most    int   `json:"most"`
+	Changes int   `json:"changes"`
+	Spent   int64 `json:"spent_us"`
+	P50     int64 `json:"p50_us"`
+	P99     int64 `json:"p99_us"`
 }
 
-// A pair acquires and releases one lock.
-type pair func(name string) error
+type client struct {
+	// pair acquires and releases a lock that nobody else wants.
+	pair func(name string) error
+	// wait acquires a busy lock. It is nil if the library is not measured under contention.
+	wait func(ctx context.Context, name string) (context.Context, context.CancelFunc, error)
+}
 
-var clients = map[string]func(addresses []string) (pair, error){
+var clients = map[string]func(addresses []string) (client, error){
 	"redsync":     openRedsync,
 	"rueidislock": openRueidislock,
 }
@@ -49,34 +59,38 @@ var clients = map[string]func(addresses []string) (pair, error){
 var orders atomic.Int64
 
 // With several addresses, redsync runs Redlock.
-func openRedsync(addresses []string) (pair, error) {
+func openRedsync(addresses []string) (client, error) {
 	var pools []redsyncredis.Pool
 	for _, address := range addresses {
-		client := redis.NewClient(&redis.Options{Addr: address})
-		if err := client.Ping(context.Background()).Err(); err != nil {
-			return nil, err
+		node := redis.NewClient(&redis.Options{Addr: address})
+		if err := node.Ping(context.Background()).Err(); err != nil {
+			return client{}, err
 		}
-		pools = append(pools, goredis.NewPool(client))
+		pools = append(pools, goredis.NewPool(node))
 	}
 	locks := redsync.New(pools...)
-	return func(name string) error {
+	pair := func(name string) error {
 		mutex := locks.NewMutex(name)
 		if err := mutex.Lock(); err != nil {
 			return err
 		}
 		_, err := mutex.Unlock()
 		return err
-	}, nil
+	}
+	return client{pair: pair}, nil
 }
 
-func openRueidislock(addresses []string) (pair, error) {
+func openRueidislock(addresses []string) (client, error) {
 	// Its README gives these settings for one server of version 7.0.5 or later.
 	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
 		ClientOption:   rueidis.ClientOption{InitAddress: addresses},
 		KeyMajority:    1,
 		NoLoopTracking: true,
 	})
-	return func(name string) error {
+	if err != nil {
+		return client{}, err
+	}
+	pair := func(name string) error {
 		for {
 			// An attempt times out after 20 ms. WithContext would then wait for a release by someone else.
 			_, release, err := locks.TryWithContext(context.Background(), name)
@@ -87,10 +101,14 @@ func openRueidislock(addresses []string) (pair, error) {
 				return err
 			}
 		}
-	}, err
+	}
+	return client{pair: pair, wait: locks.WithContext}, nil
 }
 
-func runRound(lock pair, round request) result {
+func runRound(locks client, round request) result {
+	if round.Baton != "" {
+		return runContendedRound(locks, round)
+	}
 	begun := time.Now()
 	until := begun.Add(time.Duration(round.Millis) * time.Millisecond)
 	latencies := make([][]time.Duration, round.Tasks)
@@ -98,7 +116,7 @@ func runRound(lock pair, round request) result {
 	for task := range latencies {
 		tasks.Go(func() {
 			for since := time.Now(); since.Before(until); since = time.Now() {
-				if err := lock("order:" + strconv.FormatInt(orders.Add(1), 10)); err != nil {
+				if err := locks.pair("order:" + strconv.FormatInt(orders.Add(1), 10)); err != nil {
 					log.Fatal(err)
 				}
 				latencies[task] = append(latencies[task], time.Since(since))
@@ -107,7 +125,13 @@ func runRound(lock pair, round request) result {
 	}
 	tasks.Wait()
 	spent := time.Since(begun)
-	all := slices.Concat(latencies...)
+	return summarize(slices.Concat(latencies...), spent)
+}
+
+func summarize(all []time.Duration, spent time.Duration) result {
+	if len(all) == 0 {
+		return result{Spent: spent.Microseconds()}
+	}
 	slices.Sort(all)
 	percentile := func(share int) int64 { return all[len(all)*share/100].Microseconds() }
 	return result{Pairs: len(all), Spent: spent.Microseconds(), P50: percentile(50), P99: percentile(99)}
@@ -117,7 +141,7 @@ func main() {
 	if len(os.Args) < 3 || clients[os.Args[1]] == nil {
 		log.Fatal("usage: peers redsync|rueidislock HOST:PORT...")
 	}
-	lock, err := clients[os.Args[1]](os.Args[2:])
+	locks, err := clients[os.Args[1]](os.Args[2:])
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -126,7 +150,7 @@ func main() {
 	for err == nil {
 		var round request
 		if err = requests.Decode(&round); err == nil {
-			err = results.Encode(runRound(lock, round))
+			err = results.Encode(runRound(locks, round))
 		}
 	}
 	if err != io.EOF {

@@ -9,19 +9,20 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    JAVA, JAVA_REDISSON_LAYOUT, PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_REDIS_LOCK, REDIS_PY,
-    REDIS_PY_ASYNCIO, REDISSON_THREADS,
+    JAVA, JAVA_REDISSON_LAYOUT, PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_COMPAT_LOCK, PYTHON_REDIS_LOCK,
+    REDIS_PY, REDIS_PY_ASYNCIO, REDISSON_THREADS,
 };
 
 pub(super) fn python(budget: Budget) -> Rows {
     let server = redis::open().start()?;
     let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
-    let [ours, replacement, theirs] =
-        runner.measure_latency([PYTHON_BLOCKING, PYTHON_REDIS_LOCK, REDIS_PY])?;
+    let [ours, compat, replacement, theirs] =
+        runner.measure_latency([PYTHON_BLOCKING, PYTHON_COMPAT_LOCK, PYTHON_REDIS_LOCK, REDIS_PY])?;
     let [our_tasks, their_tasks] =
         runner.measure([PYTHON_ASYNCIO, REDIS_PY_ASYNCIO], &RoundRequest::new_names(MANY))?;
     Ok(vec![
         Row::rate("Python, 1 thread", &ours, &theirs),
+        Row::rate("Python, `CompatLock`, 1 thread", &compat, &theirs),
         Row::rate("Python, `leasehold.redis.Lock`, 1 thread", &replacement, &theirs),
         Row::rate("Python, 256 asyncio tasks", &our_tasks, &their_tasks),
     ])

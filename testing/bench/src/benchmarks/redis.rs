@@ -15,7 +15,8 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    LEASEHOLD, LEASEHOLD_BLOCKING, LEASEHOLD_NOT_AWAITING, REDISSON, REDSYNC, RSLOCK, RUEIDISLOCK,
+    LEASEHOLD, LEASEHOLD_BLOCKING, LEASEHOLD_NOT_AWAITING, LEASEHOLD_UNBATCHED, REDISSON, REDISSON_FENCED,
+    REDSYNC, RSLOCK, RUEIDISLOCK,
 };
 
 pub(super) fn open() -> Redis {
@@ -30,6 +31,22 @@ pub(super) fn plain(budget: Budget) -> Rows {
         .measure([LEASEHOLD, RSLOCK, RUEIDISLOCK, REDSYNC, REDISSON], &RoundRequest::new_names(MANY))?;
     rows.extend(peers.iter().map(|peer| Row::rate("Redis, 256 tasks", &ours, peer)));
     Ok(rows)
+}
+
+/// Against a peer that also issues fencing tokens.
+pub(super) fn fenced(budget: Budget) -> Rows {
+    let server = open().start()?;
+    let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
+    let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON_FENCED], &RoundRequest::new_names(MANY))?;
+    Ok(vec![Row::rate("Redis, 256 tasks", &ours, &redisson)])
+}
+
+/// The server's cost of a lock, against that of rslock's `SET NX` and compare-and-delete.
+pub(super) fn unbatched(budget: Budget) -> Rows {
+    let server = open().start()?;
+    let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
+    let [ours, rslock] = runner.measure([LEASEHOLD_UNBATCHED, RSLOCK], &RoundRequest::uncontended(MANY))?;
+    Ok(vec![Row::server_time("256 callers, against `SET NX`", &ours, &rslock)])
 }
 
 pub(super) fn tls(budget: Budget) -> Rows {

@@ -10,13 +10,18 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS, Subject, TWO_WRITES,
-    ZOOKEEPER_RECIPE,
+    ADVISORY_LOCK, CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS,
+    Subject, TWO_WRITES, ZOOKEEPER_RECIPE,
 };
 
 pub(super) fn postgres(budget: Budget) -> Rows {
     let server = durable::postgres()?;
     uncontended("PostgreSQL", postgres::url(&server), SHEDLOCK, 64, budget)
+}
+
+pub(super) fn advisory(budget: Budget) -> Rows {
+    let server = durable::postgres()?;
+    uncontended("PostgreSQL", postgres::url(&server), ADVISORY_LOCK, 64, budget)
 }
 
 pub(super) fn mariadb(budget: Budget) -> Rows {
@@ -79,7 +84,7 @@ pub(super) fn contended_zookeeper(budget: Budget) -> Rows {
 }
 
 /// Gives the server's JIT compiler time.
-fn for_a_jvm(budget: Budget) -> Budget {
+pub(super) fn for_a_jvm(budget: Budget) -> Budget {
     Budget { warm_up: 8 * budget.warm_up, ..budget }
 }
 

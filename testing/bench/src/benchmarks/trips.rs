@@ -49,7 +49,7 @@ fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Bud
     let count = |job: &str, is_due| -> Result<u32, BoxError> {
         let proxy = DelayProxy::start(server.address(), DELAY)?;
         run(&url.replace(&server.address().to_string(), &proxy.address().to_string()), job, is_due)?;
-        Ok(proxy.stop()?)
+        Ok(proxy.stop()?.trips)
     };
     let [mut first, mut daily, mut done] = [const { Vec::new() }; 3];
     for job in (0..budget.rounds.min(MAX_JOBS)).map(|number| format!("job-{number}")) {

@@ -8,13 +8,25 @@ use crate::metrics::{Measured, Metrics, format_number};
 pub(super) enum Table {
     Rate,
     Latency,
+    ServerTime,
+    Handoffs,
     Contended,
+    Depth,
     Trips,
     Single,
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 5] = [Self::Rate, Self::Latency, Self::Contended, Self::Trips, Self::Single];
+    pub(super) const ALL: [Self; 8] = [
+        Self::Rate,
+        Self::Latency,
+        Self::ServerTime,
+        Self::Handoffs,
+        Self::Contended,
+        Self::Depth,
+        Self::Trips,
+        Self::Single,
+    ];
 
     /// Returns the title, and the first two lines of the table.
     pub(super) fn head(self) -> (&'static str, &'static str) {
@@ -28,10 +40,23 @@ impl Table {
                 "Median time of one caller's lock, in µs",
                 "| Workload | Peer | Leasehold | Peer's | Ratio | Part |\n|---|---|--:|--:|--:|---|",
             ),
+            Self::ServerTime => (
+                "Redis's CPU time for a lock that is not batched, in µs",
+                "| Workload | Peer | Leasehold | Peer's | Ratio | Part |\n|---|---|--:|--:|--:|---|",
+            ),
+            Self::Handoffs => (
+                "Handoffs per second, with 16 processes on one name, a 5 ms hold and a 1 ms round trip",
+                "| Store | Peer | Leasehold | Peer's | Ratio | Locks/s, ours / peer's | Unfairness, ours / peer's | Part |\n\
+                 |---|---|--:|--:|--:|--:|--:|---|",
+            ),
             Self::Contended => (
-                "Locks per second, with 16 processes on one name",
+                "Locks per second, with 16 processes on one name and no hold or delay",
                 "| Store | Peer | Leasehold | Peer's | Ratio | Handoffs/s, ours / peer's | Unfairness, ours / peer's | Part |\n\
                  |---|---|--:|--:|--:|--:|--:|---|",
+            ),
+            Self::Depth => (
+                "Round trips of a handoff",
+                "| Store | Sequential round trips | Elapsed time, in round trips | Part |\n|---|--:|--:|---|",
             ),
             Self::Trips => (
                 "Sequential round trips of `leasehold run --once daily`",
@@ -56,15 +81,48 @@ type Metric = fn(&Metrics) -> f64;
 
 impl Row {
     pub(crate) fn rate(workload: &str, ours: &Measured, peer: &Measured) -> Self {
-        Self::comparison(Table::Rate, workload, [ours, peer], &[|it| it.p99 / 1000.0])
+        Self::comparison(Table::Rate, workload, [ours, peer], |it| it.rate, &[|it| it.p99 / 1000.0])
     }
 
     pub(crate) fn latency(workload: &str, ours: &Measured, peer: &Measured) -> Self {
-        Self::comparison(Table::Latency, workload, [ours, peer], &[])
+        Self::comparison(Table::Latency, workload, [ours, peer], |it| it.p50, &[])
+    }
+
+    pub(crate) fn server_time(workload: &str, ours: &Measured, peer: &Measured) -> Self {
+        Self::comparison(Table::ServerTime, workload, [ours, peer], |it| it.server, &[])
+    }
+
+    pub(crate) fn handoffs(store: &str, ours: &Measured, peer: &Measured) -> Self {
+        Self::comparison(
+            Table::Handoffs,
+            store,
+            [ours, peer],
+            |it| it.changes,
+            &[|it| it.rate, |it| it.unfairness],
+        )
+    }
+
+    /// Like `handoffs`, for a store without a peer.
+    pub(crate) fn handoffs_alone(store: &str, ours: &Measured) -> Self {
+        let [changes, rate, unfairness] =
+            [ours.metrics.changes, ours.metrics.rate, ours.metrics.unfairness].map(format_number);
+        let cells = [store, "none", &changes, "-", "-", &rate, &unfairness].map(str::to_owned).to_vec();
+        Self { table: Table::Handoffs, cells, speedup: None }
+    }
+
+    pub(crate) fn depth(store: &str, trips: u32, elapsed: f64) -> Self {
+        let cells = vec![store.to_owned(), trips.to_string(), format!("{elapsed:.1}")];
+        Self { table: Table::Depth, cells, speedup: None }
     }
 
     pub(crate) fn contended(store: &str, ours: &Measured, peer: &Measured) -> Self {
-        Self::comparison(Table::Contended, store, [ours, peer], &[|it| it.changes, |it| it.unfairness])
+        Self::comparison(
+            Table::Contended,
+            store,
+            [ours, peer],
+            |it| it.rate,
+            &[|it| it.changes, |it| it.unfairness],
+        )
     }
 
     pub(crate) fn trips(store: &str, counts: [u32; 3]) -> Self {
@@ -76,10 +134,16 @@ impl Row {
         Self { table: Table::Single, cells: vec![what.to_owned(), result], speedup: None }
     }
 
-    fn comparison(table: Table, workload: &str, sides: [&Measured; 2], more: &[Metric]) -> Self {
-        let is_time = table == Table::Latency;
-        let [ours, theirs] = sides.map(|side| if is_time { side.metrics.p50 } else { side.metrics.rate });
-        let speedup = if is_time { theirs / ours } else { ours / theirs };
+    fn comparison(
+        table: Table,
+        workload: &str,
+        sides: [&Measured; 2],
+        main: Metric,
+        more: &[Metric],
+    ) -> Self {
+        let is_cost = matches!(table, Table::Latency | Table::ServerTime);
+        let [ours, theirs] = sides.map(|side| main(&side.metrics));
+        let speedup = if is_cost { theirs / ours } else { ours / theirs };
         let ratio = format_number(ours / theirs);
         let ratio = if speedup < 1.0 { format!("**{ratio}**") } else { ratio };
         let mut cells = vec![
@@ -87,11 +151,22 @@ impl Row {
             sides[1].name.to_owned(),
             format_number(ours),
             format_number(theirs),
-            ratio,
+            ratio + &spread(sides, main),
         ];
         cells.extend(
             more.iter().map(|metric| sides.map(|side| format_number(metric(&side.metrics))).join(" / ")),
         );
         Self { table, cells, speedup: Some(speedup) }
+    }
+}
+
+/// Formats the lowest and the highest ratio of any round, if there are several.
+fn spread([ours, theirs]: [&Measured; 2], metric: Metric) -> String {
+    let rounds = ours.rounds.iter().zip(&theirs.rounds);
+    let mut ratios: Vec<_> = rounds.map(|(ours, theirs)| metric(ours) / metric(theirs)).collect();
+    ratios.sort_by(f64::total_cmp);
+    match ratios[..] {
+        [lowest, .., highest] => format!(" ({}–{})", format_number(lowest), format_number(highest)),
+        [] | [_] => String::new(),
     }
 }

@@ -9,11 +9,16 @@ final class CuratorPeer {
     private CuratorPeer() {
     }
 
-    public static void main(String[] args) throws InterruptedException {
-        String address = URI.create(args[0]).getAuthority();
+    static CuratorFramework connect(String url) throws InterruptedException {
+        String address = URI.create(url).getAuthority();
         CuratorFramework client = CuratorFrameworkFactory.newClient(address, new ExponentialBackoffRetry(1000, 3));
         client.start();
         client.blockUntilConnected();
+        return client;
+    }
+
+    public static void main(String[] args) throws InterruptedException {
+        CuratorFramework client = connect(args[0]);
         Peer.serve(Peer.onThreads(name -> {
             InterProcessMutex mutex = new InterProcessMutex(client, "/curator/" + name);
             mutex.acquire();

@@ -18,11 +18,11 @@ import java.util.stream.LongStream;
 /** Warms up a Java subject and runs its rounds. See src/protocol.rs for the protocol. */
 final class Peer {
     /** The warm-up ends after this many seconds at the latest. */
-    private static final int MAX_WARM_UP_SECONDS = Integer.getInteger("warm.up");
+    static final int MAX_WARM_UP_SECONDS = Integer.getInteger("warm.up");
     /** The JIT compiler is quiet when it works less than this in a second. */
     private static final int QUIET_MILLIS = 50;
     private static final AtomicLong ORDERS = new AtomicLong();
-    private static final ExecutorService THREADS = Executors.newCachedThreadPool();
+    static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
     /** One caller of a library. */
     interface Caller {
@@ -83,7 +83,7 @@ final class Peer {
         System.exit(0);
     }
 
-    private static int field(String json, String name) {
+    static int field(String json, String name) {
         var matches = Pattern.compile('"' + name + "\":(\\d+)").matcher(json).results();
         return Integer.parseInt(matches.findFirst().orElseThrow().group(1));
     }

@@ -1,5 +1,6 @@
 import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import java.util.stream.LongStream;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
@@ -7,19 +8,19 @@ import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /**
- * Benchmarks Redisson's lock. The arguments are {@code async} or {@code threads}, and one of {@code redis://SERVER},
- * {@code redis://PRIMARY,REPLICA} and {@code redis+cluster://NODE,...}.
+ * Benchmarks Redisson's lock. The arguments are {@code async}, {@code fenced} or {@code threads}, and one of
+ * {@code redis://SERVER}, {@code redis://PRIMARY,REPLICA} and {@code redis+cluster://NODE,...}.
  */
 final class RedissonPeer {
-    private final RedissonClient client;
+    private final Function<String, RLock> locks;
     private final LongStream.Builder latencies = LongStream.builder();
     private final CompletableFuture<LongStream> done = new CompletableFuture<>();
     /** Identifies the holder, in place of a thread id. */
     private final long id;
     private final long end;
 
-    private RedissonPeer(RedissonClient client, long id, long end) {
-        this.client = client;
+    private RedissonPeer(Function<String, RLock> locks, long id, long end) {
+        this.locks = locks;
         this.id = id;
         this.end = end;
     }
@@ -29,11 +30,12 @@ final class RedissonPeer {
         if (args[0].equals("threads")) {
             Peer.serve(client::getLock);
         } else {
-            Peer.serve((id, end) -> new RedissonPeer(client, id, end).next(), 256, 100_000);
+            Function<String, RLock> locks = args[0].equals("fenced") ? client::getFencedLock : client::getLock;
+            Peer.serve((id, end) -> new RedissonPeer(locks, id, end).next(), 256, 100_000);
         }
     }
 
-    private static Config configure(String url) {
+    static Config configure(String url) {
         String[] hosts = url.split("://")[1].split(",");
         String[] nodes = Arrays.stream(hosts).map(host -> "redis://" + host).toArray(String[]::new);
         Config config = new Config();
@@ -51,7 +53,7 @@ final class RedissonPeer {
     /** Acquires and releases one lock after another, on Redisson's threads. */
     private CompletableFuture<LongStream> next() {
         long since = System.nanoTime();
-        RLock lock = client.getLock(Peer.newName());
+        RLock lock = locks.apply(Peer.newName());
         lock.lockAsync(id).thenCompose(locked -> lock.unlockAsync(id)).thenRun(() -> {
             long now = System.nanoTime();
             latencies.add(now - since);
