@@ -39,7 +39,7 @@ pub(crate) enum Category {
     Compacted,
     /// The stored data exceeds a limit on what this client reads.
     TooLarge,
-    /// The transaction exceeds the cluster's limit on operations.
+    /// The transaction exceeds the cluster's limit on operations or bytes.
     TooManyOperations,
 }
 
@@ -192,6 +192,22 @@ const KNOWN_ERRORS: &[KnownError] = &[
         effect: NONE,
         message: "the transaction has too many operations for this cluster",
         help: "raise its --max-txn-ops",
+    },
+    KnownError {
+        pattern: "request is too large",
+        kind: StoreErrorKind::Unexpected,
+        category: Category::TooManyOperations,
+        effect: NONE,
+        message: "the request is too large for this cluster",
+        help: "raise its --max-request-bytes",
+    },
+    KnownError {
+        pattern: "duplicate key given in txn request",
+        kind: StoreErrorKind::Unexpected,
+        category: Category::Other,
+        effect: NONE,
+        message: "the transaction writes one key twice",
+        help: "name each claim only once in a request",
     },
 ];
 

@@ -15,10 +15,10 @@
 //! - **Tokens increase**, because they are revisions. The client rejects a token lower than one it has seen.
 //!   Restoring a snapshot lowers the revision, unless `--bump-revision` and `--mark-compacted` are used.
 //! - **One key per claim.** A free lock is acquired in the transaction that verifies it is free. A
-//!   waiter is granted it by a write that is conditional on its key, which may be its predecessor's release. A
-//!   renewal is valid only if a transaction in the same Raft term follows its keep-alive.
-//! - **First attempts are batched**, and share etcd leases until their first renewal. A holder that dies before
-//!   then blocks others for up to a second longer than its TTL.
+//!   waiter is granted it by a write that is conditional on its key. A renewal is valid only if a transaction in
+//!   the same Raft term follows its keep-alive. One transaction confirms up to 64 renewals.
+//! - **First attempts are batched.** They and woken waiters share etcd leases until their first renewal. A holder
+//!   that dies before then blocks others for up to a second longer than its TTL.
 //! - **Waiters are notified** through a watch, and only when they can be admitted. A dead waiter delays the
 //!   others by 2 s, plus up to 0.5 s that etcd may need to expire its lease.
 //! - **Every request has a timeout** and fails over to the next member. Requests are safe to repeat.

@@ -3,7 +3,6 @@
 pub(crate) mod acquire;
 mod confirm;
 mod cooldown;
-mod handoff;
 pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod persist;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{ClaimKind, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
@@ -25,7 +25,7 @@ use crate::ops::inspect::read_snapshot;
 use crate::ops::list::list_names;
 use crate::ops::persist::persist_claim;
 use crate::ops::release::{end_cooldowns, release_claim, release_settled};
-use crate::ops::renew::renew_lease;
+use crate::ops::renew::renew_leases;
 use crate::state::Context;
 use crate::watch::{wait_for_change, wait_for_end, wait_for_turn};
 
@@ -54,6 +54,11 @@ impl EtcdStore {
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         Ok(Self(Arc::new(Context::new(Settings::parse(url)?, clock)?)))
     }
+
+    async fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let request = ClaimRequest { kind, ..ClaimRequest::new(&self.0, claim) };
+        request.public_result(&self.0, submit_claim(&self.0, &request).await)
+    }
 }
 
 #[async_trait]
@@ -77,12 +82,15 @@ impl Store for EtcdStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.claim_with_allowance(claim, Duration::ZERO).await
+        self.submit(claim, ClaimKind::Ordinary).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        let request = ClaimRequest { allowance, ..ClaimRequest::new(&self.0, claim) };
-        request.public_result(&self.0, submit_claim(&self.0, &request).await)
+        self.submit(claim, ClaimKind::SlowLink(allowance)).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.submit(claim, ClaimKind::Woken).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -109,8 +117,7 @@ impl Store for EtcdStore {
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let renewed = batch.iter().map(|renew| renew_lease(&self.0, renew));
-        futures_util::future::join_all(renewed).await
+        renew_leases(&self.0, batch).await
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {

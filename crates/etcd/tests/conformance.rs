@@ -74,5 +74,8 @@ fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, StartError>) -
     };
     let url =
         format!("{}/case{}?timeout=10s", cluster.url, NEXT.fetch_add(1, Ordering::Relaxed)).parse().unwrap();
-    Ok(Fixture::new(EtcdStore::open(&url)?).second(EtcdStore::open(&url)?).trims_skips_first())
+    Ok(Fixture::new(EtcdStore::open(&url)?)
+        .second(EtcdStore::open(&url)?)
+        .trims_skips_first()
+        .full_grant_when_woken())
 }

@@ -208,21 +208,6 @@ impl Connection {
         Ok(response)
     }
 
-    /// Reads a range of keys from the current member alone, without waiting for the Raft log. The result is
-    /// committed, but may be stale. Returns `None` if it is older than a revision that this client has seen.
-    pub(crate) async fn range_from_member(&self, range: RangeRequest) -> Result<Option<Vec<KeyValue>>> {
-        let before = self.revision();
-        let call = self.call(RangeRequest { serializable: true, ..range }, |channel, request| {
-            Box::pin(async move { kv(channel).range(request).await })
-        });
-        let response = call.await?;
-        if response.header.is_some_and(|header| header.revision < before) {
-            return Ok(None);
-        }
-        self.observe(response.header.as_ref(), before)?;
-        Ok(Some(response.kvs))
-    }
-
     /// Returns the status of one of the members in the URL.
     pub(crate) async fn status(&self, member: usize) -> Result<StatusResponse> {
         let call = self.call_member(member, Leaderless::Wait, StatusRequest {}, |channel, request| {

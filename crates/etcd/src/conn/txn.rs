@@ -102,3 +102,14 @@ pub(crate) fn discard(key: Vec<u8>) -> RequestOp {
 pub(crate) fn nested(txn: TxnRequest) -> RequestOp {
     RequestOp { request: Some(OpRequest::RequestTxn(txn)) }
 }
+
+/// Builds one transaction that runs several independent ones. Each comes with a key that it may write.
+pub(crate) fn independent<'a>(txns: impl Iterator<Item = (&'a [u8], TxnRequest)>) -> TxnRequest {
+    let mut outer = TxnRequest::default();
+    for (key, txn) in txns {
+        outer.success.push(nested(txn));
+        // Never executed. etcd 3.4 checks neither permissions nor its quota for nested writes, but does for these.
+        outer.failure.push(put(key, Vec::new(), 0));
+    }
+    outer
+}

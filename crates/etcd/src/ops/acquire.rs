@@ -8,7 +8,7 @@ pub(crate) mod fresh;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::store_support::{claim_status, mode_conflict};
+use leasehold_core::store_support::{ClaimKind, claim_status, mode_conflict};
 use leasehold_core::{
     BootTime, Claim, ClaimStatus, Grant, LockDelay, Op, QueuePolicy, Rejection, Result as StoreResult,
     SHORT_GRANT, State, StoreErrorKind, Verdict, WAITER_TTL, admit, fault,
@@ -16,11 +16,10 @@ use leasehold_core::{
 
 use crate::conn::client::{EtcdLease, is_confirmed};
 use crate::conn::proto::{Compare, TxnRequest};
-use crate::conn::txn::{absent, created_at, get, modified_at, none_created_after, none_created_before, put};
+use crate::conn::txn::{absent, created_at, modified_at, none_created_after, none_created_before, put};
 use crate::error::{Failure, Result};
 use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
 use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
-use crate::ops::handoff::{ACCEPT_WINDOW, Front, front_range};
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -49,8 +48,7 @@ pub(crate) struct ClaimRequest<'a> {
     pub(crate) started: BootTime,
     /// The highest revision seen at that time.
     pub(crate) highest_seen: i64,
-    /// The lifetime that a waiter on a slow link asks for its queue entry; zero on a fast link.
-    pub(crate) allowance: Duration,
+    pub(crate) kind: ClaimKind,
 }
 
 impl<'a> ClaimRequest<'a> {
@@ -64,7 +62,7 @@ impl<'a> ClaimRequest<'a> {
             own,
             started: clock.now(),
             highest_seen: conn.highest(),
-            allowance: Duration::ZERO,
+            kind: ClaimKind::Ordinary,
         }
     }
 
@@ -79,12 +77,12 @@ impl<'a> ClaimRequest<'a> {
 pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Result<Outcome> {
     let ClaimRequest { claim, keys, own, .. } = request;
     let Context { conn, claims, .. } = cx;
-    let (known, joined) = (claims.get(claim.id), claims.take_expected_grant(claim.id));
+    let known = claims.get(claim.id);
     let waiting = known.as_ref().filter(|local| local.granted.is_none());
     // Resubmitting a claim refreshes its queue entry.
     let mut refreshed_lease = None;
     let step = match waiting.and_then(|local| local.position) {
-        Some(position) => resume_at(cx, request, position, joined, &mut refreshed_lease).await?,
+        Some(position) => resume_at(cx, request, position, &mut refreshed_lease).await?,
         None if claim.anchored && !cx.has_claimed.swap(true, Ordering::Relaxed) && known.is_none() => {
             Box::pin(cold::read_and_acquire(cx, request)).await?
         }
@@ -108,31 +106,27 @@ pub(crate) async fn submit_claim(cx: &Context, request: &ClaimRequest<'_>) -> Re
 }
 
 /// Takes a waiter's next step without reading the queue first, if the watch shows what that step is. A wrong
-/// guess only costs time, because the write is conditional and reads the queue. `joined` is set if a release is
-/// likely to have granted the lock.
+/// guess only costs time, because the write is conditional and reads the queue.
 async fn resume_at(
     cx: &Context,
     request: &ClaimRequest<'_>,
     position: Position,
-    joined: Option<BootTime>,
     refreshed_lease: &mut Option<EtcdLease>,
 ) -> Result<Step> {
-    let ClaimRequest { claim, keys, own, started, .. } = request;
+    let ClaimRequest { claim, keys, own, started, kind, .. } = request;
     if position.mode != claim.share || claim.aftermath != LockDelay::NONE {
         return Ok(Step::Retry(None));
     }
     match (cx.waiters.state(&keys.queue, claim.id), position.lease) {
+        // A short grant stays on the entry's lease, which must outlive it. A woken waiter's grant leaves that lease.
         (_, EntryLease::Own { refreshed, .. })
-            if started.since(refreshed) > WAITER_WINDOW && !fault!("etcd_turn_by_an_old_place") =>
+            if *kind != ClaimKind::Woken
+                && started.since(refreshed) > WAITER_WINDOW
+                && !fault!("etcd_turn_by_an_old_place") =>
         {
             Ok(Step::Retry(None))
         }
         (Some(WaiterState::Ready { first: true }), _) => {
-            if let Some(joined) = joined
-                && let Some(step) = accept_grant(cx, request, position, joined).await?
-            {
-                return Ok(step);
-            }
             let first = none_created_before(&keys.queue, &keys.end, position.created);
             let conditions = vec![absent(&own.tombstone), first];
             acquire_queued(cx, request, &QueueView::default(), conditions, position).await
@@ -140,38 +134,6 @@ async fn resume_at(
         (Some(WaiterState::Ready { .. }), _) | (_, EntryLease::Own { .. }) => Ok(Step::Retry(None)),
         (_, EntryLease::Shared) => enqueue(cx, request, Some(position.created), refreshed_lease).await,
     }
-}
-
-/// Accepts the grant that the predecessor's release wrote. Returns `None` if there is none.
-///
-/// A stale read is enough: the grant is committed, and the key cannot expire before its lease does.
-async fn accept_grant(
-    cx: &Context,
-    request: &ClaimRequest<'_>,
-    position: Position,
-    joined: BootTime,
-) -> Result<Option<Step>> {
-    let ClaimRequest { claim, keys, own, started, allowance, .. } = request;
-    let found = cx.conn.range_from_member(front_range(keys)).await?;
-    let Some(Front { own: entry, next }) = found.and_then(|found| Front::parse(own, found)) else {
-        return Ok(None);
-    };
-    let is_granted = entry.value.is_some_and(|value| value.id == claim.id && value.is_granted());
-    if !is_granted || entry.created != position.created || own.owns_lease(entry.lease) {
-        return Ok(None);
-    }
-    if started.since(joined) > ACCEPT_WINDOW || !allowance.is_zero() {
-        let unchanged = vec![modified_at(&own.key, entry.modified)];
-        return acquire_queued(cx, request, &QueueView::default(), unchanged, position).await.map(Some);
-    }
-    let granted = record_grant(cx, request, entry.created, short_ttl(claim), true, entry.lease)?;
-    cx.claims.update(claim.id, |local| local.next = next);
-    Ok(Some(Step::Done(claim_status(claim.id, State::Granted(granted)))))
-}
-
-/// Returns the TTL of a grant to a waiter on a fast link.
-fn short_ttl(claim: &Claim) -> Duration {
-    SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1)))
 }
 
 /// Applies the admission rule to `view` and acts on the result, until the claim's status is known.
@@ -188,14 +150,17 @@ async fn evaluate(
     for attempt in 0..MAX_ATTEMPTS {
         let (ahead, position) = match view.find_claim(own, claim.id)? {
             Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
-                let waiting = claims.get(claim.id).filter(|local| local.granted.is_none());
+                // A key that is on a holders' lease has its full TTL, which a move could shorten.
+                let waiting = claims
+                    .get(claim.id)
+                    .filter(|local| local.granted.is_none() && local.shared_lease != Some(entry.lease));
                 let position = waiting.and_then(|local| local.position).filter(|position| {
                     matches!(position.lease, EntryLease::Shared) && !own.owns_lease(entry.lease)
                 });
                 let Some(position) = position else {
                     return Ok(Ok(repeat_grant(cx, request, entry.lease, entry.created).await?));
                 };
-                // A release has granted the lock to this waiter, whose lease may be about to expire.
+                // The release of an older client may have granted the lock, on a lease that is about to expire.
                 let unchanged = vec![modified_at(&own.key, entry.modified)];
                 view = match acquire_queued(cx, request, &view, unchanged, position).await? {
                     Step::Done(status) => return Ok(Ok(status)),
@@ -309,7 +274,7 @@ async fn enqueue(
     let Context { conn, claims, leases, .. } = cx;
     // Record the lease before creating it, so that it is revoked even if the caller is cancelled.
     claims.update(claim.id, |local| local.has_waiter_lease = true);
-    let etcd_lease = conn.grant(own.waiter_lease, WAITER_TTL.max(request.allowance)).await?;
+    let etcd_lease = conn.grant(own.waiter_lease, WAITER_TTL.max(request.kind.allowance())).await?;
     let Some(mut result) = leases.txn(enqueue_txn(request, created, etcd_lease.id)).await? else {
         return Ok(Step::Retry(None));
     };
@@ -407,11 +372,17 @@ async fn acquire_queued(
         let granted = record_grant(cx, request, created, SHORT_GRANT, true, own.waiter_lease)?;
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
-    // The waiter may die right after its grant, so it keeps the short lease until its first renewal. On a
-    // slow link that lease would expire before the renewal, so the grant gets the full TTL at once.
-    let short = request.allowance.is_zero();
+    // The waiter may be about to die, so it keeps a short lease until its first renewal. One that has just been woken
+    // gets the full TTL at once, and so does one on a slow link, where the short lease would expire too soon.
+    let is_woken = request.kind == ClaimKind::Woken;
+    let short = !is_woken && request.kind.allowance().is_zero();
     let lease = async {
         let EtcdLease { id, ttl, term, .. } = match position.lease {
+            _ if is_woken && claim.aftermath == LockDelay::NONE && !claim.anchored => {
+                let shared = leases.for_holder(claim.ttl, Duration::ZERO).await?;
+                claims.update(claim.id, |local| local.shared_lease = Some(shared.id));
+                shared
+            }
             _ if !short => {
                 claims.update(claim.id, |local| local.has_lease = true);
                 conn.grant(own.lease, claim.ttl).await?
@@ -430,11 +401,6 @@ async fn acquire_queued(
     let mut success =
         vec![put(&own.key, value.to_bytes(), lease), put(&own.tombstone, Vec::new(), tombstone_lease)];
     success.extend(deferred.puts);
-    // A waiter that has left its shared lease is in a slow queue, which gains little from a grant on release.
-    let reads_next = matches!(position.lease, EntryLease::Shared);
-    if reads_next {
-        success.insert(0, get(front_range(keys)));
-    }
     let txn = TxnRequest { compare, success, failure: read_queue_ops(keys, &own.tombstone) };
     let Some(mut result) = leases.txn(txn).await? else { return Ok(Step::Retry(None)) };
     if result.succeeded {
@@ -443,10 +409,8 @@ async fn acquire_queued(
         {
             return Ok(Step::Retry(None));
         }
-        let ttl = if short { short_ttl(claim) } else { ttl };
-        let front = if reads_next { Front::parse(own, result.read()?) } else { None };
+        let ttl = if short { claim.ttl.clamp(Duration::from_millis(1), SHORT_GRANT) } else { ttl };
         let granted = record_grant(cx, request, created, ttl, true, lease)?;
-        claims.update(claim.id, |local| local.next = front.and_then(|front| front.next));
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }
     QueueView::parse(keys, &mut result).map(|view| Step::Retry(Some(view)))

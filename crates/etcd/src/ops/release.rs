@@ -14,7 +14,6 @@ use leasehold_core::{
 use crate::conn::proto::{KeyValue, TxnRequest};
 use crate::conn::txn::{absent, delete, delete_range, discard, modified_at, present, put};
 use crate::error::{Category, Failure, Result};
-use crate::ops::handoff::grant_to;
 use crate::schema::keys::{ClaimKeys, LockKeys};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -126,8 +125,8 @@ async fn release_without_cooldown(
     own: &ClaimKeys,
     id: ClaimId,
 ) -> Result<Release> {
-    let Context { conn, claims, leases, .. } = cx;
-    let (mut full, mut next) = (false, claims.take_next(id));
+    let Context { conn, leases, .. } = cx;
+    let mut full = false;
     for _ in 0..MAX_ATTEMPTS {
         let tombstone_lease = match leases.for_tombstone(TOMBSTONE_TTL).await {
             _ if full => None,
@@ -136,8 +135,6 @@ async fn release_without_cooldown(
             Err(failure) if failure.is_full() => None,
             Err(failure) => return Err(failure),
         };
-        let grant = next.take().zip(tombstone_lease).and_then(|(next, lease)| grant_to(keys, &next, lease));
-        let grants = grant.is_some();
         let tombstone = tombstone_lease.map(|lease| put(&own.tombstone, Vec::new(), lease));
         let tombstone = tombstone.filter(|_| !fault!("etcd_no_tombstone"));
         let (first, end) = keys.deferred_range(own);
@@ -146,7 +143,7 @@ async fn release_without_cooldown(
         let deletes = [delete_range(&first, &end), delete(&own.key)].into_iter();
         let txn = TxnRequest {
             compare: vec![present(&own.key)],
-            success: deletes.chain(tombstone.clone()).chain(grant).collect(),
+            success: deletes.chain(tombstone.clone()).collect(),
             failure: tombstone.into_iter().collect(),
         };
         match conn.txn(txn).await {
@@ -160,8 +157,6 @@ async fn release_without_cooldown(
             }
             Err(failure) if failure.category() == Category::LeaseNotFound => leases.forget(),
             Err(failure) if failure.is_full() && !full => full = true,
-            // The grant is optional, and may exceed the cluster's limit on operations.
-            Err(failure) if failure.is_refusal() && grants => {}
             Err(failure) => return Err(failure),
         }
     }

@@ -4,18 +4,22 @@
 //! Neither is sufficient alone. etcd before 3.4.38, 3.5.23 and 3.6.5 may acknowledge a keep-alive for a
 //! revoked lease, and the transaction extends nothing. The two must also complete in the same Raft term.
 
+mod batch;
+
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold_core::{LockDelay, Op, Renew, Renewal, Result as StoreResult, Tenure, WAITER_TTL, fault};
 
 use crate::conn::Connection;
 use crate::conn::client::{TxnResult, is_confirmed};
 use crate::conn::proto::{RequestOp, TxnRequest};
-use crate::conn::txn::{created_at, get, put, single_key};
+use crate::conn::txn::{created_at, put};
 use crate::error::{Category, Failure, Result};
 use crate::ops::confirm::{MAX_CONFIRM_ATTEMPTS, noop_write, unstable_leader};
 use crate::ops::cooldown::extend_deferred_cooldowns;
 use crate::ops::release::revoke_claim_leases;
+use crate::ops::renew::batch::{Batch, Slot};
 use crate::schema::keys::ClaimKeys;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
@@ -23,12 +27,19 @@ use crate::state::claims::LocalGrant;
 use crate::state::leases::tombstone_ttl;
 use crate::state::queue::{read_queue_for_claim, token_from_revision};
 
-pub(crate) async fn renew_lease(cx: &Context, renew: &Renew) -> StoreResult<Renewal> {
+/// Renews leases concurrently. Their transactions share requests.
+pub(crate) async fn renew_leases(cx: &Context, renews: &[Renew]) -> Vec<StoreResult<Renewal>> {
+    let batch = Batch::new();
+    let renewals = join_all(renews.iter().map(|renew| renew_lease(cx, renew, batch.slot())));
+    tokio::join!(renewals, batch.send(cx)).0
+}
+
+async fn renew_lease(cx: &Context, renew: &Renew, slot: Slot) -> StoreResult<Renewal> {
     let Renew { claim, tenure, .. } = renew;
     let to_error = cx.error_for(Op::Renew, Some(&claim.name));
     let keys = cx.keys(&claim.name);
     let own = keys.for_claim(claim.id);
-    let renewed = extend_lease(cx, renew, &own).await.map_err(to_error)?;
+    let renewed = extend_lease(cx, renew, &own, slot).await.map_err(to_error)?;
     let Some(ttl) = renewed else {
         let held = cx.claims.granted(claim.id).is_some_and(|granted| matches_tenure(&granted, tenure));
         if held {
@@ -42,7 +53,7 @@ pub(crate) async fn renew_lease(cx: &Context, renew: &Renew) -> StoreResult<Rene
 }
 
 /// Renews a lease and returns its new TTL, or `None` if it is lost.
-async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Option<Duration>> {
+async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys, slot: Slot) -> Result<Option<Duration>> {
     let Renew { claim, tenure, .. } = renew;
     let Context { conn, claims, clock, .. } = cx;
     let sent = clock.now();
@@ -61,7 +72,7 @@ async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Op
     let value = known.value.clone().renewed(tenure, held);
     let moves = known.must_move;
     let had_waiter_lease = moves && claims.get(claim.id).is_none_or(|local| local.has_waiter_lease);
-    let Some(ttl) = keep_alive_and_confirm(cx, renew, own, moves, &value).await? else {
+    let Some(ttl) = keep_alive_and_confirm(cx, renew, own, moves, &value, slot).await? else {
         return Ok(None);
     };
     let granted = LocalGrant { until: sent.after(ttl), must_move: false, value, ..known };
@@ -85,6 +96,7 @@ async fn keep_alive_and_confirm(
     own: &ClaimKeys,
     moves: bool,
     value: &ClaimValue,
+    mut slot: Slot,
 ) -> Result<Option<Duration>> {
     let Renew { claim, .. } = renew;
     let Context { conn, claims, .. } = cx;
@@ -101,11 +113,15 @@ async fn keep_alive_and_confirm(
         } else {
             conn.keep_alive(own.lease).await?
         };
-        let Some(refreshed) = refreshed else { return confirm_lost(conn, renew, own).await };
+        let Some(refreshed) = refreshed else {
+            drop(slot);
+            return confirm_lost(conn, renew, own).await;
+        };
         if fault!("etcd_renewed_by_keep_alive") && !moves {
             return Ok(Some(refreshed.ttl));
         }
-        let result = confirm_renewal(cx, renew, own, moves, value.to_bytes(), deferred.puts).await?;
+        let result =
+            confirm_renewal(cx, renew, own, moves, value.to_bytes(), deferred.puts, &mut slot).await?;
         if !result.succeeded {
             conn.revoke(own.lease).await?;
             return Ok(None);
@@ -146,6 +162,7 @@ async fn confirm_renewal(
     moves: bool,
     value: Vec<u8>,
     deferred: Vec<RequestOp>,
+    slot: &mut Slot,
 ) -> Result<TxnResult> {
     let Context { conn, leases, .. } = cx;
     let Renew { claim, tenure, .. } = renew;
@@ -162,8 +179,8 @@ async fn confirm_renewal(
     });
     let full = success.is_none();
     let success = success.unwrap_or_else(|| noop_write(own));
-    let txn = TxnRequest { compare: compare.clone(), success, failure: vec![get(single_key(&own.key))] };
-    match conn.txn(txn).await {
+    let txn = TxnRequest { compare: compare.clone(), success, failure: Vec::new() };
+    match slot.txn(conn, &own.key, txn).await {
         Ok(result) => Ok(result),
         Err(failure)
             if (failure.is_full() && !full && !moves) || failure.category() == Category::LeaseNotFound =>

@@ -6,7 +6,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use leasehold_core::{BootTime, ClaimId, LockMode};
 
 use crate::schema::value::ClaimValue;
-use crate::state::queue::QueueEntry;
 
 /// The size above which entries without a grant are evicted. Their state is read from the cluster when it is
 /// needed again.
@@ -22,12 +21,9 @@ pub(crate) struct LocalClaim {
     /// Whether deferred cooldown leases may exist.
     pub(crate) has_deferred_leases: bool,
     pub(crate) position: Option<Position>,
-    /// When it joined the queue on a shared lease, if its predecessor's release is likely to grant it the lock.
-    /// The next request for the claim clears this, because it may move the key.
-    pub(crate) expects_grant_since: Option<BootTime>,
+    /// The shared holders' lease to which the claim's key may have moved after a wake-up.
+    pub(crate) shared_lease: Option<i64>,
     pub(crate) granted: Option<LocalGrant>,
-    /// The key that was right behind this claim's when it was granted.
-    pub(crate) next: Option<Box<QueueEntry>>,
 }
 
 impl LocalClaim {
@@ -103,14 +99,6 @@ impl LocalClaims {
         if let Some(local) = self.lock().get_mut(&id) {
             local.position = Some(position);
         }
-    }
-
-    pub(crate) fn take_expected_grant(&self, id: ClaimId) -> Option<BootTime> {
-        self.lock().get_mut(&id)?.expects_grant_since.take()
-    }
-
-    pub(crate) fn take_next(&self, id: ClaimId) -> Option<Box<QueueEntry>> {
-        self.lock().get_mut(&id)?.next.take()
     }
 
     /// Records that a granted claim's key has moved to its holding lease, if that lease was requested.

@@ -52,7 +52,7 @@ impl LongQueue {
     }
 }
 
-/// How many locks one transaction may acquire or release. It can fall to zero.
+/// How many locks one transaction may acquire, renew or release. It can fall to zero.
 #[derive(Debug)]
 pub(crate) struct BatchLimit(AtomicUsize);
 
@@ -67,7 +67,7 @@ impl BatchLimit {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Records that a batch of this size exceeded the cluster's `--max-txn-ops`.
+    /// Records that a batch of this size exceeded the cluster's `--max-txn-ops` or `--max-request-bytes`.
     pub(crate) fn refused(&self, size: usize) {
         self.0.fetch_min(size / 2, Ordering::Relaxed);
     }

@@ -45,31 +45,31 @@ impl SharedLeases {
     }
 
     /// Returns a lease that lasts at least `ttl` from now, and at most a second longer than a lease of the
-    /// holder's own. Its `ttl` field counts from now.
-    pub(crate) async fn for_holder(&self, ttl: Duration) -> Result<EtcdLease> {
+    /// holder's own. Its `ttl` field counts from now. A lease that takes new keys for less than `spare` is replaced early.
+    pub(crate) async fn for_holder(&self, ttl: Duration, spare: Duration) -> Result<EtcdLease> {
         let ttl = Duration::from_secs(whole_seconds(ttl).unsigned_abs());
-        Ok(EtcdLease { ttl, ..self.get(ttl + HOLDER_SURPLUS, HOLDER_WINDOW).await? })
+        Ok(EtcdLease { ttl, ..self.get(ttl + HOLDER_SURPLUS, HOLDER_WINDOW, spare).await? })
     }
 
     /// Returns a lease that outlives a short grant, and lasts no longer than a queue entry may.
     pub(crate) async fn for_waiter(&self) -> Result<EtcdLease> {
-        self.get(WAITER_TTL, WAITER_WINDOW).await
+        self.get(WAITER_TTL, WAITER_WINDOW, Duration::ZERO).await
     }
 
     /// Returns the id of a lease with at least `min_ttl` remaining.
     pub(crate) async fn for_tombstone(&self, min_ttl: Duration) -> Result<i64> {
         let seconds = whole_seconds(min_ttl).unsigned_abs().max(MIN_TOMBSTONE_SECONDS);
         let span = Duration::from_secs(seconds.next_power_of_two());
-        Ok(self.get(2 * span, span).await?.id)
+        Ok(self.get(2 * span, span, Duration::ZERO).await?.id)
     }
 
-    /// Returns a lease with this `ttl` that was requested at most `window` before this call.
-    async fn get(&self, ttl: Duration, window: Duration) -> Result<EtcdLease> {
+    /// Returns a lease with this `ttl` that was requested at most `window - spare` before this call.
+    async fn get(&self, ttl: Duration, window: Duration, spare: Duration) -> Result<EtcdLease> {
         let called = self.clock.now();
         let slot = self.lock().entry((ttl, window)).or_default().clone();
         // Hold the mutex during the grant, so that concurrent callers share the new lease.
         let mut slot = slot.lock().await;
-        if let Some((lease, _)) = slot.filter(|(_, until)| called < *until) {
+        if let Some((lease, _)) = slot.filter(|(_, until)| called.after(spare) < *until) {
             return Ok(lease);
         }
         let until = self.clock.now().after(window);

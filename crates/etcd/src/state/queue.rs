@@ -178,16 +178,11 @@ impl QueueView {
 }
 
 impl QueueEntry {
-    pub(crate) fn parse(kv: KeyValue) -> Self {
+    fn parse(kv: KeyValue) -> Self {
         let KeyValue { key, create_revision: created, mod_revision: modified, version: _, value, lease } = kv;
         let value = ClaimValue::parse(&value);
         let mode = value.as_ref().map_or(LockMode::EXCLUSIVE, |value| value.mode);
         Self { key, created, modified, lease, mode, value }
-    }
-
-    /// Returns whether this is a Leasehold claim that has not been granted.
-    pub(crate) fn is_waiting(&self) -> bool {
-        self.value.as_ref().is_some_and(|value| !value.is_granted())
     }
 
     fn to_entry(&self, holds: bool, left: Option<LeaseTtl>) -> Entry {

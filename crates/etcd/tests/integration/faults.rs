@@ -22,7 +22,7 @@ fn open(url: &str) -> EtcdStore {
 }
 
 /// Returns the IDs of all etcd leases.
-fn leases(server: &Server) -> Vec<String> {
+pub(crate) fn leases(server: &Server) -> Vec<String> {
     let response = query(server, "/v3/lease/leases", "{}").unwrap();
     response.split("\"ID\":\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
 }

@@ -1,22 +1,24 @@
-//! Grant on release: what it costs, and the cases in which the waiter must not rely on it.
+//! A change of holder: the woken waiter's lease, and grants that the release of an older client wrote.
+
+use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Cursor, Note, Release, ReleaseMode, Renewal, State, Store, Token, WAITER_TTL,
+    Claim, Clock, Cursor, Grant, LockDelay, Note, Release, ReleaseMode, Renewal, SHORT_GRANT, State, Store,
+    WAITER_TTL,
 };
 use leasehold_etcd::EtcdStore;
-use leasehold_testbed::servers::etcd::{Etcd, query, url};
+use leasehold_testbed::servers::etcd::{Etcd, encode_base64, keys, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
 
 use crate::fresh::{fresh_one, lease_of, revoke, settle, token};
 
-/// A holder that was granted the lock after waiting, and the two waiters that it saw behind it.
+/// A holder, and three waiters on a shared lease.
 struct Queue {
     store: EtcdStore,
     clock: Clock,
     holder: Claim,
-    token: Token,
-    waiters: [(Claim, Cursor); 2],
+    waiters: Vec<(Claim, Cursor)>,
 }
 
 impl Queue {
@@ -24,18 +26,15 @@ impl Queue {
         let clock = Clock::frozen();
         let url = format!("{}?timeout=20s", url(server)).parse().unwrap();
         let store = EtcdStore::open_with(&url, clock.clone()).unwrap();
-        let first = claim("job");
-        granted(&store, &first).await;
-        let join = async || {
+        let holder = claim("job");
+        granted(&store, &holder).await;
+        let mut waiters = Vec::new();
+        for _ in 0..3 {
             let waiter = claim("job");
             let cursor = fresh_one(&store, &waiter).await.unwrap().cursor;
-            (waiter, cursor)
-        };
-        let ((holder, cursor), waiters) = (join().await, [join().await, join().await]);
-        end(&store, &first).await;
-        soon("the first waiter is woken", store.changed(&holder.name, &cursor)).await.unwrap();
-        let token = token(store.claim(&holder).await);
-        Self { store, clock, holder, token, waiters }
+            waiters.push((waiter, cursor));
+        }
+        Self { store, clock, holder, waiters }
     }
 
     /// Waits for a waiter's turn.
@@ -51,87 +50,131 @@ impl Queue {
     }
 }
 
-fn revision(server: &Server) -> String {
-    let response = query(server, "/v3/kv/range", r#"{"key":"AA=="}"#).unwrap();
-    response.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned()
+fn grant(state: State) -> Grant {
+    match state {
+        State::Granted(grant) => grant,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Writes what the release of an older client writes for the next waiter: tenure 1 on the same lease, and its tombstone.
+fn grant_as_older_client(server: &Server, waiter: &Claim) {
+    let id = leasehold_core::store_support::hex_id(waiter.id);
+    let waiting = format!("{id} 0 ");
+    let (key, value) = keys(server).unwrap().into_iter().find(|(_, value)| value.contains(&waiting)).unwrap();
+    let key = encode_base64(&key);
+    let value = encode_base64(&value.replace(&waiting, &format!("{id} 1 ")));
+    query(server, "/v3/kv/put", &format!(r#"{{"key":"{key}","value":"{value}","ignore_lease":true}}"#))
+        .unwrap();
+    let tombstone = encode_base64(&format!("lock/~spent/job/{id}"));
+    query(server, "/v3/kv/put", &format!(r#"{{"key":"{tombstone}"}}"#)).unwrap();
 }
 
 #[tokio::test]
-async fn release_grants_the_lock_and_the_waiter_only_reads() {
+async fn release_grants_nothing_and_the_woken_waiter_leaves_its_short_lease() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let queue = Queue::new(&server).await;
-    let (mut holder, mut last) = (&queue.holder, queue.token);
-    for index in 0..2 {
+    let mut holder = &queue.holder;
+    let mut tokens = Vec::new();
+    for index in 0..3 {
         end(&queue.store, holder).await;
         holder = queue.woken(index).await;
-        assert!(queue.is_held_by(holder).await);
-        let before = revision(&server);
-        let next = token(queue.store.claim(holder).await);
-        assert_eq!(revision(&server), before, "the waiter must not write");
-        assert!(next > std::mem::replace(&mut last, next));
+        assert_eq!(queue.store.inspect(&holder.name).await.unwrap().holders, []);
+        let short = lease_of(&server, "job");
+        let grant = grant(queue.store.claim_when_woken(holder).await.unwrap().state);
+        assert_eq!(grant.ttl, holder.ttl);
+        tokens.push(grant.token);
+        if index == 2 {
+            revoke(&server, short);
+        }
     }
-    assert!(matches!(renewed(&queue.store, holder, last).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(
-        queue.store.release(&holder.name, holder.id, ReleaseMode::Open).await.unwrap(),
-        Release::Released
-    );
+    assert!(tokens.is_sorted());
+    assert!(queue.is_held_by(holder).await);
+    let shared = lease_of(&server, "job");
+    assert!(matches!(renewed(&queue.store, holder, tokens[2]).await.unwrap(), Renewal::Kept { .. }));
+    revoke(&server, shared);
+    assert_eq!(end(&queue.store, holder).await, Release::Released);
 }
 
 #[tokio::test]
-async fn grant_to_an_old_entry_moves_to_a_new_lease() {
+async fn grant_by_an_older_client_moves_to_a_new_lease() {
     for is_woken in [true, false] {
         let Some(server) = or_skip(Etcd::default().start()) else { return };
         let queue = Queue::new(&server).await;
+        grant_as_older_client(&server, &queue.waiters[0].0);
         end(&queue.store, &queue.holder).await;
         let old = lease_of(&server, "job");
-        let waiter = if is_woken { queue.woken(0).await } else { &queue.waiters[0].0 };
+        let waiter = queue.woken(0).await;
         queue.clock.advance(WAITER_TTL / 2);
-        granted(&queue.store, waiter).await;
+        let status = if is_woken {
+            queue.store.claim_when_woken(waiter).await
+        } else {
+            queue.store.claim(waiter).await
+        };
+        assert_eq!(grant(status.unwrap().state).ttl, if is_woken { waiter.ttl } else { SHORT_GRANT });
         revoke(&server, old);
         assert!(queue.is_held_by(waiter).await, "the grant must not depend on the old lease");
     }
 }
 
 #[tokio::test]
-async fn waiter_that_has_left_is_not_granted_the_lock() {
-    for leaves_first in [true, false] {
-        let Some(server) = or_skip(Etcd::default().start()) else { return };
-        let queue = Queue::new(&server).await;
-        let (other, left) = (EtcdStore::open(&url(&server).parse().unwrap()).unwrap(), &queue.waiters[0].0);
-        if leaves_first {
-            end(&other, left).await;
-        }
-        end(&queue.store, &queue.holder).await;
-        queue.woken(0).await;
-        end(&other, left).await;
-        assert_eq!(queue.store.claim(left).await.unwrap().state, State::Spent);
-        granted(&queue.store, queue.woken(1).await).await;
-    }
-}
-
-#[tokio::test]
-async fn release_with_a_cooldown_grants_nothing() {
+async fn repeat_does_not_shorten_a_woken_grant_whose_reply_is_unread() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let Queue { store, holder, waiters: [(waiter, _), _], .. } = Queue::new(&server).await;
-    let closed = ReleaseMode::Closed { lasting: 30 * WAITER_TTL, note: Note::NONE };
-    store.release(&holder.name, holder.id, closed).await.unwrap();
-    assert!(matches!(store.claim(&waiter).await.unwrap().state, State::Closed(_)));
-}
-
-#[tokio::test]
-async fn release_fits_a_low_limit_on_operations() {
-    let Some(server) = or_skip(Etcd::default().arg("--max-txn-ops=5").start()) else { return };
     let queue = Queue::new(&server).await;
     end(&queue.store, &queue.holder).await;
-    granted(&queue.store, queue.woken(0).await).await;
+    let waiter = queue.woken(0).await;
+    let mut first = queue.store.claim_when_woken(waiter);
+    assert!(futures_util::future::poll_immediate(&mut first).await.is_none());
+    soon("the grant is written", async { while !queue.is_held_by(waiter).await {} }).await;
+    granted(&queue.store, waiter).await;
+    assert_eq!(grant(first.await.unwrap().state).ttl, waiter.ttl);
+    let holders = queue.store.inspect(&waiter.name).await.unwrap().holders;
+    assert!(holders[0].left > WAITER_TTL, "{holders:?}");
+}
+
+#[tokio::test]
+async fn woken_waiter_with_a_lock_delay_leaves_it_behind() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let store = EtcdStore::open(&format!("{}?timeout=20s", url(&server)).parse().unwrap()).unwrap();
+    let holder = claim("job");
+    let aftermath = LockDelay { delay: Duration::from_secs(600), ..LockDelay::NONE };
+    let waiter = Claim { aftermath, ..claim("job") };
+    granted(&store, &holder).await;
+    waits(&store, &waiter).await;
+    end(&store, &holder).await;
+    assert_eq!(grant(store.claim_when_woken(&waiter).await.unwrap().state).ttl, waiter.ttl);
+    // The key is named after the claim's own lease.
+    let is_claim = |key: &str| i64::from_str_radix(key.strip_prefix("lock/job/")?, 16).ok();
+    revoke(&server, keys(&server).unwrap().iter().find_map(|(key, _)| is_claim(key)).unwrap());
+    assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+}
+
+#[tokio::test]
+async fn woken_waiter_that_has_left_is_not_granted_the_lock() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let queue = Queue::new(&server).await;
+    end(&queue.store, &queue.holder).await;
+    let left = queue.woken(0).await;
+    end(&EtcdStore::open(&url(&server).parse().unwrap()).unwrap(), left).await;
+    assert_eq!(queue.store.claim_when_woken(left).await.unwrap().state, State::Spent);
+    granted(&queue.store, queue.woken(1).await).await;
+}
+
+#[tokio::test]
+async fn woken_waiter_is_kept_out_by_a_cooldown() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let Queue { store, holder, waiters, .. } = Queue::new(&server).await;
+    let closed = ReleaseMode::Closed { lasting: 30 * WAITER_TTL, note: Note::NONE };
+    store.release(&holder.name, holder.id, closed).await.unwrap();
+    assert!(matches!(store.claim_when_woken(&waiters[0].0).await.unwrap().state, State::Closed(_)));
 }
 
 #[tokio::test]
 async fn lock_that_had_a_long_queue_is_granted_with_the_full_ttl() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let Queue { store, holder, waiters: [(first, _), (second, _)], .. } = Queue::new(&server).await;
-    for gone in [second, first, holder] {
-        end(&store, &gone).await;
+    let Queue { store, holder, waiters, .. } = Queue::new(&server).await;
+    for gone in waiters.iter().map(|(waiter, _)| waiter).chain([&holder]) {
+        end(&store, gone).await;
     }
     for _ in 0..2 {
         let next = claim("job");

@@ -10,6 +10,7 @@ mod limits;
 mod mock;
 mod production;
 mod proxy;
+mod renewals;
 mod round_trips;
 mod tls;
 mod watches;

@@ -1,4 +1,7 @@
-//! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
+//! Request counts: each acquisition takes two claim requests, regardless of the number of waiters, and renewals
+//! share their writes.
+
+use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, soon, waits};
 use leasehold_core::{Clock, LockMode, State, Store, WAITER_TTL};
@@ -7,6 +10,7 @@ use leasehold_testbed::servers::etcd::{Etcd, keys_from, requests, url};
 use leasehold_testbed::servers::or_skip;
 
 use crate::fresh::{cycle, fresh_one, settle, token};
+use crate::renewals::{assert_kept, hold, raft_writes};
 
 const WAITERS: usize = 32;
 
@@ -58,7 +62,7 @@ async fn handoff_takes_three_writes_on_shared_leases() {
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
         settle(&store, &[held]).await.remove(0).unwrap();
         soon("the waiter is woken", store.changed(&waiter.name, &status.cursor)).await.unwrap();
-        granted(&store, &waiter).await;
+        token(store.claim_when_woken(&waiter).await);
         end(&store, &waiter).await;
         requests(&server).unwrap() - before
     };
@@ -98,4 +102,51 @@ async fn queued_grant_is_one_request_unless_the_position_is_old() {
         3,
         "an old queue position must be refreshed and reread"
     );
+}
+
+/// With the release and its notification, a handoff takes one round trip more than the woken claim.
+#[tokio::test]
+async fn woken_claim_takes_one_request_or_two_after_a_long_wait() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let clock = Clock::frozen();
+    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let requests_after = async |waited: Duration, refreshes: bool| {
+        let held = claim("job");
+        let waiter = claim("job");
+        token(fresh_one(&store, &held).await);
+        // The holders' lease is now about to stop taking keys.
+        clock.advance(Duration::from_millis(800));
+        let cursor = fresh_one(&store, &waiter).await.unwrap().cursor;
+        if refreshes {
+            waits(&store, &waiter).await;
+        }
+        clock.advance(waited);
+        settle(&store, &[held]).await.remove(0).unwrap();
+        soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
+        let before = requests(&server).unwrap();
+        let state = store.claim_when_woken(&waiter).await.unwrap().state;
+        let count = requests(&server).unwrap() - before;
+        assert!(matches!(state, State::Granted(grant) if grant.ttl == waiter.ttl), "{state:?}");
+        end(&store, &waiter).await;
+        count
+    };
+    // The lease for tombstones is granted meanwhile.
+    requests_after(Duration::ZERO, false).await;
+    assert_eq!(requests_after(Duration::from_millis(250), false).await, 1);
+    assert_eq!(requests_after(Duration::from_secs(1), false).await, 2);
+    assert_eq!(requests_after(Duration::from_secs(1), true).await, 2);
+}
+
+#[tokio::test]
+async fn thousand_renewals_take_twenty_raft_writes() {
+    let Some(server) = or_skip(Etcd::default().start()) else { return };
+    let (store, renews) = hold(&server, 1000).await;
+    // The engine sends at most 100 at a time.
+    let renew_all = async || {
+        for batch in renews.chunks(100) {
+            assert_kept(&store, batch).await;
+        }
+    };
+    renew_all().await;
+    assert_eq!(raft_writes(&server, renew_all()).await, 20);
 }

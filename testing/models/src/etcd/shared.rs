@@ -2,6 +2,9 @@
 //!
 //! Nobody refreshes or revokes a shared lease, so it is represented by the time at which it ends. Elections only
 //! postpone that. Each client has one claim, and a lost message is one that is never delivered.
+//!
+//! Older clients share the queue. Their release may grant the lock to the next waiter, and their waiters accept that
+//! grant without a write.
 
 mod server;
 
@@ -17,7 +20,9 @@ use crate::clock::{at, holds_until};
 pub const SETTLED: &str = "a lease is released without a tombstone";
 /// Coverage property: a waiter on a shared lease is granted the lock.
 pub const HANDED_OFF: &str = "a waiter on a shared lease is granted the lock";
-/// Coverage property: a release grants the lock to a waiter, which accepts it without a write.
+/// Coverage property: a woken waiter is granted the lock with the full TTL.
+pub const WOKEN: &str = "a woken waiter is granted the full TTL";
+/// Coverage property: between older clients, a release grants the lock to a waiter, which accepts it without a write.
 pub const GRANTED_ON_RELEASE: &str = "a waiter accepts a grant without a write";
 /// Coverage property: a grant whose reply was lost is persisted and repeated.
 pub const RECOVERED: &str = "a grant is recovered after an unknown outcome";
@@ -53,11 +58,15 @@ pub enum Mutant {
     GrantsToLastWaiter,
     /// A waiter accepts a grant without a write, although its entry is about to expire.
     AcceptsOnOldEntry,
+    /// A woken waiter's grant uses the lease of waiters.
+    WakesOnWaiterLease,
+    /// A waiter takes its own woken grant for one that a release wrote, and moves it to the lease of waiters.
+    ShortensWokenGrant,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::UsesOldLease,
         Self::RepeatsNameInBatch,
         Self::IgnoresTombstone,
@@ -68,6 +77,8 @@ impl Mutant {
         Self::MovesWithoutTombstoneCheck,
         Self::GrantsToLastWaiter,
         Self::AcceptsOnOldEntry,
+        Self::WakesOnWaiterLease,
+        Self::ShortensWokenGrant,
     ];
 }
 
@@ -82,6 +93,8 @@ pub struct SharedLeases {
     horizon: u8,
     /// How many clients have had their first attempt answered in the initial state.
     started: u8,
+    /// The TTLs that a waiter may ask for. A woken waiter asks for the full one.
+    grants: &'static [u8],
     mutant: Option<Mutant>,
 }
 
@@ -89,13 +102,29 @@ impl SharedLeases {
     /// Returns a two-client configuration for breadth-first search.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
-        Self { clients: 2, requests: 2, faults: 1, horizon: 6, started: 0, mutant }
+        Self {
+            clients: 2,
+            requests: 2,
+            faults: 1,
+            horizon: 6,
+            started: 0,
+            grants: &[SHORT_GRANT, TTL],
+            mutant,
+        }
     }
 
     /// Returns a three-client configuration for random walks.
     #[must_use]
     pub fn large() -> Self {
-        Self { clients: 3, requests: 4, faults: 3, horizon: 12, started: 0, mutant: None }
+        Self {
+            clients: 3,
+            requests: 4,
+            faults: 3,
+            horizon: 12,
+            started: 0,
+            grants: &[SHORT_GRANT, TTL],
+            mutant: None,
+        }
     }
 
     /// Like [`large`](Self::large), but starts with a holder and two waiters.
@@ -107,14 +136,22 @@ impl SharedLeases {
     /// Returns a configuration that exposes a mutant quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
-        let base = Self::small(Some(mutant));
+        let base = Self { grants: &[SHORT_GRANT], ..Self::small(Some(mutant)) };
         match mutant {
             Mutant::RefreshesSharedLease => Self { clients: 3, faults: 0, horizon: START + 1, ..base },
             Mutant::MovesWithoutTombstoneCheck => Self { requests: 3, faults: 0, horizon: START, ..base },
             Mutant::GrantsToLastWaiter => Self { clients: 3, requests: 1, faults: 0, horizon: START, ..base },
             Mutant::AcceptsOnOldEntry => Self { requests: 1, faults: 0, started: 2, ..base },
+            Mutant::WakesOnWaiterLease | Mutant::ShortensWokenGrant => {
+                Self { faults: 0, horizon: START, started: 2, ..Self::small(Some(mutant)) }
+            }
             _ => base,
         }
+    }
+
+    /// Returns the end of the shared lease for a waiter's grant with this TTL, if that lease began at `began`.
+    fn lease_end(&self, began: u8, ttl: u8) -> u8 {
+        began + if ttl == TTL && !self.is(Mutant::WakesOnWaiterLease) { TTL + WINDOW } else { WAITER_TTL }
     }
 
     fn is(&self, mutant: Mutant) -> bool {
@@ -178,13 +215,13 @@ enum Step {
     Acquire(u8, u8),
     /// A client joins the queue even if it is empty, on a shared lease of this age.
     Join(u8, u8),
-    /// A waiter asks for its turn, on a shared lease of this age.
-    Turn(u8, u8),
-    /// A waiter reads its key. The read may be stale, and show a grant whose key has expired.
+    /// A waiter asks for its turn, on a shared lease of this age and with this TTL.
+    Turn(u8, u8, u8),
+    /// An older client's waiter reads its key. The read may be stale, and show a grant whose key has expired.
     Read(u8),
-    /// A waiter that a release has granted the lock moves its key to a shared lease of this age.
-    Move(u8, u8),
-    /// A holder releases the lock and grants it to the waiter that it sees behind it.
+    /// A waiter that a release has granted the lock moves its key to a shared lease of this age, for this TTL.
+    Move(u8, u8, u8),
+    /// An older client releases the lock and grants it to the waiter that it sees behind it.
     HandOver(u8, Key),
     /// A waiter or holder moves its key to its own lease, or refreshes that.
     Refresh(u8),
@@ -234,8 +271,8 @@ impl SharedLeases {
                 let request = Request::Fresh { sent, held_until, waits_until, copy: false };
                 world.send(id, request, Phase::Trying { resent: false });
             }
-            (Step::Turn(_, age), Phase::Waiting { created, .. }) => {
-                let request = Request::Turn { sent, created, ends: sent - age + WAITER_TTL };
+            (Step::Turn(_, age, ttl), Phase::Waiting { created, .. }) => {
+                let request = Request::Turn { sent, created, ends: self.lease_end(sent - age, ttl), ttl };
                 world.send(id, request, Phase::Waiting { created, ends: None });
             }
             (Step::Refresh(_), Phase::Waiting { created, .. }) => {
@@ -246,9 +283,9 @@ impl SharedLeases {
                 world.clients[usize::from(id)].phase = Phase::Waiting { created, ends: None };
                 world.replies.insert((id, Reply::Handed { sent }));
             }
-            (Step::Move(_, age), Phase::Waiting { created, .. }) => {
-                let Some(seen) = world.server.granted_key(id) else { return };
-                let request = Request::Move { sent, seen, ends: sent - age + WAITER_TTL };
+            (Step::Move(_, age, ttl), Phase::Waiting { created, .. }) => {
+                let Some(seen) = world.server.granted_key(self, id) else { return };
+                let request = Request::Move { sent, seen, ends: self.lease_end(sent - age, ttl), ttl };
                 world.send(id, request, Phase::Waiting { created, ends: None });
             }
             (Step::HandOver(_, next), _) => world.send(id, Request::HandOver { next }, Phase::Ending),
@@ -299,9 +336,9 @@ impl SharedLeases {
                 world.covered.insert(GRANTED_ON_RELEASE);
                 holding(created, sent, SHORT_GRANT, false)
             }
-            (Phase::Waiting { created, .. }, Reply::Turn { sent }) => {
-                world.covered.insert(HANDED_OFF);
-                holding(created, sent, SHORT_GRANT, false)
+            (Phase::Waiting { created, .. }, Reply::Turn { sent, ttl }) => {
+                world.covered.insert(if ttl == TTL { WOKEN } else { HANDED_OFF });
+                holding(created, sent, ttl, false)
             }
             (Phase::Holding { created, settled, .. }, Reply::Renewed { sent }) => {
                 holding(created, sent, TTL, settled)
@@ -364,11 +401,14 @@ impl Model for SharedLeases {
                     if world.server.handed.contains(&id) && ends.is_some_and(lasts) {
                         events.push(Step::Read(id));
                     }
-                    if may_repeat && world.server.granted_key(id).is_some() {
-                        events.extend(ages.clone().map(|age| Step::Move(id, age)));
+                    let leases = ages.clone().flat_map(|age| self.grants.iter().map(move |ttl| (age, *ttl)));
+                    if may_repeat && world.server.granted_key(self, id).is_some() {
+                        events.extend(leases.clone().map(|(age, ttl)| Step::Move(id, age, ttl)));
                     }
                     if may_repeat {
-                        events.extend(ages.clone().map(|age| Step::Turn(id, age)).chain([Step::Refresh(id)]));
+                        events.extend(
+                            leases.map(|(age, ttl)| Step::Turn(id, age, ttl)).chain([Step::Refresh(id)]),
+                        );
                     }
                     events.extend(may_fail.then_some(Step::End(id)));
                 }
@@ -411,9 +451,9 @@ impl Model for SharedLeases {
             }
             Step::Acquire(id, _)
             | Step::Join(id, _)
-            | Step::Turn(id, _)
+            | Step::Turn(id, _, _)
             | Step::Read(id)
-            | Step::Move(id, _)
+            | Step::Move(id, _, _)
             | Step::HandOver(id, _)
             | Step::Refresh(id)
             | Step::Resend(id, _)
@@ -444,6 +484,7 @@ impl Model for SharedLeases {
             }),
             Property::sometimes(SETTLED, |_, world: &World| world.covered.contains(SETTLED)),
             Property::sometimes(HANDED_OFF, |_, world: &World| world.covered.contains(HANDED_OFF)),
+            Property::sometimes(WOKEN, |_, world: &World| world.covered.contains(WOKEN)),
             Property::sometimes(GRANTED_ON_RELEASE, |_, world: &World| {
                 world.covered.contains(GRANTED_ON_RELEASE)
             }),

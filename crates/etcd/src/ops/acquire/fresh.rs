@@ -2,19 +2,21 @@
 //! use shared leases, and a grant leaves no tombstone.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use leasehold_core::store_support::claim_status;
-use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State, WAITER_TTL};
+use leasehold_core::store_support::{ClaimKind, claim_status};
+use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
 
 use crate::conn::client::{EtcdLease, TxnResult};
 use crate::conn::proto::{Compare, RequestOp, TxnRequest};
-use crate::conn::txn::{absent, nested, none_created_after, put};
+use crate::conn::txn::{absent, independent, nested, none_created_after, put};
 use crate::error::{Category, Failure, Result};
 use crate::ops::acquire::{ClaimRequest, Outcome, enqueue_txn, evaluate, record_grant, submit_claim};
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
-use crate::state::queue::{QueueEntry, QueueView, read_queue_ops};
+use crate::state::leases::WAITER_WINDOW;
+use crate::state::queue::{QueueView, read_queue_ops};
 
 /// A claim and its index in the caller's batch.
 type Indexed<'a> = (usize, &'a Claim);
@@ -84,11 +86,14 @@ struct Attempt {
 /// number.
 async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> Result<Option<Vec<Attempt>>> {
     let leases = &cx.leases;
+    // A claim that waits briefly will need the holders' lease at its turn, when a request for it would delay the queue.
+    let brief_wait = if contended { WAITER_WINDOW } else { Duration::ZERO };
     let (holder_leases, waiter_lease) = tokio::try_join!(
         try_join_all(requests.iter().map(|ClaimRequest { claim, .. }| async {
+            let lease = leases.for_holder(claim.ttl, brief_wait).await?;
             // The test for a free lock scans the queue, including its deleted keys, and so does the read.
             let only_joins = contended && cx.long_queue.is(&claim.name);
-            if only_joins { Ok(None) } else { leases.for_holder(claim.ttl).await.map(Some) }
+            Result::Ok((!only_joins).then_some(lease))
         })),
         async { if contended { leases.for_waiter().await.map(Some) } else { Ok(None) } }
     )?;
@@ -106,12 +111,9 @@ async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> 
             return Ok(Some(holder_leases.into_iter().map(attempt).collect()));
         }
     }
-    let txn = TxnRequest {
-        compare: Vec::new(),
-        success: each.map(|(request, lease)| nested(claim_txn(request, *lease, waiter_lease))).collect(),
-        // Never executed. etcd 3.4 checks neither permissions nor its quota for nested writes, but does for these.
-        failure: requests.iter().map(|request| put(&request.own.key, Vec::new(), 0)).collect(),
-    };
+    let txn = independent(
+        each.map(|(request, lease)| (&request.own.key[..], claim_txn(request, *lease, waiter_lease))),
+    );
     let Some(mut result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
     let attempt = |holder_lease| Ok(Attempt { result: result.nested()?, holder_lease, waiter_lease });
     holder_leases.into_iter().map(attempt).collect::<Result<_>>().map(Some)
@@ -185,12 +187,10 @@ async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> R
     let view = QueueView::parse(&request.keys, &mut result)?;
     if joined {
         cx.long_queue.record(&request.claim.name, view.entries.len());
-        // A predecessor that still waits will see this claim when it is granted the lock.
-        let expects_grant = view.entries.iter().nth_back(1).is_some_and(QueueEntry::is_waiting);
         // The claim is known from now on, and has no lease of its own to revoke.
-        cx.claims.update(id, |local| local.expects_grant_since = expects_grant.then_some(request.started));
+        cx.claims.update(id, |_| ());
     }
-    // A claim that finds itself first has not waited, so its grant has the full TTL, as with an allowance.
-    let allowance = if joined && view.entries.len() == 1 { WAITER_TTL } else { request.allowance };
-    Box::pin(evaluate(cx, &ClaimRequest { allowance, ..request.clone() }, view, waiter_lease)).await
+    // A claim that finds itself first has not waited, so its grant has the full TTL, as after a wake-up.
+    let kind = if joined && view.entries.len() == 1 { ClaimKind::Woken } else { request.kind };
+    Box::pin(evaluate(cx, &ClaimRequest { kind, ..request.clone() }, view, waiter_lease)).await
 }

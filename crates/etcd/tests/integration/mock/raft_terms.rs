@@ -101,6 +101,27 @@ async fn keep_alive_and_txn_are_retried_after_an_election() {
 }
 
 #[tokio::test]
+async fn batch_confirms_only_the_keep_alives_of_its_own_term() {
+    let (server, store, _) = start().await;
+    let mut renews = Vec::new();
+    for name in ["one", "two", "three"] {
+        let held = Claim { name: LockName::parse(name).unwrap(), ..claim() };
+        renews.push(Renew::first(&held, granted(&store, &held).await.0));
+    }
+    server.handled();
+    server.elect_after_keep_alives(1);
+    for renewal in store.renew(&renews).await {
+        assert_eq!(renewal.unwrap(), kept());
+    }
+    let handled = server.handled();
+    assert_eq!(
+        handled[..4],
+        [Handled::KeepAlive(0), Handled::KeepAlive(1), Handled::KeepAlive(1), Handled::Txn(1)]
+    );
+    assert_eq!(handled[4..], [Handled::KeepAlive(1), Handled::Txn(1)], "only the first must be repeated");
+}
+
+#[tokio::test]
 async fn lock_delay_is_extended_in_the_same_term() {
     let (server, store, _) = start().await;
     let lock_delay = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };

@@ -188,7 +188,12 @@ impl Inner {
         let header = self.header();
         let response = match op.request.unwrap() {
             Op::RequestRange(range) => OpResponse::ResponseRange(self.range(&range)),
-            Op::RequestTxn(_) => panic!("the mock runs no nested transaction"),
+            Op::RequestTxn(TxnRequest { compare, success, failure }) => {
+                let succeeded = compare.iter().all(|compare| self.evaluate(compare));
+                let ops = if succeeded { success } else { failure };
+                let responses = ops.into_iter().map(|op| self.op(op)).collect();
+                OpResponse::ResponseTxn(TxnResponse { header: None, succeeded, responses })
+            }
             Op::RequestPut(put) => {
                 self.put(put.key, put.value, put.lease);
                 OpResponse::ResponsePut(PutResponse { header, prev_kv: None })
@@ -218,7 +223,8 @@ impl Kv for Cluster {
         if !ops.iter().all(is_read) {
             inner.revision = inner.revision.max(1) + 1;
         }
-        if !compare.is_empty() {
+        let is_nested = |op: &RequestOp| matches!(op.request, Some(Op::RequestTxn(_)));
+        if !compare.is_empty() || ops.iter().any(is_nested) {
             let term = inner.term;
             inner.handled.push(Handled::Txn(term));
         }

@@ -19,6 +19,7 @@ pub(super) enum Request {
         sent: u8,
         created: u8,
         ends: u8,
+        ttl: u8,
     },
     /// Moves a waiter's key to its own lease.
     Refresh {
@@ -35,8 +36,9 @@ pub(super) enum Request {
         sent: u8,
         seen: Key,
         ends: u8,
+        ttl: u8,
     },
-    /// A release that also grants the lock to the `next` key, if that is unchanged.
+    /// An older client's release, which also grants the lock to the `next` key, if that is unchanged.
     HandOver {
         next: Key,
     },
@@ -54,7 +56,7 @@ pub(super) enum Reply {
     Granted { created: u8, sent: u8 },
     Queued { created: u8, ends: u8 },
     Handed { sent: u8 },
-    Turn { sent: u8 },
+    Turn { sent: u8, ttl: u8 },
     Renewed { sent: u8 },
     Persisted,
     Repeated { created: u8, ends: u8 },
@@ -91,8 +93,9 @@ impl Server {
     }
 
     /// Returns a client's key, if a release has granted it the lock.
-    pub(super) fn granted_key(&self, id: u8) -> Option<Key> {
-        self.keys.iter().copied().find(|key| key.id == id && key.granted && !key.moved)
+    pub(super) fn granted_key(&self, model: &SharedLeases, id: u8) -> Option<Key> {
+        let own = self.keys.iter().copied().find(|key| key.id == id && key.granted);
+        own.filter(|key| !key.moved || model.is(Mutant::ShortensWokenGrant))
     }
 
     /// Returns the key behind a holder's, if it is still on its shared lease.
@@ -136,13 +139,13 @@ impl Server {
                 self.record_grant(created);
                 Some(Reply::Granted { created, sent })
             }
-            Request::Turn { sent, created, ends } => {
+            Request::Turn { sent, created, ends, ttl } => {
                 let key = &mut self.keys
                     [created_at(created).filter(|index| *index == 0 && !is_spent && time < ends)?];
                 (key.granted, key.ends, key.moved) = (true, ends, true);
                 self.tombstones.insert(id);
                 self.record_grant(created);
-                Some(Reply::Turn { sent })
+                Some(Reply::Turn { sent, ttl })
             }
             Request::Refresh { created, ends } => {
                 let allowed = time < ends && (!is_spent || model.is(Mutant::MovesWithoutTombstoneCheck));
@@ -156,10 +159,10 @@ impl Server {
                     .for_each(|key| (key.ends, key.moved) = (ends, true));
                 None
             }
-            Request::Move { sent, seen, ends } => {
+            Request::Move { sent, seen, ends, ttl } => {
                 let key = self.keys.iter_mut().find(|key| **key == seen && time < ends)?;
                 (key.ends, key.moved) = (ends, true);
-                Some(Reply::Turn { sent })
+                Some(Reply::Turn { sent, ttl })
             }
             Request::HandOver { next } => {
                 if let Some(key) = self.keys.iter_mut().find(|key| own.is_some() && **key == next) {
