@@ -16,7 +16,8 @@
 //! - **Tokens increase.** The client rejects a token that is not higher than one it has seen.
 //! - **Every lease rests on a write**, so a server that is partitioned from the ensemble cannot extend it. A
 //!   session's remaining time is counted from the last heartbeat that the leader is known to have received. A
-//!   grant after a brief wait uses what is left of that time, and is short until its first renewal.
+//!   woken waiter gets its full TTL with one write. Any other grant after a brief wait uses what is left of that
+//!   time, and is short until its first renewal.
 //! - **Waiters are notified.** A waiter watches only the node that blocks it, and submits its claim twice
 //!   regardless of the number of waiters.
 //! - **Lost responses are recovered.** A node whose creation was not confirmed is found by its claim id, and

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{ClaimKind, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner,
@@ -51,6 +51,13 @@ impl ZooKeeperStore {
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         Ok(Self(Arc::new(Context::new(Settings::parse(url)?, clock))))
     }
+
+    async fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let outcome = submit_claim(&self.0, claim, kind)
+            .await
+            .map_err(self.0.error_for(Op::Claim, Some(&claim.name)))?;
+        outcome.map_err(|rejection| rejection.into_error(&self.0.label, claim))
+    }
 }
 
 #[async_trait]
@@ -74,14 +81,15 @@ impl Store for ZooKeeperStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.claim_with_allowance(claim, Duration::ZERO).await
+        self.submit(claim, ClaimKind::Ordinary).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        let outcome = submit_claim(&self.0, claim, allowance)
-            .await
-            .map_err(self.0.error_for(Op::Claim, Some(&claim.name)))?;
-        outcome.map_err(|rejection| rejection.into_error(&self.0.label, claim))
+        self.submit(claim, ClaimKind::SlowLink(allowance)).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.submit(claim, ClaimKind::Woken).await
     }
 
     async fn claim_all(&self, _claims: &[Claim]) -> Result<BatchResult> {

@@ -49,6 +49,7 @@ fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
     Ok(Fixture::new(ZooKeeperStore::open(&url)?)
         .second(ZooKeeperStore::open(&url)?)
         .client_expiry()
+        .full_grant_when_woken()
         .trims_skips_first())
 }
 

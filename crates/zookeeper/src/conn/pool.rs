@@ -100,6 +100,11 @@ impl SessionPool {
         self.slots.connected(self.clock.now(), |purpose| *purpose == wanted)
     }
 
+    /// Returns whether the servers are known to allow no session that is long enough for this TTL.
+    pub(crate) fn is_capped(&self, ttl: Duration) -> bool {
+        lock(&self.max_lifetime).is_some_and(|max| ttl >= max)
+    }
+
     fn purpose_of(&self, id: ClaimId, ttl: Duration) -> Purpose {
         if self.dedicated {
             return Purpose::Dedicated(id, ttl);

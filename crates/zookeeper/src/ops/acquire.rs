@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join};
-use leasehold_core::store_support::{claim_status, mode_conflict};
+use leasehold_core::store_support::{ClaimKind, claim_status, mode_conflict};
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
     TOMBSTONE_TTL, Verdict, admit, fault,
@@ -70,21 +70,25 @@ struct Created {
 pub(crate) async fn submit_claim(
     cx: &Arc<Context>,
     claim: &Claim,
-    allowance: Duration,
+    kind: ClaimKind,
 ) -> Result<Result<ClaimStatus, Rejection>> {
-    cx.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
+    cx.slow_link.store(!kind.allowance().is_zero(), Ordering::Relaxed);
     if cx.multi_read.count_claim() {
         let cx = cx.clone();
         tokio::spawn(async move { cx.multi_read.probe(&cx.sessions.connector).await });
     }
-    let outcome = evaluate(cx, claim).await;
+    let outcome = evaluate(cx, claim, kind).await;
     // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
     // resubmit.
     cx.claims.refresh(claim.id, cx.clock.now());
     outcome
 }
 
-async fn evaluate(cx: &Arc<Context>, claim: &Claim) -> Result<Result<ClaimStatus, Rejection>> {
+async fn evaluate(
+    cx: &Arc<Context>,
+    claim: &Claim,
+    kind: ClaimKind,
+) -> Result<Result<ClaimStatus, Rejection>> {
     let started = cx.clock.now();
     start_expiry_task(cx);
     for attempt in 0..MAX_ATTEMPTS {
@@ -114,7 +118,7 @@ async fn evaluate(cx: &Arc<Context>, claim: &Claim) -> Result<Result<ClaimStatus
                 }
                 Step::Retry
             }
-            Some(local) => resubmit(cx, claim, &local, started).await?,
+            Some(local) => resubmit(cx, claim, kind, &local, started).await?,
         };
         match next {
             Step::Done(status) => return Ok(Ok(status)),
@@ -279,7 +283,13 @@ fn record_node(cx: &Context, claim: &Claim, node: Node) {
 }
 
 /// Evaluates a known claim again.
-async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: BootTime) -> Result<Step> {
+async fn resubmit(
+    cx: &Context,
+    claim: &Claim,
+    kind: ClaimKind,
+    local: &LocalClaim,
+    started: BootTime,
+) -> Result<Step> {
     let session = &local.session;
     let Some(node) = &local.node else {
         // The response was lost, or this was a non-waiting claim.
@@ -300,7 +310,7 @@ async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: Boot
         return repeat_grant(cx, claim, local, node, started).await;
     }
     if local.first == Some(node.token) {
-        return acquire_queued(cx, claim, session, node, started).await;
+        return acquire_queued(cx, claim, kind, session, node, started).await;
     }
     let view = read_queue(cx, session, &claim.name).await?;
     let Some(ahead) = view.position_of(claim.id) else {
@@ -314,18 +324,19 @@ async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: Boot
         }
         return Ok(if move_to_waiter_session(cx, claim.id).await? { next } else { start_over(cx, claim)? });
     }
-    acquire_queued(cx, claim, session, node, started).await
+    acquire_queued(cx, claim, kind, session, node, started).await
 }
 
 /// Grants the lock to a waiter that a listing has shown to be unblocked.
 async fn acquire_queued(
     cx: &Context,
     claim: &Claim,
+    kind: ClaimKind,
     session: &Arc<Session>,
     node: &Node,
     started: BootTime,
 ) -> Result<Step> {
-    if let Some(until) = short_grant_end(cx, claim, session, started) {
+    if let Some(until) = short_grant_end(cx, claim, kind, session, started) {
         return Ok(grant_until(cx, claim, node, until, started));
     }
     if session.waiters_only && !fault!("zookeeper_turn_not_confirmed") {

@@ -1,5 +1,5 @@
 //! Short grants: a waiter takes the lock in the waiter session, without a write, and its first renewal moves the
-//! node to the session for its TTL.
+//! node to the session for its TTL. A waiter that has just been woken moves its node at once instead.
 //!
 //! A listing that shows the node unblocked may be stale, but it shows only committed deletions, and no node can be
 //! inserted ahead. The claim therefore holds the lock for as long as its node exists, and earlier writes prove how
@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{BootTime, Claim, LockDelay, Renew, SHORT_GRANT, StoreErrorKind};
 
 use crate::conn::Session;
@@ -24,9 +25,14 @@ const MIN_SHORT_GRANT: Duration = Duration::from_secs(1);
 pub(crate) fn short_grant_end(
     cx: &Context,
     claim: &Claim,
+    kind: ClaimKind,
     session: &Session,
     started: BootTime,
 ) -> Option<BootTime> {
+    // A grant whose TTL the servers cap is renewed before it is used, so a move now would only add a write.
+    if kind == ClaimKind::Woken && !cx.sessions.is_capped(claim.ttl) {
+        return None;
+    }
     // A lock delay needs a write anyway, and an anchored lease is renewed as soon as it is granted.
     let qualifies = session.waiters_only
         && !cx.sessions.dedicated

@@ -1,4 +1,4 @@
-//! A waiter is granted the lock without a write, and its first renewal moves the node.
+//! A waiter is granted the lock without a write, and its first renewal moves the node. A woken one moves it at once.
 //!
 //! The waiter's clock is frozen and its session is long, so that a slow machine changes nothing.
 
@@ -89,6 +89,13 @@ async fn answered<T>(request: impl AsyncFn() -> Result<T>) -> T {
     .await
 }
 
+fn grant(state: State) -> Grant {
+    match state {
+        State::Granted(grant) => grant,
+        other => panic!("{other:?}"),
+    }
+}
+
 struct Setup {
     /// The waiter's store, which connects through `proxy` and `log`.
     store: ZooKeeperStore,
@@ -121,6 +128,12 @@ impl Setup {
 
     /// Lets `waiter` wait for another client, and returns its grant.
     async fn grant_after_wait(&self, waiter: &Claim) -> Grant {
+        self.wake(waiter).await;
+        grant(self.store.claim(waiter).await.unwrap().state)
+    }
+
+    /// Lets `waiter` wait for another client, until it is woken.
+    async fn wake(&self, waiter: &Claim) {
         let held = claim("job");
         granted(&self.other, &held).await;
         let cursor = waits(&self.store, waiter).await;
@@ -131,10 +144,6 @@ impl Setup {
         };
         let (changed, _) = tokio::join!(soon("the turn", self.store.changed(&waiter.name, &cursor)), release);
         changed.unwrap();
-        match self.store.claim(waiter).await.unwrap().state {
-            State::Granted(grant) => grant,
-            other => panic!("{other:?}"),
-        }
     }
 
     async fn hold_briefly(&self) {
@@ -172,6 +181,49 @@ async fn short_hold_takes_two_writes_and_three_reads() {
     let cooldown = ReleaseMode::Closed { lasting: Duration::from_secs(600), note: held.note.clone() };
     setup.other.release(&held.name, held.id, cooldown).await.unwrap();
     assert!(matches!(setup.store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+}
+
+#[tokio::test]
+async fn woken_claim_is_one_write_and_gives_the_full_ttl() {
+    let Some(setup) = Setup::start(false).await else { return };
+    let waiter = claim("job");
+    setup.wake(&waiter).await;
+    setup.take_log();
+    let Grant { token, ttl, .. } = grant(setup.store.claim_when_woken(&waiter).await.unwrap().state);
+    let mut log = setup.take_log();
+    log.retain(|code| *code != REMOVE_WATCHES);
+    assert_eq!(log, [MULTI]);
+    assert_eq!(ttl, waiter.ttl);
+    let holders = setup.other.inspect(&waiter.name).await.unwrap().holders;
+    assert_eq!(holders[0].token, Some(token));
+    assert_eq!(holders[0].tenure, 1);
+    assert_eq!(end(&setup.store, &waiter).await, Release::Released);
+
+    // The servers cap this TTL, so a renewal follows anyway.
+    let capped = Claim { ttl: Duration::from_secs(600), ..claim("job") };
+    setup.wake(&capped).await;
+    assert_eq!(grant(setup.store.claim_when_woken(&capped).await.unwrap().state).ttl, SHORT_GRANT);
+}
+
+#[tokio::test]
+async fn interrupted_woken_claim_can_be_retried_or_released() {
+    let Some(setup) = Setup::start(false).await else { return };
+    let Setup { store, proxy, .. } = &setup;
+    for mode in [Mode::DropReplies, Mode::DropRequests] {
+        for retries in [true, false] {
+            let waiter = claim("job");
+            setup.wake(&waiter).await;
+            proxy.set(mode);
+            assert!(store.claim_when_woken(&waiter).await.unwrap_err().outcome_unknown());
+            proxy.set(Mode::Pass);
+            if retries {
+                grant(answered(async || store.claim(&waiter).await).await.state);
+                assert_eq!(setup.queue_length().await, 1, "{mode:?}");
+            }
+            answered(async || store.release(&waiter.name, waiter.id, ReleaseMode::Open).await).await;
+            assert_eq!(setup.queue_length().await, 0, "{mode:?}");
+        }
+    }
 }
 
 #[tokio::test]
