@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement};
+use leasehold_core::{Check, StoreErrorKind, StoreUrl, UrlError};
+use leasehold_sql::{
+    Database, Dialect, Failure, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement,
+};
 
 use crate::config::Settings;
 use crate::conn::{self, MySqlLink, lock_wait_timeout};
 use crate::dialect::{DIALECT, SHORTCUTS, TABLES};
-use crate::{doctor, watch};
+use crate::doctor;
 
 /// Well below the 60 s after which common load balancers drop idle connections. sqlx cannot enable TCP keepalive.
 const MAX_IDLE: Duration = Duration::from_secs(25);
@@ -27,6 +29,7 @@ impl Database for MySql {
     type Connection = MySqlLink;
 
     const DIALECT: Dialect = DIALECT;
+    const HAS_LISTENER: bool = false;
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = Some(SHORTCUTS);
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
@@ -84,8 +87,8 @@ impl Database for MySql {
         conn::log_in(&self.settings, &self.hosts).await
     }
 
-    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
-        watch::listen(&self.settings, &self.hosts, listener_id, callback).await
+    async fn hear(&self, _listener_id: &str, _callback: ListenCallback<'_>) -> Result<()> {
+        Err(Failure::new(StoreErrorKind::Unavailable, "MySQL has no notifications: its waiters poll"))
     }
 
     async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {

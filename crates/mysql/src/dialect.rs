@@ -9,8 +9,8 @@ pub(crate) const TABLES: &str = "leasehold_";
 pub(crate) const COMMIT: &str = "COMMIT";
 /// The prefix that identifies a wake-up statement.
 pub(crate) const WAKE_PREFIX: &str = "KILL ";
-/// Wakes a listener by killing the idle connection that holds its named lock.
-pub(crate) const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
+/// Wakes the listener of a client up to version 0.1.2, by killing the idle connection that holds its named lock.
+const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
 
 /// `ROW_COUNT()` tells each statement whether the previous one has changed a row.
 pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {
@@ -29,15 +29,28 @@ pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {
     note_grant: "UPDATE {t}name n JOIN {t}claim c ON c.name = n.name AND c.place = 1
                  SET n.version = n.version + 1, n.last_token = c.token + c.run - 1, n.used = c.since
                  WHERE n.name = ? AND c.id = ? AND ROW_COUNT() > 0",
-    granted: "SELECT name, token FROM {t}claim WHERE name = ? AND place = 1 AND id = ? AND ROW_COUNT() > 0",
+    granted: "SELECT name, token FROM {t}claim WHERE name = ? AND id = ? AND ROW_COUNT() > 0",
+    note_turn: "UPDATE {t}name SET version = version + 1, last_token = {now} + ? - 1, used = {now}
+                WHERE name = ? AND shut_until IS NULL AND used <= {now} AND GREATEST(last_token, ?) < {now} AND {now} <= ?
+                  AND (SELECT COUNT(c.token) = 0 AND MAX(c.renewed) <= {now}
+                              AND MIN(c.place) = MAX(CASE WHEN c.id = ? AND c.take = {exclusive} AND c.until_at > {now}
+                                                          THEN c.place END)
+                       FROM {t}claim c WHERE c.name = ?)",
+    // Each assignment sees the earlier ones. The limit keeps the statement from waiting for the rows of later waiters.
+    take_turn: "UPDATE {t}claim SET token = (SELECT used FROM {t}name n WHERE n.name = ?), first_token = token,
+                                    held_since = token, renewed = token, until_at = token + ?, run = ?, renewals = 0,
+                                    tenure = 1, ear = ?
+                WHERE name = ? AND id = ? AND ROW_COUNT() > 0 ORDER BY place LIMIT 1",
+    // An entry that names a listener belongs to an older client, which expects a notification.
     note_release: "UPDATE {t}name SET version = version + 1, used = {now}
                    WHERE name = ? AND used <= {now}
-                     AND (SELECT COUNT(*) = 1 AND MAX(c.id = ? AND c.ear = ? AND c.token IS NOT NULL AND c.until_at > {now})
+                     AND (SELECT COUNT(c.ear) = 0 AND MAX(c.id = ? AND c.token IS NOT NULL AND c.until_at > {now})
+                                 AND (COUNT(*) = 1 OR MIN(c.take = {exclusive}))
                           FROM {t}claim c WHERE c.name = ?)",
-    delete_lease: "DELETE FROM {t}claim WHERE name = ? AND id = ? AND ROW_COUNT() > 0",
+    delete_lease: "DELETE FROM {t}claim WHERE name = ? AND id = ? AND ROW_COUNT() > 0 ORDER BY place LIMIT 1",
     insert_tombstone: "INSERT INTO {t}ended (name, id, until_at)
                        SELECT ?, ?, {now} + {tombstone_ttl} FROM DUAL WHERE ROW_COUNT() > 0 {later}",
-    released: "SELECT ? FROM DUAL WHERE ROW_COUNT() > 0",
+    released: "SELECT ?, (SELECT id FROM {t}claim WHERE name = ? ORDER BY place LIMIT 1) FROM DUAL WHERE ROW_COUNT() > 0",
 };
 
 pub(crate) const DIALECT: Dialect = Dialect {

@@ -14,8 +14,6 @@
 //! - **Names are compared as bytes.** `Job`, `job` and `job ` are different locks under any collation.
 //! - **A stalled client delays others by at most two seconds.** The server aborts a frozen client's
 //!   transaction after one.
-//! - **Waiters are notified** through a connection of their process that blocks on the server until a message
-//!   arrives.
 //! - **User input is never sent as SQL text.** Values are sent as numbers or hex literals.
 //! - **Leases are readable rows**: `SELECT * FROM leasehold_locks`.
 //!
@@ -23,6 +21,8 @@
 //!
 //! - **A failover to a lagging replica can lose leases.** Their holders find out at the next renewal. Tokens
 //!   keep increasing because they follow the clock.
+//! - **Waiters poll**, because the server has no notifications: every millisecond when their turn is near, and every
+//!   250 ms in a long wait.
 //! - **It is not safe with multiple writers**, as in Galera or multi-primary group replication. All clients
 //!   must write to one node.
 //! - The only supported authentication plugins are `mysql_native_password` and, over TLS only,
@@ -36,7 +36,6 @@ mod database;
 mod dialect;
 mod doctor;
 mod error;
-mod watch;
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use leasehold_sql::{Database, Dialect, ListenCallback, Pace, Result, Shortcuts, 
 
 use crate::config::Settings;
 use crate::conn::{Connector, PostgresLink};
-use crate::dialect::{CHANNEL, CONFIRM_GRANT, DIALECT, SHORTCUTS};
+use crate::dialect::{CHANNEL, DIALECT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
@@ -25,7 +25,6 @@ impl Database for Postgres {
 
     const DIALECT: Dialect = DIALECT;
     const SHORTCUTS: Option<Shortcuts> = Some(SHORTCUTS);
-    const CONFIRM_GRANT: Option<&'static str> = Some(CONFIRM_GRANT);
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 

@@ -21,19 +21,11 @@ macro_rules! durable {
     };
 }
 
-/// Locking the row is a write to the log, without which a commit waits for nothing.
-pub(crate) const CONFIRM_GRANT: &str = concat!(
-    "SELECT ",
-    durable!(),
-    " FROM {t}claim WHERE name = ? AND id = ? AND token IS NOT NULL
-        AND current_setting('synchronous_standby_names', true) <> '' FOR KEY SHARE"
-);
-
 pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
     grant: include_str!("shortcuts/grant.sql"),
     release: include_str!("shortcuts/release.sql"),
     join: include_str!("shortcuts/join.sql"),
-    hand_off: include_str!("shortcuts/hand_off.sql"),
+    take_turn: include_str!("shortcuts/take_turn.sql"),
     begin: "BEGIN ISOLATION LEVEL READ COMMITTED",
     // The settings are evaluated before the row is locked.
     lock: "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
@@ -68,11 +60,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
     // id is ours.
     number: "SELECT max(id) FROM {t}record",
-    // A notification is sent even if the wait for a standby is cancelled. A grant whose end is 0 makes its waiter ask.
-    say: "SELECT pg_notify('leasehold_' || ear,
-                           CASE WHEN word LIKE 'h%.%' AND current_setting('synchronous_standby_names', true) <> ''
-                                THEN regexp_replace(word, '[0-9a-f]+$', '0') ELSE word END)::text
-          FROM (SELECT ? AS ear, ? AS word) notice",
+    say: "SELECT pg_notify('leasehold_' || ?, ?)::text",
     ring: None,
     bare: (
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],

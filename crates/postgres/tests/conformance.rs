@@ -116,5 +116,5 @@ async fn fixture(
     let (one, two) = (PostgresStore::open(&url)?, PostgresStore::open(&url)?);
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two).trims_skips_first().guard(InUse(schema, pool)))
+    Ok(Fixture::new(one).second(two).trims_skips_first().full_grant_when_woken().guard(InUse(schema, pool)))
 }

@@ -34,8 +34,6 @@ pub(crate) struct Client<D: Database> {
     pub(crate) pool: Arc<Pool<D>>,
     pub(crate) queries: Queries,
     pub(crate) sweeps: SweepQueries,
-    /// The expanded [`Database::CONFIRM_GRANT`].
-    pub(crate) confirm_grant: Option<Arc<str>>,
     /// The statements for ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<Shedlock>,
     pub(crate) clock: Clock,
@@ -50,7 +48,6 @@ impl<D: Database> Client<D> {
         Self {
             queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
             sweeps: SweepQueries::new(&D::DIALECT, database.tables()),
-            confirm_grant: D::CONFIRM_GRANT.map(|text| D::DIALECT.expand(text, database.tables()).into()),
             shedlock: database
                 .shedlock()
                 .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),

@@ -8,12 +8,12 @@
 //! - **One state machine.** A transaction locks and reads a lock's rows, the client applies
 //!   [`Queue`](leasehold_core::Queue) to them, and the changes are written back. This takes two round trips.
 //!   The simplest cases have statements of their own, which take one.
-//! - **A release grants the lock** to the first waiter, and sends the grant in the notification.
+//! - **A release only notifies.** The claim that a waiter sends when it is woken gets the full TTL.
 //! - **Only the server's clock decides expiry.** It is read after the row lock is acquired. If it steps back,
 //!   leases are capped at their TTL. If it steps forward, they end early and only the fencing token protects
 //!   the resource.
 //! - **Holders and waiters keep no connection**, so any pooler works: only rows outlive a transaction. A
-//!   client uses a small pool, plus one listener for all of its waiters.
+//!   client uses a small pool, plus one listener for all of its waiters unless they poll.
 //! - **The server disconnects a client that stalls** in a transaction, after a second.
 //!
 //! # Limitations

@@ -39,11 +39,12 @@ pub(crate) struct Context<D: Database> {
 impl<D: Database> Context<D> {
     pub(crate) fn new(client: Client<D>, listener_id: Arc<str>) -> Self {
         let client = Arc::new(client);
-        let shortcuts = ShortcutState::new::<D>(client.pool.database.tables(), &listener_id);
+        let watcher = Arc::new(Watcher::new(client.clone(), listener_id));
+        let shortcuts = ShortcutState::new::<D>(client.pool.database.tables(), watcher.address());
         let shortcuts = shortcuts.filter(|_| client.shedlock.is_none());
         Self {
             shortcuts,
-            watcher: Arc::new(Watcher::new(client.clone(), listener_id)),
+            watcher,
             client,
             lanes: Lanes::default(),
             renewal_waits: Semaphore::new(MAX_RENEWAL_CONNECTIONS - 1),

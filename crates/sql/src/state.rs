@@ -1,7 +1,6 @@
 //! Lock state on the client: queues as they are read and written back, and this client's waiting claims.
 
 pub(crate) mod contention;
-pub(crate) mod handoff;
 pub(crate) mod known_locks;
 pub(crate) mod read;
 pub(crate) mod status;

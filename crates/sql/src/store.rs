@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{ClaimKind, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
@@ -99,8 +99,8 @@ impl<D: Database> SqlStore<D> {
         &self.0.context.client
     }
 
-    async fn send_claim(&self, claim: &Claim, allowance: Duration, is_fresh: bool) -> Result<ClaimStatus> {
-        let status = self.context().claim(claim, allowance, is_fresh).await;
+    async fn send_claim(&self, claim: &Claim, kind: ClaimKind, is_fresh: bool) -> Result<ClaimStatus> {
+        let status = self.context().claim(claim, kind, is_fresh).await;
         status.map_err(self.failed(Op::Claim, Some(&claim.name)))?
     }
 
@@ -120,7 +120,7 @@ impl<D: Database> Store for SqlStore<D> {
             shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
-            wake: Wake::Push,
+            wake: if D::HAS_LISTENER { Wake::Push } else { Wake::Poll },
             closing: true,
             together: true,
             reshaping: true,
@@ -132,17 +132,21 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.claim_with_allowance(claim, Duration::ZERO).await
+        self.send_claim(claim, ClaimKind::Ordinary, false).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.send_claim(claim, allowance, false).await
+        self.send_claim(claim, ClaimKind::SlowLink(allowance), false).await
+    }
+
+    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
+        self.send_claim(claim, ClaimKind::Woken, false).await
     }
 
     // `persist` has nothing to do: these are ordinary claims until `release_settled` omits their tombstones.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         join_all(claims.iter().enumerate().map(|(index, claim)| async move {
-            on_result(index, self.send_claim(claim, Duration::ZERO, true).await);
+            on_result(index, self.send_claim(claim, ClaimKind::Ordinary, true).await);
         }))
         .await;
     }

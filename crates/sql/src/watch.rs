@@ -4,18 +4,18 @@ pub(crate) mod filter;
 mod headroom;
 pub(crate) mod listener;
 pub(crate) mod notice;
+mod polling;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::{
-    BootTime, Claim, LockName, Notification, Queue, QueuePolicy, WaiterRegistry, WaiterTag, Watch,
-};
+use leasehold_core::{Claim, LockName, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
 use tokio::task::JoinHandle;
 
 use self::headroom::Headroom;
 use self::listener::listen;
 use self::notice::Notice;
+use self::polling::MAX_POLL;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pool::lock;
@@ -25,19 +25,12 @@ use crate::state::read::read_queue;
 use crate::state::status::{FALLBACK_POLL, valid_for};
 use crate::state::waiters::{EarlySubscription, Waiters};
 
-/// The first waiter's poll interval without notifications. Waiters further back poll less often.
-const MIN_POLL: Duration = Duration::from_millis(25);
-/// The longest poll interval without notifications.
-const MAX_POLL: Duration = Duration::from_millis(500);
-/// A client with few connections polls less often as its wait goes on: this many times per time waited.
-const POLLS_PER_WAIT: u32 = 20;
-
 /// A client's waiters, and the listener that wakes them.
 #[derive(Debug)]
 pub(crate) struct Watcher<D: Database> {
     client: Arc<Client<D>>,
     /// The listener id, to which other clients address notifications.
-    pub(crate) listener_id: Arc<str>,
+    listener_id: Arc<str>,
     pub(crate) registry: Arc<WaiterRegistry>,
     pub(crate) waiters: Waiters,
     /// Whether the listener is known to receive notifications.
@@ -60,6 +53,11 @@ impl<D: Database> Watcher<D> {
         }
     }
 
+    /// Returns the listener id that this client's claims name, unless they poll.
+    pub(crate) fn address(&self) -> Option<&str> {
+        D::HAS_LISTENER.then_some(&*self.listener_id)
+    }
+
     fn is_delivering(&self) -> bool {
         *self.delivering.borrow()
     }
@@ -80,14 +78,7 @@ impl<D: Database> Watcher<D> {
 
     /// Passes a notification to its waiter.
     pub(crate) fn deliver(&self, notice: Notice) {
-        match notice {
-            Notice::Tell(tag, kind) => self.registry.notify(tag, kind),
-            Notice::Grant(handoff) => match self.waiters.put_handoff(handoff) {
-                Some(id) => self.registry.notify(WaiterTag::of(id), Notification::Go),
-                // The response that queued it was lost, so any wait may be the one.
-                None => self.registry.notify_all(),
-            },
-        }
+        self.registry.notify(notice.tag, notice.kind);
     }
 
     /// Subscribes for a claim that may have to wait, if that would save its first poll.
@@ -123,9 +114,10 @@ impl<D: Database> Watcher<D> {
         Ok(())
     }
 
-    /// Reads a queue. Cancelling a query closes its connection, so a client with only one lets it finish.
+    /// Reads a queue. Cancelling a query closes its connection, so a client lets it finish if it has only one
+    /// or always polls.
     async fn poll(&self, name: &LockName) -> Result<(Loaded, bool)> {
-        if !self.client.pool.has_few_connections() {
+        if D::HAS_LISTENER && !self.client.pool.has_few_connections() {
             return read_queue(&self.client, name).await;
         }
         let (client, name) = (self.client.clone(), name.clone());
@@ -133,11 +125,17 @@ impl<D: Database> Watcher<D> {
         read.await.map_err(|_| Failure::disconnected("the store's runtime has shut down"))?
     }
 
-    /// Returns the shortest poll interval. Clients with few connections may be many, and may all poll.
-    fn min_poll(&self, queue: &Queue, watch: Watch, now: BootTime) -> Duration {
-        let own = queue.members.iter().find(|entry| watch == Watch::Turn(entry.id));
-        let own = own.filter(|_| self.client.pool.has_few_connections());
-        own.map_or(Duration::ZERO, |entry| (now.since(entry.since) / POLLS_PER_WAIT).min(MAX_POLL / 2))
+    /// Returns how long to wait for the next poll if no notification is expected.
+    fn poll_interval(&self, loaded: &Loaded, watch: Watch) -> Duration {
+        let pool = &self.client.pool;
+        match watch {
+            Watch::Turn(id) if !D::HAS_LISTENER => {
+                polling::by_expected_turn(loaded, id, pool.pace.round_trip())
+            }
+            Watch::Turn(id) => polling::by_position(loaded, id, pool.has_few_connections()),
+            Watch::Hold(_) => MAX_POLL,
+            Watch::Any(_) => polling::for_observer(),
+        }
     }
 
     async fn wait_connected(self: &Arc<Self>, name: &LockName, watch: Watch) -> Result<()> {
@@ -151,7 +149,7 @@ impl<D: Database> Watcher<D> {
             // An observer is not in the queue, so it gets no notifications.
             Watch::Any(_) => (None, None),
         };
-        if subscription.is_some() {
+        if D::HAS_LISTENER && subscription.is_some() {
             self.start_listener();
         }
         loop {
@@ -160,11 +158,11 @@ impl<D: Database> Watcher<D> {
                 Some((counts, valid_until)) => (Some(counts), valid_until),
                 None => {
                     let counts = subscription.as_ref().map(leasehold_core::Subscription::mark);
-                    let (Loaded { queue, at, .. }, unnotified) = self.poll(name).await?;
-                    let Some(validity) = valid_for(&queue, watch, at) else { return Ok(()) };
+                    let (loaded, unnotified) = self.poll(name).await?;
+                    let Some(validity) = valid_for(&loaded.queue, watch, loaded.at) else { break };
                     let notified = subscription.is_some() && self.is_delivering() && !unnotified;
-                    let interval = poll_interval(&queue, watch).max(self.min_poll(&queue, watch, at.boot));
-                    let delay = validity.min(if notified { FALLBACK_POLL } else { interval });
+                    let interval = if notified { FALLBACK_POLL } else { self.poll_interval(&loaded, watch) };
+                    let delay = validity.min(interval);
                     (counts, self.client.clock.now().after(delay.max(Duration::from_millis(1))))
                 }
             };
@@ -175,27 +173,14 @@ impl<D: Database> Watcher<D> {
                         _ => std::future::pending().await,
                     }
                 } => if ready {
-                    if let Watch::Turn(id) = watch {
-                        self.waiters.set_ready(id);
-                    }
-                    return Ok(());
+                    break;
                 },
                 () = self.client.clock.sleep_until(next) => {}
             }
         }
-    }
-}
-
-/// Returns the poll interval without notifications, with jitter. It grows with the waiter's position in the
-/// queue.
-fn poll_interval(queue: &Queue, watch: Watch) -> Duration {
-    let ahead = match watch {
-        Watch::Turn(id) => {
-            queue.members.iter().filter(|entry| entry.held.is_none()).position(|entry| entry.id == id)
+        if let Watch::Turn(id) = watch {
+            self.waiters.set_ready(id);
         }
-        Watch::Hold(_) => return MAX_POLL,
-        Watch::Any(_) => None,
-    };
-    let delay = MIN_POLL * u32::try_from(ahead.unwrap_or(0) + 1).unwrap_or(u32::MAX).min(20);
-    delay.min(MAX_POLL).mul_f64(0.75 + fastrand::f64() / 2.0)
+        Ok(())
+    }
 }

@@ -115,7 +115,7 @@ fn check_etcd(budget: &Budget) -> bool {
         "etcd",
         "a queue on shared leases, at random",
         SharedLeases::queued(),
-        &[shared::GRANTED_ON_RELEASE],
+        &[shared::WOKEN, shared::GRANTED_ON_RELEASE],
     );
     for mutant in shared::Mutant::ALL {
         passed &= budget.detects(mutant, SharedLeases::for_mutant(mutant));
@@ -127,14 +127,14 @@ fn check_table(budget: &Budget) -> bool {
     let mut passed = budget.search("table", "two clients, and a clock that steps back", Table::small(None));
     let required =
         [GRANTED_TWICE, table::RENEWED, REWOUND, GRANT_FOUND_BY_RETRY, WRITE_FENCED, GRANTED_AFTER_CRASH];
-    let required = [&required[..], &[table::GRANTED_BY_STATEMENT, table::HANDED_OFF]].concat();
+    let required = [&required[..], &[table::GRANTED_BY_STATEMENT, table::TURN_TAKEN]].concat();
     passed &=
         budget.walk("table", "three clients and every fault type, at random", Table::large(None), &required);
     let steady = "three clients, and a clock that steps by no more than the margin, at random";
     passed &=
         budget.walk("table", steady, Table::steady(), &[GRANTED_TWICE, table::RENEWED, GRANT_FOUND_BY_RETRY]);
-    let races = [table::JOINED_PAST_HANDOFF, table::HANDED_OFF_PAST_CHANGE];
-    passed &= budget.walk("table", "joins and handoffs that race, at random", Table::contended(), &races);
+    let races = "joins and handoffs that race, at random";
+    passed &= budget.walk("table", races, Table::contended(), &[table::TURN_TAKEN]);
     for mutant in table::Mutant::ALL {
         passed &= budget.detects(mutant, Table::for_mutant(mutant));
     }

@@ -5,7 +5,6 @@
 
 mod client;
 mod config;
-mod contended;
 mod server;
 mod shortcuts;
 mod truth;
@@ -16,7 +15,6 @@ use stateright::{Model, Property};
 pub use client::{Client, Phase};
 pub use config::{Mutant, Table};
 pub use server::{Operation, Reading, Request, Response, Rows, Stage};
-pub use shortcuts::{Notice, Queued};
 pub use truth::Truth;
 
 use crate::claims::{Id, claim_id};
@@ -38,12 +36,8 @@ pub const GRANTED_AFTER_CRASH: &str = "a lease is granted after a holder or wait
 
 /// Coverage property: one statement grants a first attempt.
 pub const GRANTED_BY_STATEMENT: &str = "one statement grants a first attempt";
-/// Coverage property: a waiter accepts a grant from a notification.
-pub const HANDED_OFF: &str = "a waiter accepts a grant from a notification";
-/// Coverage property: a join commits although a handoff came after its snapshot.
-pub const JOINED_PAST_HANDOFF: &str = "a join commits although a handoff came after its snapshot";
-/// Coverage property: a handoff commits although the queue changed after its snapshot.
-pub const HANDED_OFF_PAST_CHANGE: &str = "a handoff commits although the queue changed after its snapshot";
+/// Coverage property: one statement grants a woken waiter the full TTL.
+pub const TURN_TAKEN: &str = "one statement grants a woken waiter the full TTL";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -60,12 +54,8 @@ pub struct Coverage {
     pub granted_after_crash: bool,
     /// One statement granted a first attempt.
     pub granted_by_statement: bool,
-    /// A waiter accepted a grant from a notification.
-    pub handed_off: bool,
-    /// A join committed although a handoff came after its snapshot.
-    pub joined_past_handoff: bool,
-    /// A handoff committed although the queue changed after its snapshot.
-    pub handed_off_past_change: bool,
+    /// One statement granted a woken waiter the full TTL.
+    pub turn_taken: bool,
 }
 
 /// A fault budget.
@@ -110,8 +100,6 @@ pub struct World {
     pub clients: Vec<Client>,
     /// Requests in flight or executing.
     pub requests: Vec<Request>,
-    /// Notifications in flight. They may never arrive.
-    pub notices: Vec<Notice>,
     /// Claims of crashed clients, which will never be released.
     pub dead: Vec<Id>,
     /// The remaining fault budget.
@@ -169,14 +157,12 @@ pub enum Event {
     StartStatement(usize),
     /// That statement commits or declines.
     EndStatement(usize),
-    /// A join or a handoff reads its snapshot.
-    TakeSnapshot(usize),
-    /// That statement gets the row lock, and commits or declines.
-    EndContended(usize),
+    /// The statement of a woken waiter, which has the row lock, grants its claim.
+    TakeTurn(usize),
     /// A waiter's refresh reads the rows without locking them.
     Peek(usize),
-    /// A notification arrives.
-    Notify(usize),
+    /// A waiter is woken, with or without cause, and repeats its claim.
+    Wake(u8),
     /// A request takes the row lock.
     LockRow(usize),
     /// A request commits.
@@ -255,22 +241,20 @@ impl Table {
         if self.may_delete_idle_row(world) {
             events.push(Event::DeleteIdleRow);
         }
-        events.extend((0..world.notices.len()).map(Event::Notify));
         let may_lock_row = self.may_lock_row(world);
         for (index, request) in world.requests.iter().enumerate() {
             if self.has_shortcuts && world.may_peek(request) {
                 events.push(Event::Peek(index));
             }
-            if self.may_take_snapshot(world, request) {
-                events.push(Event::TakeSnapshot(index));
+            if self.may_take_turn(world, request) {
+                events.push(Event::TakeTurn(index));
             }
             match request.stage {
-                Stage::Snapshot { .. } if may_lock_row => events.push(Event::EndContended(index)),
                 Stage::Fresh => events.push(Event::StartStatement(index)),
                 Stage::Running { .. } => events.push(Event::EndStatement(index)),
                 Stage::Sent if self.reads_before_locking() => events.push(Event::ReadEarly(index)),
                 Stage::Sent | Stage::ReadEarly(..) if may_lock_row => events.push(Event::LockRow(index)),
-                Stage::Sent | Stage::ReadEarly(..) | Stage::Snapshot { .. } => {}
+                Stage::Sent | Stage::ReadEarly(..) => {}
                 Stage::Locked(..) => events.push(Event::Commit(index)),
                 Stage::Answered(..) => events.push(Event::Respond(index)),
             }
@@ -291,7 +275,10 @@ impl Table {
                     events.push(Event::Acquire(number));
                 }
             }
-            Phase::Claiming { .. } => {
+            Phase::Claiming { answered, .. } => {
+                if answered && self.uses_shortcuts(number) {
+                    events.push(Event::Wake(number));
+                }
                 if !world.has_pending_request(number) || budget.duplicates > 0 {
                     events.push(Event::Retry(number));
                 }
@@ -365,13 +352,9 @@ impl Table {
             }
             Event::StartStatement(index) => self.start_statement(world, index),
             Event::EndStatement(index) => self.end_statement(world, index),
-            Event::TakeSnapshot(index) => {
-                let (read, rows) = (world.read(), Box::new(world.rows.clone()));
-                world.requests[index].stage = Stage::Snapshot { read, rows, is_outdated: false };
-            }
-            Event::EndContended(index) => self.end_contended(world, index),
+            Event::TakeTurn(index) => self.take_turn(world, index),
             Event::Peek(index) => world.peek(index),
-            Event::Notify(index) => self.notify(world, index),
+            Event::Wake(client) => self.retry(world, client, true),
             Event::LockRow(index) => self.lock_row(world, index),
             Event::Commit(index) => self.commit(world, index),
             Event::Lose(index) => {
@@ -382,7 +365,7 @@ impl Table {
             Event::Acquire(client) => self.acquire(world, client),
             Event::Retry(client) => {
                 world.budget.duplicates -= u8::from(world.has_pending_request(client));
-                self.retry(world, client);
+                self.retry(world, client, false);
             }
             Event::Renew(client) => self.send_renewal(world, client),
             Event::Release(client) => {
@@ -418,7 +401,6 @@ impl Model for Table {
             standby: Box::default(),
             clients: vec![Client::default(); self.clients.into()],
             requests: Vec::new(),
-            notices: Vec::new(),
             dead: Vec::new(),
             budget: self.faults,
             granted: Vec::new(),
@@ -478,11 +460,7 @@ impl Model for Table {
             Property::always("abandoned claims are released", |_, world: &World| !world.has_orphan()),
             Property::sometimes(GRANTED_TWICE, |_, world: &World| world.granted.len() > 1),
             Property::sometimes(GRANTED_BY_STATEMENT, |_, world: &World| world.coverage.granted_by_statement),
-            Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
-            Property::sometimes(JOINED_PAST_HANDOFF, |_, world: &World| world.coverage.joined_past_handoff),
-            Property::sometimes(HANDED_OFF_PAST_CHANGE, |_, world: &World| {
-                world.coverage.handed_off_past_change
-            }),
+            Property::sometimes(TURN_TAKEN, |_, world: &World| world.coverage.turn_taken),
             Property::sometimes(RENEWED, |_, world: &World| world.coverage.renewed),
             Property::sometimes(REWOUND, |_, world: &World| world.coverage.rewound),
             Property::sometimes(GRANT_FOUND_BY_RETRY, |_, world: &World| world.coverage.found),

@@ -134,11 +134,7 @@ async fn killed_connections_are_reported_and_replaced(flavor: Flavor) {
         }
     };
     let inject = async {
-        wait_for_result(&server, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE '%GET_LOCK(%lh:%' AND USER = 'locks'", "1")
-            .await;
-        // The listener can take the kill for a notification, so only a pooled connection reliably shows it. The wait
-        // and the listener's probe may each be using one: open enough that one is idle when it is killed.
-        futures_util::future::try_join_all((0..4).map(|_| other.inspect(&held.name))).await.unwrap();
+        other.inspect(&held.name).await.unwrap();
         kill_connections(&server).unwrap();
         let _ = other.inspect(&held.name).await;
         assert_eq!(soon("a suspected loss", other.suspected_loss()).await, SuspectedLoss::Cut);
@@ -230,20 +226,6 @@ async fn concurrent_clients_create_the_tables_once(flavor: Flavor) {
     });
     soon("all claims are granted", futures_util::future::join_all(all)).await;
     assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_layout").unwrap(), "1");
-}
-
-async fn messages_for_dead_listeners_are_deleted(flavor: Flavor) {
-    let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let (store, other) = (open_with_long_timeout(&server), open_with_long_timeout(&server));
-    let (held, waiting) = (claim("job"), claim("job"));
-    granted(&store, &held).await;
-    query(&server, "INSERT INTO leasehold_mail (ear, word, made) VALUES ('dead', 'g00', 0)").unwrap();
-    let cursor = waits(&other, &waiting).await;
-    let gone = wait_for_result(&server, "SELECT COUNT(*) FROM leasehold_mail WHERE ear = 'dead'", "0");
-    tokio::select! {
-        () = gone => {}
-        ended = async { loop { other.changed(&waiting.name, &cursor).await.unwrap(); } } => ended,
-    }
 }
 
 async fn doctor_warns_about_weak_durability(flavor: Flavor) {
@@ -344,7 +326,6 @@ on_both_servers!(
     claim_is_retried_after_a_lost_reply,
     read_only_server_is_skipped,
     concurrent_clients_create_the_tables_once,
-    messages_for_dead_listeners_are_deleted,
     doctor_warns_about_weak_durability,
     rejected_login_comes_with_help,
     long_idle_connection_is_not_reused,

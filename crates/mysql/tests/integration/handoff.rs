@@ -1,44 +1,135 @@
-//! A release grants the lock to the first waiter.
+//! A waiter finds its turn by polling, and its claim gets the full TTL. Older waiters are still notified.
 
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
-use leasehold_core::{Clock, Store as _};
-use leasehold_mysql::MySqlStore;
-use leasehold_testbed::faults::proxy::{Mode, Proxy};
-use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
-use leasehold_testbed::servers::or_skip;
+use leasehold_core::{Claim, Clock, Release, ServerTime, State, Store as _, WaiterTag};
+use leasehold_mysql::{MySql, MySqlStore};
+use leasehold_sql::{Connection as _, Database as _};
+use leasehold_testbed::faults::proxy::Proxy;
+use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query, url};
+use leasehold_testbed::servers::{Server, or_skip};
 
-/// Keeps every entry for ten minutes, however slow the machine is, and counts the waiters' offers.
-const OFFERS: &str = "UPDATE leasehold_claim SET until_at = renewed + 600000000;
-                      SELECT COUNT(tenure) FROM leasehold_claim WHERE token IS NULL";
+/// Keeps every waiter's entry for ten minutes, however slow the machine is.
+const KEEP: &str = "UPDATE leasehold_claim SET until_at = renewed + 600000000 WHERE token IS NULL";
 
-async fn waiter_gets_its_grant_without_a_request(flavor: Flavor) {
-    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-    let proxy = Proxy::start(server.address(), 1).unwrap();
-    let direct = format!("{}?timeout=30s", url(&server));
-    let proxied = direct.replace(&server.address().to_string(), &proxy.address().to_string());
-    let holder = MySqlStore::open(&direct.parse().unwrap()).unwrap();
-    // With a frozen clock the waiter never polls.
-    let waiter = MySqlStore::open_with(&proxied.parse().unwrap(), Clock::frozen()).unwrap();
-    let (held, waiting) = (claim("job"), claim("job"));
-    let old = granted(&holder, &held).await;
-    let cursor = soon("an offer, once the listener works", async {
-        loop {
-            let cursor = waits(&waiter, &waiting).await;
-            if query(&server, OFFERS).unwrap() == "1" {
-                return cursor;
-            }
-            drop(tokio::time::timeout(Duration::from_millis(100), waiter.changed(&held.name, &cursor)).await);
-        }
-    })
-    .await;
-    end(&holder, &held).await;
-    soon("the notification", waiter.changed(&held.name, &cursor)).await.unwrap();
-    proxy.set(Mode::Refuse);
-    let token = granted(&waiter, &waiting).await;
-    assert!(token > old);
-    assert_eq!(query(&server, "SELECT token FROM leasehold_claim").unwrap(), token.to_string());
+fn open(server: &Server) -> MySqlStore {
+    MySqlStore::open(&format!("{}?timeout=30s", url(server)).parse().unwrap()).unwrap()
 }
 
-on_both_servers!(waiter_gets_its_grant_without_a_request);
+async fn release_poll_and_turn_take_one_request_each(flavor: Flavor) {
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
+    // MySQL accepts a login without TLS only once it has cached the password.
+    open(&server).list("", None).await.unwrap();
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let url = format!("mysql://{LOGIN}{}/locks?timeout=30s&ssl-mode=disabled", proxy.address());
+    // With a frozen clock, no connection is tested for having been idle.
+    let clients = [(); 2].map(|()| MySqlStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap());
+    let mut held = Claim { anchored: true, ..claim("job") };
+    let mut last = granted(&clients[0], &held).await;
+    for round in 0..4 {
+        let releaser = &clients[round % 2];
+        let waiter = &clients[(round + 1) % 2];
+        let next = Claim { tokens: 2, ..claim("job") };
+        let cursor = waits(waiter, &next).await;
+        query(&server, KEEP).unwrap();
+        let before = proxy.counts();
+        let requests = || proxy.counts().requests - before.requests;
+        assert_eq!(end(releaser, &held).await, Release::Released);
+        assert_eq!(requests(), 1);
+        soon("the turn", waiter.changed(&next.name, &cursor)).await.unwrap();
+        assert_eq!(requests(), 2);
+        let state = waiter.claim_when_woken(&next).await.unwrap().state;
+        assert_eq!(requests(), 3);
+        assert_eq!(proxy.counts().connections, before.connections);
+
+        let State::Granted(grant) = state else { panic!("{state:?}") };
+        assert!(grant.token > last && grant.tokens == 2 && grant.ttl == next.ttl, "{grant:?}");
+        let stored = "SELECT token, run, until_at - held_since, last_token - token, ear IS NULL
+                      FROM leasehold_claim JOIN leasehold_name USING (name)";
+        let expected = format!("{}\t2\t{}\t1\t1", grant.token, next.ttl.as_micros());
+        assert_eq!(query(&server, stored).unwrap(), expected);
+        assert_eq!(releaser.claim(&held).await.unwrap().state, State::Spent);
+        held = next;
+        last = grant.token.after(1).unwrap();
+    }
+    assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_mail").unwrap(), "0");
+}
+
+async fn turn_is_taken_only_as_the_state_machine_would(flavor: Flavor) {
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
+    let store = open(&server);
+    let queue = async |waiting: &Claim| {
+        let held = claim(waiting.name.as_str());
+        let token = granted(&store, &held).await;
+        let cursor = waits(&store, waiting).await;
+        query(&server, KEEP).unwrap();
+        end(&store, &held).await;
+        soon("the turn", store.changed(&waiting.name, &cursor)).await.unwrap();
+        token
+    };
+    let state = async |claim: &Claim| store.claim_when_woken(claim).await.map(|status| status.state);
+
+    let ahead = claim("ahead");
+    let seen = queue(&ahead).await.after(3_600_000_000);
+    assert!(
+        matches!(state(&Claim { seen, ..ahead }).await, Ok(State::Granted(grant)) if Some(grant.token) > seen)
+    );
+
+    let late = claim("late");
+    queue(&late).await;
+    state(&Claim { not_after: Some(ServerTime::from_micros(1)), ..late }).await.unwrap_err();
+
+    let passed = claim("passed");
+    queue(&passed).await;
+    query(&server, "UPDATE leasehold_claim SET since = since + 600000000 WHERE name = 'passed'").unwrap();
+    granted(&store, &claim("passed")).await;
+    assert!(matches!(state(&passed).await.unwrap(), State::Waiting { .. }), "a newcomer holds the lock");
+}
+
+async fn long_wait_opens_no_connection(flavor: Flavor) {
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let url = format!("mysql://{LOGIN}{}/locks?timeout=30s", proxy.address());
+    let waiter = MySqlStore::open(&url.parse().unwrap()).unwrap();
+    let waiting = claim("job");
+    granted(&open(&server), &claim("job")).await;
+    let cursor = waits(&waiter, &waiting).await;
+    query(&server, KEEP).unwrap();
+    let before = proxy.counts();
+    tokio::time::timeout(Duration::from_secs(1), waiter.changed(&waiting.name, &cursor)).await.unwrap_err();
+    assert_eq!(proxy.counts().connections, before.connections);
+    assert!(proxy.counts().requests - before.requests < 150, "the polls slow down: {:?}", proxy.counts());
+}
+
+/// The listener of a client up to version 0.1.2 waits for a named lock, which an idle connection holds.
+async fn older_waiter_is_notified(flavor: Flavor) {
+    let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
+    let store = open(&server);
+    let held = Claim { anchored: true, ..claim("job") };
+    let waiting = claim("job");
+    granted(&store, &held).await;
+    waits(&open(&server), &waiting).await;
+    query(&server, KEEP).unwrap();
+    let older =
+        "UPDATE leasehold_claim SET ear = 'older', run = 1, renewals = 0, tenure = 7 WHERE token IS NULL";
+    query(&server, older).unwrap();
+    let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
+    let mut idle = database.connect().await.unwrap();
+    let mut listener = database.connect().await.unwrap();
+    let take = "SELECT GET_LOCK('lh:older', 30)";
+    idle.query_row(take.into()).await.unwrap();
+
+    assert_eq!(end(&store, &held).await, Release::Released);
+    assert_eq!(listener.query_row(take.into()).await.unwrap().int().unwrap(), 1);
+    let mail = query(&server, "SELECT word FROM leasehold_mail WHERE ear = 'older'").unwrap();
+    assert_eq!(mail, format!("g{:016x}", WaiterTag::of(waiting.id).0));
+    assert_eq!(query(&server, "SELECT COUNT(token) FROM leasehold_claim").unwrap(), "0");
+}
+
+on_both_servers!(
+    release_poll_and_turn_take_one_request_each,
+    turn_is_taken_only_as_the_state_machine_would,
+    long_wait_opens_no_connection,
+    older_waiter_is_notified,
+);

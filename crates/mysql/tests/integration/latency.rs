@@ -1,4 +1,4 @@
-//! Measures handoff latency with notifications and with polling. Run it manually on an idle machine:
+//! Measures handoff latency with the store's own polling and with fixed intervals. Run it manually on an idle machine:
 //! `-- latency --ignored --nocapture`.
 
 use std::cell::{Cell, RefCell};
@@ -56,7 +56,7 @@ async fn measure(server: &Server, waiters: usize, poll_interval: Option<Duration
     let at = |quantile: f64| gaps[((gaps.len() - 1) as f64 * quantile) as usize];
     println!(
         "{waiters:>4} wait, {:<14} p50 {:>7.1?}  p99 {:>7.1?}  {:>6.1} statements each, {lasted:.1?}",
-        poll_interval.map_or("notified".to_owned(), |poll_interval| format!("poll every {poll_interval:?}")),
+        poll_interval.map_or("by turn".to_owned(), |poll_interval| format!("poll every {poll_interval:?}")),
         at(0.5),
         at(0.99),
         statements / gaps.len() as f64,
@@ -66,17 +66,19 @@ async fn measure(server: &Server, waiters: usize, poll_interval: Option<Duration
 async fn contend(store: &MySqlStore, name: &str, poll_interval: Option<Duration>, measurement: &Measurement) {
     while measurement.gaps.borrow().len() < HANDOFFS {
         let mine = claim(name);
+        let mut is_woken = false;
         loop {
+            let request = if is_woken { store.claim_when_woken(&mine) } else { store.claim(&mine) };
             // Under heavy contention some claim requests fail. Retry them.
-            let Ok(status) = store.claim(&mine).await else { continue };
+            let Ok(status) = request.await else { continue };
             if matches!(status.state, State::Granted(_)) {
                 break;
             }
             match poll_interval {
                 Some(poll_interval) => tokio::time::sleep(poll_interval.mul_f64(0.5 + fastrand::f64())).await,
                 None => {
-                    let _ =
-                        tokio::time::timeout(WAITER_TTL / 3, store.changed(&mine.name, &status.cursor)).await;
+                    let changed = store.changed(&mine.name, &status.cursor);
+                    is_woken = tokio::time::timeout(WAITER_TTL / 3, changed).await.is_ok();
                 }
             }
         }

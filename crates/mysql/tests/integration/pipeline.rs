@@ -62,8 +62,6 @@ async fn shortcuts_decline_what_needs_the_state_machine(flavor: Flavor) {
     // The entry must outlast any pause of this test.
     query(&server, "UPDATE leasehold_claim SET until_at = until_at + 600000000").unwrap();
     assert_eq!(end(&store, &held).await, Release::Released);
-    let notices = query(&server, "SELECT COUNT(*) FROM leasehold_mail").unwrap();
-    assert_eq!(notices, "1", "only a full transaction notifies the waiter");
     granted(&store, &expired).await;
     query(&server, "UPDATE leasehold_claim SET until_at = renewed + 1").unwrap();
     assert_eq!(end(&store, &expired).await, Release::NotHeld);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::direct::{claim, granted, renewed, soon, waits};
+use leasehold_conformance::direct::{claim, granted, renewed, waits};
 use leasehold_core::{Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Store as _};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database as _, Statement};
@@ -81,13 +81,4 @@ async fn open_transaction_does_not_commit(flavor: Flavor) {
     assert_eq!(query(&server, "SELECT COUNT(*) FROM work").unwrap(), "0");
 }
 
-async fn listener_leaves(flavor: Flavor) {
-    let Some((server, url)) = start(flavor) else { return };
-    granted(&MySqlStore::open(&url.parse().unwrap()).unwrap(), &claim("job")).await;
-    let database = MySql::from_url(&url.parse().unwrap()).unwrap();
-    let demote = |_: Option<&str>| drop(query(&server, "SET GLOBAL read_only = on").unwrap());
-    let failure = soon("the listener ends", database.hear("test", &demote)).await.unwrap_err();
-    assert!(failure.message().contains("read-only"), "{failure:?}");
-}
-
-on_both_servers!(no_request_of_an_administrator_writes, open_transaction_does_not_commit, listener_leaves);
+on_both_servers!(no_request_of_an_administrator_writes, open_transaction_does_not_commit);

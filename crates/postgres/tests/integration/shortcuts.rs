@@ -68,7 +68,7 @@ pub(crate) fn token(status: Result<ClaimStatus>) -> Token {
     }
 }
 
-async fn settle(store: &PostgresStore, claims: &[Claim]) {
+pub(crate) async fn settle(store: &PostgresStore, claims: &[Claim]) {
     let leases: Vec<_> = claims.iter().map(|claim| (claim.name.clone(), claim.id)).collect();
     store.release_settled(&leases, &|_, released| assert_eq!(released.unwrap(), Release::Released)).await;
 }
@@ -113,7 +113,7 @@ async fn batch_takes_one_statement_each_way_behind_a_pooler() {
 
 /// Runs `meanwhile` after the statement of `request` has taken its snapshot, and before it locks any row. If the request
 /// uses no such statement, it runs afterwards.
-pub(crate) async fn race<T>(
+async fn race<T>(
     server: &Server,
     request: impl Future<Output = T>,
     meanwhile: impl Future<Output = ()>,
@@ -242,7 +242,7 @@ async fn settled_release_notices_a_waiter_that_came_after_its_snapshot() {
     query(&server, gate).unwrap();
     race(&server, settle(&store, &held), async { drop(waits(&other, &claim("job")).await) }).await;
     let tombstones = query(&server, "SELECT count(*) FROM leasehold_ended").unwrap();
-    assert_eq!(tombstones, "1", "only a full transaction notifies the waiter");
+    assert_eq!(tombstones, "1", "the statement has not seen the waiter, and must decline");
 }
 
 #[tokio::test]

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::direct::{claim, end, granted, renewed, soon};
+use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Result, State, Store as _,
+    Claim, Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Result, State,
+    Store as _,
 };
 use leasehold_testbed::servers::postgres::{LOGIN, query, url};
 use leasehold_testbed::servers::standby::Standby;
 use leasehold_testbed::servers::{Server, until};
 
-use crate::handoff::{fair, listening, queue, start_keeping};
+use crate::handoff::{fair, listening, start_keeping};
 use crate::shortcuts::{fresh, open, start};
 
 /// Changes a setting, and waits until the server uses it.
@@ -91,30 +92,21 @@ async fn cancelled_wait_is_an_unknown_outcome_until_the_standby_is_back() {
 
 #[tokio::test]
 async fn handoff_that_no_standby_has_is_not_reported() {
-    for is_one_statement in [false, true] {
-        let Some((server, store)) = start_keeping("true").await else { return };
-        let first = fair();
-        granted(&store, &first).await;
-        let (releaser, _releaser_proxy) = listening(&server).await;
-        let (waiter, _waiter_proxy) = listening(&server).await;
-        let held = fair();
-        queue(&server, &releaser, &held).await;
-        let waiting = fair();
-        let cursor = queue(&server, &waiter, &waiting).await;
-        end(&store, &first).await;
-        granted(&releaser, &held).await;
-        lose_standby(&server).await;
+    let Some((server, store)) = start_keeping("true").await else { return };
+    let waiter = listening(&server).await;
+    let held = Claim { anchored: true, ..fair() };
+    let waiting = fair();
+    granted(&store, &held).await;
+    let cursor = waits(&waiter, &waiting).await;
+    lose_standby(&server).await;
 
-        // Only the client that has queued knows that the lock is contended.
-        let releaser = if is_one_statement { &releaser } else { &open(&url(&server)) };
-        is_unknown(&server, "the release", releaser.release(&held.name, held.id, ReleaseMode::Open)).await;
-        soon("the notification", waiter.changed(&waiting.name, &cursor)).await.unwrap();
-        is_unknown(&server, "the waiter's claim", waiter.claim(&waiting)).await;
-        is_unknown(&server, "its repeat", waiter.claim(&waiting)).await;
+    is_unknown(&server, "the release", store.release(&held.name, held.id, ReleaseMode::Open)).await;
+    soon("the notification", waiter.changed(&waiting.name, &cursor)).await.unwrap();
+    is_unknown(&server, "the waiter's claim", waiter.claim_when_woken(&waiting)).await;
+    is_unknown(&server, "its repeat", waiter.claim(&waiting)).await;
 
-        set(&server, "synchronous_standby_names", "");
-        assert!(matches!(waiter.claim(&waiting).await.unwrap().state, State::Granted(_)));
-    }
+    set(&server, "synchronous_standby_names", "");
+    assert!(matches!(waiter.claim(&waiting).await.unwrap().state, State::Granted(_)));
 }
 
 #[tokio::test]

@@ -34,10 +34,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// that they must follow, a name that they must not precede, and a limit. Without one, a listing omits them.
     const LIST_SHEDLOCK: Option<&'static str> = None;
 
-    /// A statement that makes the current transaction's commit wait for the synchronous standbys, if there are any and a
-    /// claim holds its lock. Its parameters are the name and the claim's id. Not a stable interface.
+    /// Whether a client [listens](Self::hear) for notifications. If not, its claims name no listener, and its waiters
+    /// poll by their expected turn. Not a stable interface.
     #[doc(hidden)]
-    const CONFIRM_GRANT: Option<&'static str> = None;
+    const HAS_LISTENER: bool = true;
 
     /// Statements for the most common requests. Not a stable interface.
     #[doc(hidden)]

@@ -164,12 +164,12 @@ impl<D: Database> Context<D> {
         let Some(shortcuts) = self.usable_shortcuts() else {
             return self.run_transactions(priority, deadline, batch).await;
         };
-        let (uncontended, others) = batch.into_iter().partition(|job| shortcuts.is_uncontended(&job.request));
-        let uncontended = async {
-            let declined = self.run_statement(shortcuts, uncontended).await;
+        let (simple, others) = batch.into_iter().partition(|job| shortcuts.suits_batch(&job.request));
+        let simple = async {
+            let declined = self.run_statement(shortcuts, simple).await;
             self.run_transactions(priority, deadline, declined).await;
         };
-        tokio::join!(uncontended, self.run_transactions(priority, deadline, others));
+        tokio::join!(simple, self.run_transactions(priority, deadline, others));
     }
 
     /// Runs a batch in one statement. Returns the jobs that it declined.
@@ -177,7 +177,7 @@ impl<D: Database> Context<D> {
         batch.sort_unstable_by(|one, other| one.request.name().cmp(other.request.name()));
         let requests: Vec<&Request> = batch.iter().map(|job| &job.request).collect();
         let mut declined = Vec::new();
-        match self.run_uncontended(shortcuts, &requests).await {
+        match self.run_batched(shortcuts, &requests).await {
             Ok(responses) => {
                 for (job, response) in batch.into_iter().zip(responses) {
                     match response {
@@ -231,7 +231,7 @@ impl<D: Database> Context<D> {
 
     /// Applies a request to its queue, and remembers whether the lock is contended.
     fn apply(&self, request: &Request, queue: &mut Queue, at: Moment, counter: &mut Counter) -> Response {
-        let response = request.apply(queue, at, counter, &self.watcher.listener_id);
+        let response = request.apply(queue, at, counter, self.watcher.address());
         if let Some(shortcuts) = &self.shortcuts {
             shortcuts.contended.set(request.name(), Contention::of(queue, request.id()));
         }

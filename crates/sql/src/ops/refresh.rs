@@ -3,63 +3,51 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Counter, QueueEntry, State, WAITER_TTL};
+use leasehold_core::{Claim, Counter, State, WAITER_TTL};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
-use crate::schema::contact::Offer;
 use crate::schema::rows::{self, Loaded, micros};
 use crate::schema::statement::Statement;
 use crate::state::status::TimedStatus;
 
 impl<D: Database> Context<D> {
-    /// Refreshes a waiter's queue entry and returns its status if it must keep waiting, or if a release has
-    /// granted it the lock. Returns `None` in every other case, which needs a full transaction.
+    /// Refreshes a waiter's queue entry and returns its status if it must keep waiting. Returns `None` in every
+    /// other case, which needs the lock's row.
     pub(crate) async fn refresh_waiter(
         &self,
         claim: &Claim,
         allowance: Duration,
-        offer: Option<Offer>,
     ) -> Result<Option<TimedStatus>> {
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         let mut batch: Vec<_> =
             self.client.queries.begin_relaxed.iter().map(|text| Statement::new(text, Vec::new())).collect();
         // Refresh the entry only if it has neither expired nor been granted.
-        let mut values = vec![micros(WAITER_TTL.max(allowance)), (&*self.watcher.listener_id).into()];
-        values.extend(Offer::columns(offer));
-        values.extend([claim.name.as_str().into(), claim.id.to_bytes().into()]);
+        let values = vec![
+            micros(WAITER_TTL.max(allowance)),
+            self.watcher.address().into(),
+            claim.name.as_str().into(),
+            claim.id.to_bytes().into(),
+        ];
         batch.push(Statement::new(&self.client.queries.refresh, values));
         batch.push(rows::read_statement(&self.client.queries, &claim.name));
         let read_index = batch.len() - 1;
-        // The read may find a grant whose own commit has stopped waiting for the standbys.
-        let confirm =
-            |text| Statement::new(text, vec![claim.name.as_str().into(), claim.id.to_bytes().into()]);
-        batch.extend(self.client.confirm_grant.as_ref().map(confirm));
         let mut results = self.client.commit(&mut conn, batch).await?;
         conn.recycle();
         let loaded = rows::load(results.swap_remove(read_index))?;
-        Ok(status_if_unchanged(&loaded, claim, &self.watcher.listener_id))
+        Ok(status_if_unchanged(&loaded, claim))
     }
 }
 
 /// Returns what a full transaction would respond, or `None` if it would do more than refresh the entry.
-fn status_if_unchanged(loaded: &Loaded, claim: &Claim, listener_id: &str) -> Option<TimedStatus> {
+fn status_if_unchanged(loaded: &Loaded, claim: &Claim) -> Option<TimedStatus> {
     let at = loaded.at;
     let mut queue = loaded.clock_adjusted(at.boot);
     queue.sweep(at.boot, |_| false);
-    let is_repeat = |entry: &QueueEntry| {
-        (entry.share, entry.wanted, entry.reshape) == (claim.share, None, claim.reshape)
-            && claim.proposed.is_none()
-            && entry.life.as_deref() == Some(listener_id)
-    };
-    let entry = queue.members.iter().find(|entry| entry.id == claim.id)?;
-    let holds = entry.held.is_some();
-    if holds && !is_repeat(entry) {
-        return None;
-    }
+    queue.members.iter().find(|entry| entry.id == claim.id && entry.held.is_none())?;
     let state = queue.claim(at, claim, &mut Counter { last: loaded.last }, None).ok()?;
-    (holds || matches!(state, State::Waiting { .. } | State::Closed(_)))
-        .then(|| TimedStatus::new(&queue, claim.id, state, at, loaded.last))
+    matches!(state, State::Waiting { .. } | State::Closed(_))
+        .then(|| TimedStatus::new(&queue, claim.id, state, at))
 }

@@ -19,8 +19,8 @@ impl<D: Database> Context<D> {
         mode: ReleaseMode,
         is_settled: bool,
     ) -> Result<Release> {
-        let was_waiting = self.watcher.waiters.forget(id);
-        let request = Request::Release { name: name.clone(), id, mode, is_settled, was_waiting };
+        self.watcher.waiters.forget(id);
+        let request = Request::Release { name: name.clone(), id, mode, is_settled };
         match self.clone().submit(request).await? {
             Response::Released(released) => Ok(released),
             Response::Claimed(_) => Ok(Release::NotHeld),

@@ -1,12 +1,9 @@
 //! A claim or a release, and what it does to a queue.
 
-use std::time::Duration;
-
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode};
 
 use crate::conn::pool::Priority;
-use crate::schema::contact::{Contact, Offer};
-use crate::state::handoff::grant_to_first;
 use crate::state::status::TimedStatus;
 
 /// An operation on one lock's queue.
@@ -14,9 +11,7 @@ use crate::state::status::TimedStatus;
 pub(crate) enum Request {
     Claim {
         claim: Claim,
-        /// The allowance of a waiter on a slow link, or zero.
-        allowance: Duration,
-        offer: Option<Offer>,
+        kind: ClaimKind,
         /// Whether the id has never been sent.
         is_fresh: bool,
     },
@@ -26,8 +21,6 @@ pub(crate) enum Request {
         mode: ReleaseMode,
         /// Whether the id needs no tombstone.
         is_settled: bool,
-        /// Whether the claim was last seen waiting.
-        was_waiting: bool,
     },
 }
 
@@ -77,25 +70,25 @@ impl Request {
         queue: &mut Queue,
         at: Moment,
         counter: &mut Counter,
-        listener_id: &str,
+        listener_id: Option<&str>,
     ) -> Response {
         match self {
-            Self::Claim { claim, allowance, offer, .. } => {
-                let state = queue.claim_with_allowance(at, claim, *allowance, counter, None);
+            Self::Claim { claim, kind, is_fresh: _ } => {
+                let state = kind.submit(queue, at, claim, counter, None);
                 Response::Claimed(Box::new(state.map(|state| {
-                    set_contact(queue, claim.id, Contact { listener_id, offer: *offer });
-                    TimedStatus::new(queue, claim.id, state, at, counter.last)
+                    set_listener(queue, claim.id, listener_id);
+                    TimedStatus::new(queue, claim.id, state, at)
                 })))
             }
-            Self::Release { name, id, mode, is_settled, .. } => {
+            Self::Release { name: _, id, mode, is_settled } => {
                 let tombstones = is_settled.then(|| queue.tombstones.clone());
                 let released = queue.release(at.boot, *id, mode.clone());
-                if released == Release::Released {
-                    grant_to_first(name, queue, at, counter);
-                    // As in the shortcut, a settled lease that was alone in its queue leaves nothing.
-                    if let Some(tombstones) = tombstones.filter(|_| queue.members.is_empty()) {
-                        queue.tombstones = tombstones;
-                    }
+                // A settled lease that was alone in its queue leaves nothing.
+                if released == Release::Released
+                    && queue.members.is_empty()
+                    && let Some(tombstones) = tombstones
+                {
+                    queue.tombstones = tombstones;
                 }
                 Response::Released(released)
             }
@@ -103,10 +96,9 @@ impl Request {
     }
 }
 
-/// Directs a claim's notifications to the client that last sent it. Only a waiter keeps its offer.
-pub(crate) fn set_contact(queue: &mut Queue, id: ClaimId, contact: Contact<'_>) {
+/// Directs a claim's notifications to the client that last sent it.
+pub(crate) fn set_listener(queue: &mut Queue, id: ClaimId, listener_id: Option<&str>) {
     if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
-        let offer = contact.offer.filter(|_| entry.held.is_none());
-        entry.life = Some(Contact { offer, ..contact }.to_life());
+        entry.life = listener_id.map(Into::into);
     }
 }

@@ -6,10 +6,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use leasehold_core::store_support::claim_status;
+use leasehold_core::store_support::{ClaimKind, claim_status};
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, Notification, Release, ReleaseMode, ServerTime,
-    State, Token, WaiterTag,
+    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockMode, Notification, QueuePolicy, Release, ReleaseMode,
+    ServerTime, State, Token, WaiterTag,
 };
 use tokio::sync::OnceCell;
 
@@ -19,17 +19,16 @@ use crate::conn::pool::{Priority, lock};
 use crate::error::{Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
-use crate::schema::contact::Offer;
 use crate::schema::rows::decode_token;
-use crate::schema::shortcuts::{ShortcutQueries, SingleQueries};
+use crate::schema::shortcuts::{BEHIND_ROW_LOCK, ShortcutQueries, SingleQueries};
 use crate::schema::statement::{Row, Statement};
 use crate::state::contention::{ContendedLocks, Contention};
 use crate::state::status::{MAX_WAITER_POLL, TimedStatus};
 
 /// How long shortcuts are not tried after the server has refused one. Each refusal costs a connection.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Maximum anchored leases remembered.
-const MAX_ANCHORED: usize = 10_000;
+/// Maximum unsettled leases remembered.
+const MAX_UNSETTLED: usize = 10_000;
 
 #[derive(Debug)]
 enum Statements {
@@ -43,8 +42,9 @@ enum Statements {
 pub(crate) struct ShortcutState {
     statements: Statements,
     pub(crate) contended: ContendedLocks,
-    /// The anchored leases that a statement has granted. Their releases are never settled, but worth a statement too.
-    anchored: Mutex<HashSet<ClaimId>>,
+    /// The leases whose releases are never settled, but worth a statement too: anchored ones that a statement has
+    /// granted, and those that were granted after a wait.
+    unsettled: Mutex<HashSet<ClaimId>>,
     paused_until: Mutex<BootTime>,
     /// Set once transactions are known to work.
     has_transactions: OnceCell<()>,
@@ -52,7 +52,7 @@ pub(crate) struct ShortcutState {
 
 impl ShortcutState {
     /// Returns `None` if the database has no shortcuts.
-    pub(crate) fn new<D: Database>(tables: &str, listener_id: &str) -> Option<Self> {
+    pub(crate) fn new<D: Database>(tables: &str, listener_id: Option<&str>) -> Option<Self> {
         let statements = match D::SHORTCUTS {
             Some(sql) => Statements::Batched(ShortcutQueries::new(&sql, &D::DIALECT, tables, listener_id)),
             None => Statements::Single(SingleQueries::new(
@@ -65,45 +65,40 @@ impl ShortcutState {
         Some(Self {
             statements,
             contended: ContendedLocks::default(),
-            anchored: Mutex::default(),
+            unsettled: Mutex::default(),
             paused_until: Mutex::default(),
             has_transactions: OnceCell::new(),
         })
     }
 
-    /// Returns whether a request is one for [`Context::run_uncontended`].
-    pub(crate) fn is_uncontended(&self, request: &Request) -> bool {
-        let suits = match request {
-            Request::Claim { claim, is_fresh, .. } => {
+    /// Returns whether a request is one for [`Context::run_batched`].
+    pub(crate) fn suits_batch(&self, request: &Request) -> bool {
+        let contention = self.contended.get(request.name());
+        match request {
+            Request::Claim { claim, kind, is_fresh } => {
                 // The first attempt of an anchored claim is never fresh. The statement declines any repeat.
-                let is_likely_new = *is_fresh || claim.anchored && claim.reshape == 0;
-                is_likely_new && claim.succeeds.is_none() && claim.proposed.is_none()
+                let is_likely_new =
+                    *is_fresh || claim.anchored && *kind != ClaimKind::Woken && claim.reshape == 0;
+                is_likely_new
+                    && claim.succeeds.is_none()
+                    && claim.proposed.is_none()
+                    && contention == Contention::None
             }
-            Request::Release { id, mode, is_settled, .. } => {
-                *is_settled || *mode == ReleaseMode::Open && lock(&self.anchored).contains(id)
+            Request::Release { name: _, id, mode, is_settled } => {
+                let suits = *is_settled || *mode == ReleaseMode::Open && lock(&self.unsettled).contains(id);
+                suits && contention != Contention::Mixed
             }
-        };
-        suits && self.contended.get(request.name()) == Contention::None
-    }
-
-    fn note_grant(&self, claim: &Claim) {
-        if claim.anchored {
-            let mut anchored = lock(&self.anchored);
-            if anchored.len() >= MAX_ANCHORED {
-                anchored.clear();
-            }
-            anchored.insert(claim.id);
         }
     }
-}
 
-/// What a statement for a contended lock did.
-enum Outcome {
-    Done(Response),
-    /// It needs a full transaction.
-    Declined,
-    /// It did nothing, probably because the queue changed after its snapshot.
-    Outdated,
+    /// Remembers a lease whose release should try the statement.
+    pub(crate) fn note_lease(&self, id: ClaimId) {
+        let mut unsettled = lock(&self.unsettled);
+        if unsettled.len() >= MAX_UNSETTLED {
+            unsettled.clear();
+        }
+        unsettled.insert(id);
+    }
 }
 
 impl<D: Database> Context<D> {
@@ -133,7 +128,7 @@ impl<D: Database> Context<D> {
 
     /// Runs either claims or releases in one round trip. The names must be distinct, and sorted to avoid deadlocks.
     /// Returns the response to each, or `None` if it was declined.
-    pub(crate) async fn run_uncontended(
+    pub(crate) async fn run_batched(
         &self,
         shortcuts: &ShortcutState,
         requests: &[&Request],
@@ -141,7 +136,7 @@ impl<D: Database> Context<D> {
         let Some(first) = requests.first() else { return Ok(Vec::new()) };
         let each = requests.iter();
         for request in requests.iter().filter(|it| it.as_claim().is_none() && !it.is_settled()) {
-            lock(&shortcuts.anchored).remove(&request.id());
+            lock(&shortcuts.unsettled).remove(&request.id());
         }
         let rows = match (&shortcuts.statements, first) {
             (Statements::Batched(queries), Request::Claim { .. }) => {
@@ -153,7 +148,11 @@ impl<D: Database> Context<D> {
                 self.rows_of(shortcuts, self.client.send(Kind::Release, None, vec![statement]).await?, 0)?
             }
             (Statements::Single(queries), _) if requests.len() == 1 => {
-                self.send_single(shortcuts, queries, first).await?
+                let statements = match first.as_claim() {
+                    Some(claim) => queries.grant(claim),
+                    None => queries.release(first.name(), first.id(), !first.is_settled()),
+                };
+                self.send_single(shortcuts, first, statements).await?
             }
             (Statements::Single(_), _) => Vec::new(),
         };
@@ -165,20 +164,23 @@ impl<D: Database> Context<D> {
             let Some(mut row) = done.remove(request.name().as_str()) else { return Ok(None) };
             Ok(Some(match request.as_claim() {
                 Some(claim) => {
-                    shortcuts.note_grant(claim);
+                    if claim.anchored {
+                        shortcuts.note_lease(claim.id);
+                    }
                     granted(claim, decode_token(row.int()?)?)
                 }
-                None => self.released(request.id()),
+                None => self.released(shortcuts, request, row.maybe_id()?.map(ClaimId::from_bytes)),
             }))
         };
         requests.iter().map(respond).collect()
     }
 
+    /// Runs [single statements](SingleQueries) behind the lock's row lock, and returns the rows of the last.
     async fn send_single(
         &self,
         shortcuts: &ShortcutState,
-        queries: &SingleQueries,
         request: &Request,
+        statements: Vec<Statement>,
     ) -> Result<Vec<Row>> {
         let client = &self.client;
         let mut conn = client.pool.checkout(request.priority()).await?;
@@ -186,12 +188,9 @@ impl<D: Database> Context<D> {
             Err(failure) if failure.recovery() == Recovery::Again => return Ok(Vec::new()),
             tested => tested?,
         }
-        let (mut batch, name) = (client.begin(), request.name());
-        batch.extend(client.queries.insert_locks.of_each([name.as_str().into()]));
-        batch.extend(match request.as_claim() {
-            Some(claim) => queries.grant(claim),
-            None => queries.release(name, request.id(), !request.is_settled()),
-        });
+        let mut batch = client.begin();
+        batch.extend(client.queries.insert_locks.of_each([request.name().as_str().into()]));
+        batch.extend(statements);
         let last = batch.last().map(|statement| statement.text.clone());
         let mut batch = client.with_commit(batch, Vec::new());
         if request.as_claim().is_some() {
@@ -203,27 +202,48 @@ impl<D: Database> Context<D> {
         self.rows_of(shortcuts, result, wanted.unwrap_or(batch.len()))
     }
 
-    /// Runs a request for a lock that others want too. Returns `None` if it needs a full transaction.
+    /// Runs a claim for a lock that others want too. Returns `None` if it needs a full transaction.
     pub(crate) async fn run_contended(&self, request: &Request) -> Result<Option<Response>> {
         let Some(shortcuts) = self.usable_shortcuts() else { return Ok(None) };
-        let Statements::Batched(queries) = &shortcuts.statements else { return Ok(None) };
-        let expected = shortcuts.contended.get(request.name());
-        match request {
-            Request::Claim { claim, offer: Some(offer), is_fresh: true, .. } => {
-                let joined = self.join(shortcuts, queries, claim, *offer).await?;
-                if joined.is_some() || expected == Contention::None || !shortcuts.is_uncontended(request) {
+        let Request::Claim { claim, kind, is_fresh } = request else { return Ok(None) };
+        if !is_plain_waiter(claim) {
+            return Ok(None);
+        }
+        // The next waiter would have to be told of a lease that ends before its next poll.
+        if *kind == ClaimKind::Woken && claim.ttl >= MAX_WAITER_POLL {
+            return self.take_turn(shortcuts, request, claim).await;
+        }
+        match &shortcuts.statements {
+            Statements::Batched(queries) if *is_fresh => {
+                let expected = shortcuts.contended.get(&claim.name);
+                let joined = self.join(shortcuts, queries, claim).await?;
+                if joined.is_some() || expected == Contention::None || !shortcuts.suits_batch(request) {
                     return Ok(joined);
                 }
                 // The other claims have gone.
-                Ok(self.run_uncontended(shortcuts, &[request]).await?.pop().flatten())
+                Ok(self.run_batched(shortcuts, &[request]).await?.pop().flatten())
             }
-            Request::Release { name, id, mode: ReleaseMode::Open, was_waiting: false, .. }
-                if expected == Contention::Handoffs =>
-            {
-                self.hand_off(shortcuts, queries, name, *id).await
-            }
-            _ => Ok(None),
+            Statements::Batched(_) | Statements::Single(_) => Ok(None),
         }
+    }
+
+    async fn take_turn(
+        &self,
+        shortcuts: &ShortcutState,
+        request: &Request,
+        claim: &Claim,
+    ) -> Result<Option<Response>> {
+        let mut rows = match &shortcuts.statements {
+            Statements::Batched(queries) => {
+                self.send(shortcuts, Priority::Normal, &queries.take_turn(claim), BEHIND_ROW_LOCK).await?
+            }
+            Statements::Single(queries) => {
+                self.send_single(shortcuts, request, queries.take_turn(claim)).await?
+            }
+        };
+        let Some(mut row) = rows.pop() else { return Ok(None) };
+        let _name = row.text()?;
+        Ok(Some(granted(claim, decode_token(row.int()?)?)))
     }
 
     async fn join(
@@ -231,74 +251,32 @@ impl<D: Database> Context<D> {
         shortcuts: &ShortcutState,
         queries: &ShortcutQueries,
         claim: &Claim,
-        offer: Offer,
     ) -> Result<Option<Response>> {
-        let decode = |row: Option<Row>| {
-            let Some(mut row) = row else { return Ok(Outcome::Declined) };
-            let (now, ahead): (u64, u32) = (row.count()?, row.count()?);
-            if ahead == 0 {
-                shortcuts.contended.set(&claim.name, Contention::None);
-                return Ok(Outcome::Declined);
-            }
-            let (first_end, suits, is_held): (u64, _, _) = (row.count()?, row.int()? != 0, row.int()? != 0);
-            shortcuts
-                .contended
-                .set(&claim.name, if suits { Contention::Handoffs } else { Contention::Mixed });
-            let Some(last_token) = row.maybe_int()?.map(i64::unsigned_abs) else {
-                return Ok(if is_held && now < first_end { Outcome::Outdated } else { Outcome::Declined });
-            };
-            let retry_after = Duration::from_micros(first_end.saturating_sub(now));
-            let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
-            let (status, valid_for) = (status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
-            Ok(Outcome::Done(Response::Claimed(Box::new(Ok(TimedStatus::of(status, valid_for, last_token))))))
-        };
-        let statement = || queries.join(claim, offer);
-        self.send_contended(shortcuts, queries, Priority::Normal, &claim.name, statement, decode).await
-    }
-
-    async fn hand_off(
-        &self,
-        shortcuts: &ShortcutState,
-        queries: &ShortcutQueries,
-        name: &LockName,
-        id: ClaimId,
-    ) -> Result<Option<Response>> {
-        let decode = |row: Option<Row>| {
-            let Some(mut row) = row else { return Ok(Outcome::Outdated) };
-            if row.int()? == 0 {
-                shortcuts.contended.set(name, Contention::None);
-            }
-            Ok(Outcome::Done(self.released(id)))
-        };
-        let statement = || queries.hand_off(name, id);
-        self.send_contended(shortcuts, queries, Priority::Urgent, name, statement, decode).await
-    }
-
-    /// Sends a statement alone, which costs the server much less than a transaction. If another client outdates its
-    /// snapshot, sends it again behind the row lock.
-    async fn send_contended(
-        &self,
-        shortcuts: &ShortcutState,
-        queries: &ShortcutQueries,
-        priority: Priority,
-        name: &LockName,
-        statement: impl Fn() -> Statement,
-        decode: impl Fn(Option<Row>) -> Result<Outcome>,
-    ) -> Result<Option<Response>> {
-        let mut outcome = decode(self.send(shortcuts, priority, &[statement()], 0).await?.pop())?;
-        if matches!(outcome, Outcome::Outdated) && self.usable_shortcuts().is_some() {
-            let batch = queries.under_row_lock(name, statement());
-            outcome = decode(self.send(shortcuts, priority, &batch, 2).await?.pop())?;
+        let mut rows = self.send(shortcuts, Priority::Normal, &queries.join(claim), BEHIND_ROW_LOCK).await?;
+        let Some(mut row) = rows.pop() else { return Ok(None) };
+        let now: u64 = row.count()?;
+        let ahead: u32 = row.count()?;
+        if ahead == 0 {
+            shortcuts.contended.set(&claim.name, Contention::None);
+            return Ok(None);
         }
-        Ok(match outcome {
-            Outcome::Done(response) => Some(response),
-            Outcome::Declined | Outcome::Outdated => None,
-        })
+        let first_end: u64 = row.count()?;
+        let contention = if row.int()? == 0 { Contention::Mixed } else { Contention::Exclusive };
+        shortcuts.contended.set(&claim.name, contention);
+        let has_joined = row.int()? != 0;
+        let retry_after = Duration::from_micros(first_end.saturating_sub(now));
+        let state = State::Waiting { ahead: Some(ahead), retry_after: Some(retry_after) };
+        let timed = TimedStatus::of(status(claim, state, now), retry_after.min(MAX_WAITER_POLL));
+        Ok(has_joined.then(|| Response::Claimed(Box::new(Ok(timed)))))
     }
 
-    /// Ends a wait on a lease that a statement has released. Its listener is this client's.
-    fn released(&self, id: ClaimId) -> Response {
-        self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
+    /// Ends this client's waits after a statement has released a lease: on that lease, and for the `next` entry's turn.
+    fn released(&self, shortcuts: &ShortcutState, request: &Request, next: Option<ClaimId>) -> Response {
+        let contention = if next.is_some() { Contention::Exclusive } else { Contention::None };
+        shortcuts.contended.set(request.name(), contention);
+        for id in [request.id()].into_iter().chain(next) {
+            self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
+        }
         Response::Released(Release::Released)
     }
 
@@ -339,12 +317,20 @@ impl<D: Database> Context<D> {
     }
 }
 
+/// Returns whether a claim is an exclusive one that may wait, and that neither converts nor takes over a lease.
+fn is_plain_waiter(claim: &Claim) -> bool {
+    claim.share == LockMode::EXCLUSIVE
+        && claim.turn != QueuePolicy::Now
+        && claim.reshape == 0
+        && claim.succeeds.is_none()
+        && claim.proposed.is_none()
+}
+
 /// Returns the response to a claim that a statement has granted. Its token is the server's time.
 fn granted(claim: &Claim, token: Token) -> Response {
     let grant = Grant { token, tokens: claim.tokens.max(1), ttl: claim.ttl };
     let status = status(claim, State::Granted(grant), token.get());
-    let last_token = token.get() + u64::from(grant.tokens - 1);
-    Response::Claimed(Box::new(Ok(TimedStatus::of(status, Duration::ZERO, last_token))))
+    Response::Claimed(Box::new(Ok(TimedStatus::of(status, Duration::ZERO))))
 }
 
 fn status(claim: &Claim, state: State, now: u64) -> ClaimStatus {

@@ -5,21 +5,17 @@
 //! round trip writes the changes, sends notifications and commits. If the client stalls in between, the
 //! server disconnects it after a second (three on a slow link) and rolls back.
 
-use std::sync::Arc;
-
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
-use leasehold_core::{ClaimId, Counter, LockName, Moment, Queue, QueueEntry, WaiterTag};
+use leasehold_core::{ClaimId, Counter, LockName, Moment, Queue, WaiterTag};
 
 use crate::conn::database::Database;
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::conn::run_commit;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
-use crate::schema::contact::Contact;
 use crate::schema::rows::{self, Loaded};
 use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::Statement;
-use crate::state::handoff::Handoff;
 use crate::state::writes::Writes;
 use crate::watch::filter::is_informative;
 use crate::watch::notice::Notice;
@@ -55,18 +51,6 @@ pub(crate) struct QueueUpdate<'a> {
     pub(crate) queue: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
-}
-
-/// A notification to send.
-struct Message {
-    listener_id: Arc<str>,
-    notice: Notice,
-}
-
-impl Message {
-    fn to(entry: &QueueEntry, notice: Notice) -> Option<Self> {
-        Some(Self { listener_id: Contact::of(entry)?.listener_id.into(), notice })
-    }
 }
 
 impl<D: Database> Context<D> {
@@ -119,7 +103,10 @@ impl<D: Database> Context<D> {
         mut conn: PooledConnection<'_, D>,
         updates: Vec<QueueUpdate<'_>>,
     ) -> Result<()> {
-        let (mut writes, mut statements, mut messages) = (Writes::default(), Vec::new(), Vec::new());
+        let mut writes = Writes::default();
+        let mut statements = Vec::new();
+        let mut local = Vec::new();
+        let mut others = Vec::new();
         let grants = updates.iter().any(|update| update.last != update.before.last);
         for QueueUpdate { name, before, mut queue, last } in updates {
             // Do not filter with ShedLock: its holder is not in the stored queue, so that does not show what
@@ -128,20 +115,22 @@ impl<D: Database> Context<D> {
                 self.client.shedlock.is_some()
                     || is_informative(&before.queue, &queue, before.at.boot, *affected)
             });
-            let told = affected.map(|(entry, kind)| (entry, Notice::Tell(WaiterTag::of(entry.id), kind)));
-            let granted = queue.members.iter().filter_map(|it| Some((it, Notice::Grant(Handoff::of(it)?))));
-            let notices = granted.chain(told).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
-            messages.extend(notices.filter_map(|(entry, notice)| Message::to(entry, notice)));
+            for (entry, kind) in affected.filter(|_| !leasehold_core::fault!("sql_says_nothing")) {
+                let notice = Notice { tag: WaiterTag::of(entry.id), kind };
+                // An entry that names no listener polls, but may be this client's own.
+                match entry.life.as_ref().filter(|id| Some(id.as_ref()) != self.watcher.address()) {
+                    Some(listener_id) => others.push((listener_id.clone(), notice)),
+                    None => local.push(notice),
+                }
+            }
             if let (Some(table), Some(row)) = (&self.client.shedlock, &before.shedlock_row) {
                 statements.extend(table.sync_row(name, row, &mut queue, before.at));
             }
             rows::check_length(&queue)?;
             writes.diff(name, &before, &queue, last);
         }
-        let (local, others): (Vec<_>, Vec<_>) =
-            messages.into_iter().partition(|message| *message.listener_id == *self.watcher.listener_id);
         statements.extend(writes.statements(&self.client.queries));
-        for Message { listener_id, notice } in &others {
+        for (listener_id, notice) in &others {
             statements.push(Statement::new(
                 &self.client.queries.notify,
                 vec![(&**listener_id).into(), notice.encode().as_str().into()],
@@ -149,13 +138,13 @@ impl<D: Database> Context<D> {
         }
         let mut batch = self
             .client
-            .with_commit(statements, others.into_iter().map(|message| message.listener_id).collect());
+            .with_commit(statements, others.into_iter().map(|(listener_id, _)| listener_id).collect());
         if grants {
             batch = self.client.pool.database.with_short_lock_waits(batch);
         }
         run_commit(&mut conn, &batch).await?;
-        for message in local {
-            self.watcher.deliver(message.notice);
+        for notice in local {
+            self.watcher.deliver(notice);
         }
         conn.recycle();
         Ok(())

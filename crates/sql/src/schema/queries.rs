@@ -117,8 +117,9 @@ impl Queries {
             )),
             lock_lease: expand("SELECT place FROM {t}claim WHERE name = ? AND id = ? LIMIT 1 FOR UPDATE"),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
+            // The nulls withdraw any offer that an older client made under this id to accept a direct grant.
             refresh: expand(
-                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = ?, renewals = ?, tenure = ?
+                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = NULL, renewals = NULL, tenure = NULL
                  WHERE name = ? AND id = ? AND token IS NULL AND until_at > {now}",
             ),
             now: expand("SELECT {now}"),

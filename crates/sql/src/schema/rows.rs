@@ -10,7 +10,6 @@ use leasehold_core::{
 };
 
 use crate::error::{Failure, Result};
-use crate::schema::contact::{Contact, Offer};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::{Row, Statement, Value};
@@ -186,7 +185,7 @@ fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
 
 pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
-    let listener_id = row.maybe_text()?;
+    let life = row.maybe_text()?.map(Into::into);
     let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
     let owner = Owner { host, user, pid, program, tag };
     let (take, whole) = (row.count()?, row.count()?);
@@ -201,24 +200,18 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let (ttl, delay, at_least) = (decode_duration(row)?, decode_duration(row)?, decode_duration(row)?);
     let note = decode_note(&row.text()?)?;
     let (since, until, renewed) = (decode_time(row)?, decode_time(row)?, decode_time(row)?);
-    let (held, offer) = match row.maybe_int()? {
-        None => {
-            let (_first, run, _since) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
-            (None, Offer::from_columns([run, row.maybe_int()?, row.maybe_int()?]))
-        }
-        Some(token) => {
-            let held = Held {
-                token: decode_token(token)?,
-                first: decode_token(row.int()?)?,
-                run: row.count()?,
-                since: decode_time(row)?,
-                renewals: row.count()?,
-                tenure: row.count()?,
-            };
-            (Some(held), None)
-        }
+    let held = match row.maybe_int()? {
+        // Versions 0.1.1 and 0.1.2 store a waiter's offer to accept a direct grant in the columns that follow.
+        None => None,
+        Some(token) => Some(Held {
+            token: decode_token(token)?,
+            first: decode_token(row.int()?)?,
+            run: row.count()?,
+            since: decode_time(row)?,
+            renewals: row.count()?,
+            tenure: row.count()?,
+        }),
     };
-    let life = listener_id.and_then(|id| Some(Contact::new(&id, offer)?.to_life()));
     let (share, wanted) = (share(take)?, wants.map(share).transpose()?);
     let aftermath = LockDelay { delay, at_least };
     Ok(QueueEntry {
@@ -292,13 +285,12 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
         renewed,
         held,
         anchored: _,
-        life: _,
+        life,
     } = entry;
-    let contact = Contact::of(entry);
     let Owner { host, user, pid, program, tag } = owner;
     let LockDelay { delay, at_least } = aftermath;
     let mut values = vec![
-        contact.map(|contact| contact.listener_id).into(),
+        life.as_deref().into(),
         host.into(),
         user.into(),
         (*pid).into(),
@@ -318,10 +310,7 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
         micros_floor(*renewed),
     ];
     match held {
-        None => {
-            let [run, renewals, tenure] = Offer::columns(contact.and_then(|contact| contact.offer));
-            values.extend([Value::Int(None), Value::Int(None), run, Value::Int(None), renewals, tenure]);
-        }
+        None => values.extend(std::iter::repeat_n(Value::Int(None), 6)),
         Some(Held { token, first, run, since, renewals, tenure }) => values.extend([
             token.as_i64().into(),
             first.as_i64().into(),

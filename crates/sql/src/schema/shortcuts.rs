@@ -4,12 +4,14 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
-use leasehold_core::{Claim, ClaimId, LockMode, LockName, SHORT_GRANT, TOMBSTONE_TTL, Token, WAITER_TTL};
+use leasehold_core::{Claim, ClaimId, LONG_WAIT, LockMode, LockName, TOMBSTONE_TTL, Token, WAITER_TTL};
 
-use crate::schema::contact::Offer;
 use crate::schema::dialect::Dialect;
 use crate::schema::rows::{encode_policy, micros, number};
 use crate::schema::statement::{Statement, Value};
+
+/// The index of the statement in a transaction that [locks the row first](ShortcutQueries::behind_row_lock).
+pub(crate) const BEHIND_ROW_LOCK: usize = 2;
 
 /// The SQL of the shortcuts, in PostgreSQL's syntax. Each does what the queue state machine would, or nothing. Each
 /// checks under the lock's row lock that its snapshot is still good enough. `$1` is the listener id.
@@ -18,12 +20,12 @@ use crate::schema::statement::{Statement, Value};
 pub struct Shortcuts {
     /// Grants claims on empty queues.
     pub grant: &'static str,
-    /// Releases leases that nobody waits for, with a tombstone for each that asks for one.
+    /// Releases leases, with a tombstone for each that asks for one, and notifies the waiters whose turn has come.
     pub release: &'static str,
-    /// Queues a claim behind a holder.
+    /// Queues an exclusive claim.
     pub join: &'static str,
-    /// Releases a lease and grants the lock to the first waiter.
-    pub hand_off: &'static str,
+    /// Grants the lock to its first waiter, for the full TTL.
+    pub take_turn: &'static str,
     /// Begins a transaction.
     pub begin: &'static str,
     /// Waits for the row of the lock `$1`, so that the queue cannot change under the next statement.
@@ -43,13 +45,19 @@ pub struct SingleShortcuts {
     pub note_grant: &'static str,
     /// Selects the lease's name and token. Parameters: the name and the id.
     pub granted: &'static str,
-    /// Updates the lock's row if the lease is alone in its queue. Parameters: the name, the id, the listener id and the name.
+    /// Updates the lock's row if it is a waiter's turn. Parameters: the number of tokens, the name, the highest token
+    /// seen, the claim's deadline, the id and the name.
+    pub note_turn: &'static str,
+    /// Grants that waiter the lock. Parameters: the name, the TTL, the number of tokens, the listener id, the name and
+    /// the id.
+    pub take_turn: &'static str,
+    /// Updates the lock's row if a release need notify nobody. Parameters: the name, the id and the name.
     pub note_release: &'static str,
     /// Parameters: the name and the id.
     pub delete_lease: &'static str,
     /// Parameters: the name and the id.
     pub insert_tombstone: &'static str,
-    /// Selects the name. Parameter: the name.
+    /// Selects the name, and the id of the queue's first entry. Parameters: the name, twice.
     pub released: &'static str,
 }
 
@@ -57,15 +65,22 @@ pub struct SingleShortcuts {
 #[derive(Debug)]
 pub(crate) struct SingleQueries {
     grant: [Arc<str>; 3],
+    take_turn: [Arc<str>; 3],
     release: [Arc<str>; 4],
     listener_id: Value,
 }
 
 impl SingleQueries {
-    pub(crate) fn new(sql: &SingleShortcuts, dialect: &Dialect, tables: &str, listener_id: &str) -> Self {
+    pub(crate) fn new(
+        sql: &SingleShortcuts,
+        dialect: &Dialect,
+        tables: &str,
+        listener_id: Option<&str>,
+    ) -> Self {
         let expand = |text| expand(text, dialect, tables);
         Self {
             grant: [sql.insert_lease, sql.note_grant, sql.granted].map(expand),
+            take_turn: [sql.note_turn, sql.take_turn, sql.granted].map(expand),
             release: [sql.note_release, sql.delete_lease, sql.insert_tombstone, sql.released].map(expand),
             listener_id: listener_id.into(),
         }
@@ -83,14 +98,30 @@ impl SingleQueries {
         ]
     }
 
+    pub(crate) fn take_turn(&self, claim: &Claim) -> Vec<Statement> {
+        let [note, take, granted] = &self.take_turn;
+        let [name, id, ttl, tokens, seen, not_after] = turn_values(claim);
+        vec![
+            Statement::new(
+                note,
+                vec![tokens.clone(), name.clone(), seen, not_after, id.clone(), name.clone()],
+            ),
+            Statement::new(
+                take,
+                vec![name.clone(), ttl, tokens, self.listener_id.clone(), name.clone(), id.clone()],
+            ),
+            Statement::new(granted, vec![name, id]),
+        ]
+    }
+
     pub(crate) fn release(&self, name: &LockName, id: ClaimId, needs_tombstone: bool) -> Vec<Statement> {
         let ([note, delete, tombstone, released], lease) = (&self.release, lease_values(name, id));
         let mut all = vec![
-            Statement::new(note, [&lease[..], &[self.listener_id.clone(), name.as_str().into()]].concat()),
+            Statement::new(note, [&lease[..], &[name.as_str().into()]].concat()),
             Statement::new(delete, lease.to_vec()),
         ];
         all.extend(needs_tombstone.then(|| Statement::new(tombstone, lease.to_vec())));
-        all.push(Statement::new(released, vec![name.as_str().into()]));
+        all.push(Statement::new(released, vec![name.as_str().into(); 2]));
         all
     }
 }
@@ -100,7 +131,7 @@ fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
         ("{later}", dialect.later.to_owned()),
         ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
         ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
-        ("{short_grant}", SHORT_GRANT.as_micros().to_string()),
+        ("{long_wait}", LONG_WAIT.as_micros().to_string()),
         ("{tombstone_ttl}", TOMBSTONE_TTL.as_micros().to_string()),
     ];
     let text = words.iter().fold(text.to_owned(), |text, (word, value)| text.replace(word, value));
@@ -113,7 +144,7 @@ pub(crate) struct ShortcutQueries {
     grant: Arc<str>,
     release: Arc<str>,
     join: Arc<str>,
-    hand_off: Arc<str>,
+    take_turn: Arc<str>,
     begin: Arc<str>,
     lock: Arc<str>,
     commit: Arc<str>,
@@ -121,13 +152,13 @@ pub(crate) struct ShortcutQueries {
 }
 
 impl ShortcutQueries {
-    pub(crate) fn new(sql: &Shortcuts, dialect: &Dialect, tables: &str, listener_id: &str) -> Self {
+    pub(crate) fn new(sql: &Shortcuts, dialect: &Dialect, tables: &str, listener_id: Option<&str>) -> Self {
         let expand = |text: &str| expand(&text.replace("{durable}", sql.durable), dialect, tables);
         Self {
             grant: expand(sql.grant),
             release: expand(sql.release),
             join: expand(sql.join),
-            hand_off: expand(sql.hand_off),
+            take_turn: expand(sql.take_turn),
             begin: expand(sql.begin),
             lock: expand(sql.lock),
             commit: "COMMIT".into(),
@@ -151,12 +182,14 @@ impl ShortcutQueries {
         self.statement(&self.release, arrays(leases.map(values)))
     }
 
-    pub(crate) fn join(&self, claim: &Claim, offer: Offer) -> Statement {
-        self.statement(&self.join, claim_values(claim).into_iter().chain([offer.key.into(), max_entries()]))
+    pub(crate) fn join(&self, claim: &Claim) -> [Statement; 4] {
+        let values = claim_values(claim).into_iter().chain([max_entries()]);
+        self.behind_row_lock(&claim.name, self.statement(&self.join, values))
     }
 
-    pub(crate) fn hand_off(&self, name: &LockName, id: ClaimId) -> Statement {
-        self.statement(&self.hand_off, lease_values(name, id).into_iter().chain([max_entries()]))
+    pub(crate) fn take_turn(&self, claim: &Claim) -> [Statement; 4] {
+        let values = turn_values(claim).into_iter().chain([max_entries()]);
+        self.behind_row_lock(&claim.name, self.statement(&self.take_turn, values))
     }
 
     fn statement(&self, text: &Arc<str>, values: impl IntoIterator<Item = Value>) -> Statement {
@@ -164,7 +197,7 @@ impl ShortcutQueries {
     }
 
     /// Returns a transaction that runs `statement` with a snapshot that is newer than the row lock.
-    pub(crate) fn under_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
+    fn behind_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
         [
             Statement::new(&self.begin, Vec::new()),
             Statement::new(&self.lock, vec![name.as_str().into()]),
@@ -182,6 +215,12 @@ fn max_entries() -> Value {
 
 fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {
     [name.as_str().into(), id.to_bytes().into()]
+}
+
+/// Returns the name, the id, the TTL, the number of tokens, the highest token seen and the deadline.
+fn turn_values(claim: &Claim) -> [Value; 6] {
+    let [name, id, .., ttl, _delay, _at_least, _note, tokens, seen, not_after] = claim_values(claim);
+    [name, id, ttl, tokens, seen, not_after]
 }
 
 /// Returns the parameters `$2` to `$19`.

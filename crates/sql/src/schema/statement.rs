@@ -178,4 +178,12 @@ impl Row {
             _ => Err(Failure::invalid_data("a claim has no id")),
         }
     }
+
+    /// Reads the next column as a nullable claim id.
+    pub(crate) fn maybe_id(&mut self) -> Result<Option<[u8; 16]>> {
+        if self.0.as_slice().first() == Some(&Cell::Null) {
+            return self.next().map(|_| None);
+        }
+        self.id().map(Some)
+    }
 }

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use leasehold_core::{ClaimId, LockMode, LockName, Queue, QueueEntry};
+use leasehold_core::{ClaimId, LockMode, LockName, Queue};
 
 use crate::conn::pool::lock;
-use crate::schema::contact::Contact;
 
 /// Maximum locks remembered.
 const MAX_REMEMBERED: usize = 10_000;
@@ -16,21 +15,17 @@ const MAX_REMEMBERED: usize = 10_000;
 pub(crate) enum Contention {
     /// Nothing.
     None,
-    /// Exclusive claims, and every waiter accepts a direct handoff.
-    Handoffs,
+    /// Exclusive claims.
+    Exclusive,
     /// Any other claims, or a cooldown.
     Mixed,
 }
 
 impl Contention {
     pub(crate) fn of(queue: &Queue, own: ClaimId) -> Self {
-        let suits = |entry: &QueueEntry| {
-            entry.share == LockMode::EXCLUSIVE
-                && (entry.held.is_some() || Contact::of(entry).is_some_and(|contact| contact.offer.is_some()))
-        };
         match queue.shut {
             None if queue.members.iter().all(|entry| entry.id == own) => Self::None,
-            None if queue.members.iter().all(suits) => Self::Handoffs,
+            None if queue.members.iter().all(|entry| entry.share == LockMode::EXCLUSIVE) => Self::Exclusive,
             _ => Self::Mixed,
         }
     }

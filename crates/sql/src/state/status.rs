@@ -19,21 +19,19 @@ pub(crate) const MAX_WAITER_POLL: Duration = SHORT_GRANT;
 pub(crate) struct TimedStatus {
     pub(crate) status: ClaimStatus,
     pub(crate) valid_for: Duration,
-    /// The last token issued for the lock.
-    pub(crate) last_token: u64,
     /// When the server's time in `status` arrived.
     pub(crate) seen: BootTime,
 }
 
 impl TimedStatus {
-    pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment, last_token: u64) -> Self {
+    pub(crate) fn new(queue: &Queue, id: ClaimId, state: State, at: Moment) -> Self {
         let valid_for = valid_for(queue, queue.watch(id, &state), at).unwrap_or_default();
-        Self::of(queue_claim_status(queue, id, state, at), valid_for, last_token)
+        Self::of(queue_claim_status(queue, id, state, at), valid_for)
     }
 
     /// Wraps a status that has just arrived.
-    pub(crate) fn of(status: ClaimStatus, valid_for: Duration, last_token: u64) -> Self {
-        Self { status, valid_for, last_token, seen: Clock::system().now() }
+    pub(crate) fn of(status: ClaimStatus, valid_for: Duration) -> Self {
+        Self { status, valid_for, seen: Clock::system().now() }
     }
 }
 

@@ -1,43 +1,32 @@
 //! The payloads of notifications.
 
-use leasehold_core::{Notification, ServerTime, Token, WaiterTag};
-
-use crate::state::handoff::Handoff;
+use leasehold_core::{Notification, WaiterTag};
 
 /// A notification for one claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Notice {
-    Tell(WaiterTag, Notification),
-    Grant(Handoff),
+pub(crate) struct Notice {
+    pub(crate) tag: WaiterTag,
+    pub(crate) kind: Notification,
 }
 
 impl Notice {
-    /// Encodes the payload, in at most 64 bytes. PostgreSQL's `hand_off.sql` writes grants in the same form.
+    /// Encodes the payload. PostgreSQL's `release.sql` writes the same form.
     pub(crate) fn encode(self) -> String {
-        match self {
-            Self::Tell(tag, Notification::Go) => format!("g{:016x}", tag.0),
-            Self::Tell(tag, Notification::Look) => format!("l{:016x}", tag.0),
-            Self::Grant(Handoff { key, token, tokens, until }) => {
-                format!("h{key:x}.{:x}.{tokens:x}.{:x}", token.get(), until.as_micros())
-            }
-        }
+        let letter = match self.kind {
+            Notification::Go => 'g',
+            Notification::Look => 'l',
+        };
+        format!("{letter}{:016x}", self.tag.0)
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (kind, numbers) = text.split_at_checked(1)?;
-        let mut numbers = numbers.split('.');
-        let mut number = || u64::from_str_radix(numbers.next()?, 16).ok();
-        Some(match kind {
-            "g" => Self::Tell(WaiterTag(number()?), Notification::Go),
-            "l" => Self::Tell(WaiterTag(number()?), Notification::Look),
-            "h" => Self::Grant(Handoff {
-                key: number()?.try_into().ok()?,
-                token: Token::new(number()?)?,
-                tokens: number()?.try_into().ok()?,
-                until: ServerTime::from_micros(number()?),
-            }),
+        let (letter, tag) = text.split_at_checked(1)?;
+        let kind = match letter {
+            "g" => Notification::Go,
+            "l" => Notification::Look,
             _ => return None,
-        })
+        };
+        Some(Self { tag: WaiterTag(u64::from_str_radix(tag, 16).ok()?), kind })
     }
 }
 
@@ -48,14 +37,14 @@ mod tests {
 
     #[test]
     fn payload_round_trips_and_garbage_is_rejected() {
-        let (token, until) = (Token::new((1 << 53) - 1).unwrap(), ServerTime::from_micros(1 << 54));
-        let grant = Notice::Grant(Handoff { key: i64::MAX, token, tokens: u32::MAX, until });
-        let [go, look] = [Notification::Go, Notification::Look].map(|kind| Notice::Tell(WaiterTag(7), kind));
-        for notice in [go, look, grant] {
-            assert_eq!(Notice::parse(&notice.encode()), Some(notice));
-            assert!(notice.encode().len() <= 64, "MySQL's column is no longer");
+        for (kind, text) in
+            [(Notification::Go, "g0000000000000007"), (Notification::Look, "l0000000000000007")]
+        {
+            let notice = Notice { tag: WaiterTag(7), kind };
+            assert_eq!(notice.encode(), text);
+            assert_eq!(Notice::parse(text), Some(notice));
         }
-        for bad in ["", "g", "x0000000000000000", "gxyz", "\u{e9}12", "h1.2.3", "h1.0.1.1", PROBE] {
+        for bad in ["", "g", "x0000000000000000", "gxyz", "\u{e9}12", "h1.2.3.4", PROBE] {
             assert_eq!(Notice::parse(bad), None, "{bad}");
         }
     }

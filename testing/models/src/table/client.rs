@@ -3,7 +3,7 @@
 use leasehold_core::{BootTime, ServerTime, TOMBSTONE_TTL, Token, valid_until};
 
 use super::server::{Operation, Reading, Request, Response, Stage};
-use super::{Mutant, Queued, Table, World};
+use super::{Mutant, Table, World};
 use crate::claims::Id;
 use crate::clock::at_millis;
 
@@ -55,8 +55,6 @@ pub struct Client {
     pub server: Option<(Reading, u32)>,
     /// Whether the current claim was sent only once, and needs no tombstone once it is granted.
     pub is_settled: bool,
-    /// The last request that showed the current claim waiting.
-    pub queued: Option<Queued>,
 }
 
 impl Client {
@@ -74,13 +72,13 @@ impl Client {
     }
 
     /// Builds a claim request with its execution deadline.
-    fn claim(&self, time: u32) -> Operation {
+    fn claim(&self, time: u32, is_woken: bool) -> Operation {
         let Some((server, received)) = self.server else {
-            return Operation::Claim { not_after: None, steps: u8::MAX, seen: self.seen };
+            return Operation::Claim { not_after: None, steps: u8::MAX, seen: self.seen, is_woken };
         };
         let now = server.now + u64::from(time.saturating_sub(received));
         let not_after = Some(ServerTime::from_micros(now * 1000).after(TOMBSTONE_TTL / 2));
-        Operation::Claim { not_after, steps: server.steps, seen: self.seen }
+        Operation::Claim { not_after, steps: server.steps, seen: self.seen, is_woken }
     }
 }
 
@@ -122,13 +120,13 @@ impl Table {
         me.claims += 1;
         let id = (client, me.claims);
         me.phase = Phase::Claiming { id, answered: false };
-        (me.is_settled, me.queued) = (self.uses_shortcuts(client), None);
-        let (claim, stage) = (me.claim(time), if me.is_settled { Stage::Fresh } else { Stage::Sent });
+        me.is_settled = self.uses_shortcuts(client);
+        let (claim, stage) = (me.claim(time, false), if me.is_settled { Stage::Fresh } else { Stage::Sent });
         world.send_as(id, claim, stage);
     }
 
     /// Retries a request that was not answered or not yet granted.
-    pub(super) fn retry(&self, world: &mut World, client: u8) {
+    pub(super) fn retry(&self, world: &mut World, client: u8, is_woken: bool) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         match &mut me.phase {
@@ -137,7 +135,7 @@ impl Table {
                 *answered = false;
                 let id = *id;
                 me.is_settled &= self.is(Mutant::SettledAfterRetry);
-                let claim = me.claim(time);
+                let claim = me.claim(time, is_woken);
                 world.send(id, claim);
             }
             Phase::Releasing { id, with_cooldown } => {
@@ -164,7 +162,8 @@ impl Table {
         let me = &mut world.clients[usize::from(client)];
         if let Some(id) = me.id() {
             let is_settled = me.is_settled && !with_cooldown && matches!(me.phase, Phase::Holding { .. });
-            (me.phase, me.is_settled, me.queued) = (Phase::Releasing { id, with_cooldown }, false, None);
+            me.phase = Phase::Releasing { id, with_cooldown };
+            me.is_settled = false;
             world.send(id, Operation::Release { with_cooldown, is_settled });
         }
     }
@@ -217,9 +216,9 @@ impl Table {
                     self.send_release(world, id.0, false);
                 }
             }
-            (Phase::Claiming { answered, .. }, Response::Waiting { last }) => {
-                (*answered, me.is_settled) = (true, false);
-                me.queued = self.uses_shortcuts(id.0).then_some(Queued { sent, at: read.now, last });
+            (Phase::Claiming { answered, .. }, Response::Waiting) => {
+                *answered = true;
+                me.is_settled = false;
             }
             (Phase::Claiming { answered, .. }, Response::Late) => *answered = true,
             (Phase::Claiming { .. }, Response::Spent)

@@ -59,23 +59,15 @@ pub enum Mutant {
     CounterUnread,
     /// A claim that was sent twice is released without a tombstone.
     SettledAfterRetry,
-    /// A grant in a notification is counted from its arrival.
-    HandoffCountsFromNotice,
-    /// A grant in a notification is assumed to be newer than the last refresh.
-    HandoffUncapped,
-    /// A notification is accepted although its token was issued before the waiter's last response.
-    OldHandoffAccepted,
-    /// A release grants the lock although a waiter's entry shows that the clock has stepped back.
-    HandoffNotRewound,
-    /// A join does not check that only handoffs came after its snapshot.
-    JoinUnchecked,
-    /// A handoff does not check that no token was issued after its snapshot.
-    HandoffUnchecked,
+    /// A woken waiter's statement overlooks a holder that has passed the waiter.
+    TurnIgnoresHolder,
+    /// That statement grants the lock although an entry shows that the clock has stepped back.
+    TurnNotRewound,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 27] = [
         Self::ClientsClock,
         Self::ClockBeforeWait,
         Self::RowsBeforeWait,
@@ -101,12 +93,8 @@ impl Mutant {
         Self::TombstoneUnread,
         Self::CounterUnread,
         Self::SettledAfterRetry,
-        Self::HandoffCountsFromNotice,
-        Self::HandoffUncapped,
-        Self::OldHandoffAccepted,
-        Self::HandoffNotRewound,
-        Self::JoinUnchecked,
-        Self::HandoffUnchecked,
+        Self::TurnIgnoresHolder,
+        Self::TurnNotRewound,
     ];
 }
 
@@ -131,7 +119,7 @@ pub struct Table {
     pub faults: FaultBudget,
     /// Whether a holder may release before its lease expires.
     pub may_release: bool,
-    /// Whether clients use single statements and accept grants from releases. The third is always an older client,
+    /// Whether clients use single statements and ask for the full TTL when woken. The third is always an older client,
     /// which does neither.
     pub has_shortcuts: bool,
     /// Events applied to the initial state.
@@ -225,7 +213,9 @@ impl Table {
             let setup = [second_waits(), more.concat()].concat();
             Self { clients: 3, horizon: 3000, setup, ..fresh.clone() }
         };
-        let (second, release) = (Event::AdvanceTime(1000), [Event::Release(0), Event::LockRow(0)]);
+        let second: &[Event] = &[Event::AdvanceTime(1000)];
+        let done = |event: Event| [&[event][..], &DONE].concat();
+        let woken: &[Event] = &[Event::Wake(1), Event::LockRow(0)];
         match mutant {
             Mutant::VersionUnchecked | Mutant::CounterUnread => fresh,
             Mutant::TombstoneKeepsVersion => {
@@ -238,32 +228,17 @@ impl Table {
             Mutant::SettledAfterRetry => {
                 Self { clients: 1, faults: FaultBudget { duplicates: 1, ..NO_FAULTS }, ..fresh }
             }
-            Mutant::HandoffCountsFromNotice => waiting(&[&release, &DONE[1..]]),
-            Mutant::HandoffUncapped => waiting(&[&release, &[second, Event::Retry(1)]]),
-            Mutant::OldHandoffAccepted => {
-                // The grant and its tombstone expire unnoticed, and another client takes the lock.
-                let later = vec![second; 15];
-                let world = waiting(&[&release, &DONE[1..], &later, &[Event::Acquire(2)], &DONE]);
-                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
+            Mutant::TurnIgnoresHolder => {
+                // A newcomer passes only a waiter that has just come.
+                waiting(&[&done(Event::Release(0)), &done(Event::Acquire(2)), second, woken])
             }
-            Mutant::HandoffNotRewound => {
-                let refresh = [Event::Step(-1000), Event::Retry(1), Event::Peek(0), Event::Respond(0)];
-                let third = [&[Event::Acquire(2)][..], &DONE, &[second, Event::Retry(2)], &DONE].concat();
-                let world = waiting(&[&third, &refresh, &release, &DONE[1..]]);
-                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
-            }
-            Mutant::JoinUnchecked => {
-                let setup = second_waits()[..4].to_vec();
-                Self { faults: FaultBudget { cancels: 1, ..NO_FAULTS }, setup, ..fresh }
-            }
-            Mutant::HandoffUnchecked => {
-                // The lease expires while its release waits for the row lock. After a backward step, only
-                // the counter shows the new grant.
-                let refresh = [&[second, Event::Retry(1)][..], &DONE].concat();
-                let stall =
-                    [Event::Release(0), Event::TakeSnapshot(0), Event::AdvanceTime(1000), Event::Retry(1)];
-                let world = waiting(&[&refresh, &refresh, &stall, &[Event::LockRow(1), Event::Commit(1)]]);
-                Self { faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
+            Mutant::TurnNotRewound => {
+                // Only the third client's refresh shows the step.
+                let joins =
+                    [done(Event::Retry(1)), done(Event::Acquire(2)), done(Event::Release(0))].concat();
+                let refresh = done(Event::Retry(2));
+                let world = waiting(&[second, &joins, second, &refresh, &[Event::Step(-1000)], woken]);
+                Self { horizon: 4000, faults: FaultBudget { steps: 1, ..NO_FAULTS }, ..world }
             }
             Mutant::ClientsClock | Mutant::CountsFromReply => from_start,
             Mutant::RowsBeforeWait | Mutant::NoRowNoWait => from_start,

@@ -2,15 +2,15 @@
 //!
 //! Requests run the production state machine: [`Queue`] and [`Counter`].
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     BootTime, Claim, ClaimId, Counter, Moment, Note, Queue, Rejection, ReleaseMode, Renewal, ServerTime,
     State, Tenure, Token,
 };
 
-use super::truth::{Truth, holder, is_queued, is_waiting};
+use super::truth::{Truth, holder, is_queued};
 use super::{Mutant, Table, World};
 use crate::claims::{self, Id, claim_id};
 
@@ -32,8 +32,6 @@ pub struct Rows {
     pub counter: Counter,
     /// When the lock's own row was written.
     pub written: BootTime,
-    /// The waiters that accept a grant from a release, each with the highest token that it has seen.
-    pub offers: BTreeMap<Id, Option<Token>>,
     /// The ground truth, for the checker only.
     pub truth: Truth,
 }
@@ -49,6 +47,8 @@ pub enum Operation {
         steps: u8,
         /// The highest token that the client has seen.
         seen: Option<Token>,
+        /// Whether it follows a wake-up, and so gets the full TTL.
+        is_woken: bool,
     },
     /// Renews a lease.
     Renew {
@@ -77,10 +77,7 @@ pub enum Response {
         already_held: bool,
     },
     /// The claim is waiting.
-    Waiting {
-        /// The last token that has been issued, if the client needs it.
-        last: u64,
-    },
+    Waiting,
     /// The id is spent.
     Spent,
     /// The claim arrived after its execution deadline.
@@ -122,15 +119,6 @@ pub enum Stage {
         /// Whether the lock's version has changed since.
         is_outdated: bool,
     },
-    /// A join or a handoff has read its snapshot, and waits for the row lock.
-    Snapshot {
-        /// The clock reading.
-        read: Reading,
-        /// The snapshot.
-        rows: Box<Rows>,
-        /// Whether anything but a handoff has changed the queue since.
-        is_outdated: bool,
-    },
     /// In flight, or waiting for the row lock.
     Sent,
     /// Waiting for the row lock, having read the clock and rows too early.
@@ -161,7 +149,7 @@ impl Request {
 
     /// Returns whether it is in a transaction or statement, which is far shorter than the life of an unused row.
     fn has_started(&self) -> bool {
-        matches!(self.stage, Stage::Locked(..) | Stage::Running { .. } | Stage::Snapshot { .. })
+        matches!(self.stage, Stage::Locked(..) | Stage::Running { .. })
     }
 
     fn is_answered(&self) -> bool {
@@ -184,14 +172,13 @@ impl World {
     /// Aborts transactions that have been idle for too long.
     pub(super) fn abort_idle_transactions(&mut self) {
         let time = self.time;
-        let is_idle = |stage: &Stage| matches!(stage, Stage::Locked(read, _) | Stage::Running { read, .. } | Stage::Snapshot { read, .. } if time > read.time + IDLE_TIMEOUT);
+        let is_idle = |stage: &Stage| matches!(stage, Stage::Locked(read, _) | Stage::Running { read, .. } if time > read.time + IDLE_TIMEOUT);
         self.requests.retain(|request| !is_idle(&request.stage));
     }
 
     /// Crashes the server, which rolls back uncommitted requests.
     pub(super) fn crash(&mut self) {
         self.requests.retain(Request::is_answered);
-        self.notices.clear();
     }
 
     /// Records that a claim has entered the queue, which it must not do after its release.
@@ -282,23 +269,18 @@ impl Table {
         let mut rows = rows.as_deref().unwrap_or(&world.rows).clone();
         let at = moment(read.now);
         let before = rows.clone();
-        // A release in one statement rewinds nothing, so it must decline if any row is from the future.
-        let overlooks_step = self.is(Mutant::HandoffNotRewound)
-            && matches!(operation, Operation::Release { .. })
-            && rows.written <= at.boot;
-        let steps_back = !overlooks_step && self.rewind(&mut rows, at.boot);
+        let steps_back = self.rewind(&mut rows, at.boot);
         world.coverage.rewound |= before.queue.members != rows.queue.members;
         rows.queue.sweep(at.boot, |_| false);
         world.outlasted |= rows.truth.is_outlasted(&rows.queue, read);
         let (held, was_queued) = (holder(&rows.queue), is_queued(&rows.queue, id));
         let response = match operation {
-            Operation::Claim { not_after, steps: _, seen } => {
-                let response = self.claim(&mut rows, at, id, not_after, seen);
+            Operation::Claim { not_after, steps: _, seen, is_woken } => {
+                let kind = if is_woken { ClaimKind::Woken } else { ClaimKind::Ordinary };
+                let claim = Claim { seen, not_after, ..claims::claim(id, self.ttl) };
+                let response = self.claim(&mut rows, at, claim, kind);
                 if let Response::Granted { token, already_held: false, .. } = response {
                     world.grant(token, read.now);
-                }
-                if self.uses_shortcuts(id.0) {
-                    rows.offers.insert(id, seen);
                 }
                 response
             }
@@ -306,11 +288,8 @@ impl Table {
             Operation::Release { with_cooldown, is_settled } => {
                 let tombstones = rows.queue.tombstones.clone();
                 self.release(&mut rows, at, id, with_cooldown);
-                if held == Some(claim_id(id)) {
-                    if is_settled && rows.queue.members.is_empty() {
-                        rows.queue.tombstones = tombstones;
-                    }
-                    self.hand_off(world, &mut rows, at);
+                if is_settled && held == Some(claim_id(id)) {
+                    rows.queue.tombstones = tombstones;
                 }
                 // Only a client with shortcuts can have a statement that is about to miss this tombstone.
                 let raises = self.uses_shortcuts(id.0) && !self.is(Mutant::TombstoneKeepsVersion);
@@ -327,7 +306,6 @@ impl Table {
         if rows.queue.version != 0 || steps_back {
             world.raise_version();
         }
-        rows.offers.retain(|id, _| is_waiting(&rows.queue, *id));
         // A renewal changes only its claim's row, which has its own timestamp.
         let writes_name = steps_back
             || (rows.queue.version, &rows.queue.shut, rows.counter)
@@ -358,17 +336,9 @@ impl Table {
         rows.written > now && !self.is(Mutant::RewoundAgain)
     }
 
-    fn claim(
-        &self,
-        rows: &mut Rows,
-        at: Moment,
-        id: Id,
-        not_after: Option<ServerTime>,
-        seen: Option<Token>,
-    ) -> Response {
+    fn claim(&self, rows: &mut Rows, at: Moment, mut claim: Claim, kind: ClaimKind) -> Response {
         let Rows { queue, counter, .. } = rows;
-        let already_held = holder(queue) == Some(claim_id(id));
-        let mut claim = Claim { seen, not_after, ..claims::claim(id, self.ttl) };
+        let already_held = holder(queue) == Some(claim.id);
         let mut at = at;
         if self.is(Mutant::NoTombstones) {
             queue.tombstones = leasehold_core::Tombstones::default();
@@ -379,13 +349,13 @@ impl Table {
         if self.is(Mutant::TokenIsTime) {
             (*counter, claim.seen) = (Counter::default(), None);
         }
-        match queue.claim(at, &claim, counter, None) {
+        match kind.submit(queue, at, &claim, counter, None) {
             Ok(State::Granted(grant)) => {
                 Response::Granted { token: grant.token, ttl: grant.ttl, already_held }
             }
             Ok(State::Spent) => Response::Spent,
             Err(Rejection::Late) => Response::Late,
-            _ => Response::Waiting { last: if self.has_shortcuts { counter.last } else { 0 } },
+            _ => Response::Waiting,
         }
     }
 
@@ -395,7 +365,7 @@ impl Table {
             Renewal::Kept { ttl, .. } => Response::Renewed(ttl),
             Renewal::Lost if self.is(Mutant::RenewalCreates) => {
                 rows.queue.tombstones = leasehold_core::Tombstones::default();
-                self.claim(rows, at, id, None, None);
+                self.claim(rows, at, claims::claim(id, self.ttl), ClaimKind::Ordinary);
                 Response::Renewed(self.ttl)
             }
             Renewal::Lost => Response::Lost,

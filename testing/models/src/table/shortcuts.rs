@@ -1,46 +1,17 @@
-//! The paths that save round trips: a first attempt in one statement, and a grant made by a release.
+//! The statements that save round trips: a first attempt, a waiter's refresh, and the claim of a woken waiter.
+//!
+//! The statements that join and release are not modelled separately. They write what a transaction would, or nothing.
 
-use std::time::Duration;
-
-use leasehold_core::{Claim, Counter, Moment, Queue, SHORT_GRANT, State, Token};
+use leasehold_core::{Claim, Counter, Queue, State, Token};
 
 use super::server::{Operation, Request, Response, Rows, Stage, moment};
-use super::truth::is_waiting;
-use super::{Mutant, Phase, Table, World};
-use crate::claims::{self, Id, claim_id};
-
-/// A notification that carries a grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Notice {
-    id: Id,
-    token: Token,
-    /// When the grant expires, in milliseconds by the server's clock.
-    until: u64,
-}
-
-/// A request whose response showed a claim waiting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Queued {
-    pub(super) sent: u32,
-    /// The server's time in the response.
-    pub(super) at: u64,
-    /// The last token that had been issued.
-    pub(super) last: u64,
-}
+use super::truth::{holder, is_waiting};
+use super::{Mutant, Table, World};
+use crate::claims::{self, claim_id};
 
 impl World {
     /// Raises the lock's version. Only a running statement can tell, so it is marked instead.
     pub(super) fn raise_version(&mut self) {
-        self.outdate_grants();
-        for request in &mut self.requests {
-            if let Stage::Snapshot { is_outdated, .. } = &mut request.stage {
-                *is_outdated = true;
-            }
-        }
-    }
-
-    /// Raises the version as a handoff does, which a join ignores.
-    pub(super) fn outdate_grants(&mut self) {
         for request in &mut self.requests {
             if let Stage::Running { is_outdated, .. } = &mut request.stage {
                 *is_outdated = true;
@@ -50,8 +21,7 @@ impl World {
 
     /// Answers a waiter's refresh from the committed rows, without the row lock.
     pub(super) fn peek(&mut self, index: usize) {
-        let response = Response::Waiting { last: self.rows.counter.last };
-        self.requests[index].stage = Stage::Answered(self.read(), response);
+        self.requests[index].stage = Stage::Answered(self.read(), Response::Waiting);
     }
 
     pub(super) fn may_peek(&self, request: &Request) -> bool {
@@ -104,40 +74,44 @@ impl Table {
         world.requests[index].stage = Stage::Answered(read, response);
     }
 
-    /// Grants the lock to the first waiter after a release, if that waiter has made an offer.
-    pub(super) fn hand_off(&self, world: &mut World, rows: &mut Rows, at: Moment) {
-        let first = rows.queue.ready().next().map(|entry| entry.id);
-        let Some((&id, &seen)) = rows.offers.iter().find(|(id, _)| Some(claim_id(**id)) == first) else {
-            return;
+    /// Returns whether the statement of a woken waiter applies. If not, the request needs a full transaction.
+    pub(super) fn may_take_turn(&self, world: &World, request: &Request) -> bool {
+        let Operation::Claim { not_after, steps: _, seen, is_woken: true } = request.operation else {
+            return false;
         };
-        let claim = Claim { seen, ..claims::claim(id, self.ttl) };
-        if let Ok(State::Granted(grant)) = rows.queue.claim(at, &claim, &mut rows.counter, None) {
-            let now = at.wall.as_micros() / 1000;
-            world.grant(grant.token, now);
-            let until = at.wall.after(grant.ttl).as_micros() / 1000;
-            world.notices.push(Notice { id, token: grant.token, until });
-        }
+        let Stage::Locked(read, None) = request.stage else { return false };
+        let at = moment(read.now);
+        let Rows { queue, counter, written, .. } = &world.rows;
+        let Some(first) = queue.members.first() else { return false };
+        let is_first = first.id == claim_id(request.id) && first.held.is_none() && at.boot < first.until;
+        let is_free = holder(queue).is_none() || self.is(Mutant::TurnIgnoresHolder);
+        let is_current =
+            queue.members.iter().all(|entry| entry.renewed <= at.boot) || self.is(Mutant::TurnNotRewound);
+        is_first
+            && is_free
+            && is_current
+            && *written <= at.boot
+            && queue.shut.is_none()
+            && counter.last.max(seen.map_or(0, Token::get)) < at.wall.as_micros()
+            && not_after.is_none_or(|last| at.wall <= last)
     }
 
-    /// Delivers a grant. The waiter accepts it if it can bound its expiry, and otherwise repeats its claim.
-    pub(super) fn notify(&self, world: &mut World, index: usize) {
-        let Notice { id, token, until } = world.notices.remove(index);
-        let (time, me) = (world.time, &mut world.clients[usize::from(id.0)]);
-        let is_claiming = matches!(me.phase, Phase::Claiming { id: own, .. } if own == id);
-        let Some(Queued { sent, at, last }) = me.queued.filter(|_| is_claiming) else { return };
-        if token.get() <= last && !self.is(Mutant::OldHandoffAccepted) {
-            return;
-        }
-        let lasts = match self.mutant {
-            Some(Mutant::HandoffUncapped) => SHORT_GRANT,
-            _ => Duration::from_millis(until.saturating_sub(at)).min(SHORT_GRANT),
-        };
-        let from = if self.is(Mutant::HandoffCountsFromNotice) { time } else { sent };
-        let holding = Phase::Holding { id, token, until: self.until(from, time, lasts), renewal_sent: time };
-        let accepted = super::Client { phase: holding, seen: me.seen.max(Some(token)), queued: None, ..*me };
-        if accepted.holds(time) {
-            *me = accepted;
-            world.coverage.handed_off = true;
-        }
+    /// Runs that statement. It changes no other entry: it neither sweeps nor rewinds.
+    pub(super) fn take_turn(&self, world: &mut World, index: usize) {
+        let id = world.requests[index].id;
+        let Stage::Locked(read, _) = world.requests[index].stage else { return };
+        let at = moment(read.now);
+        let rows = &mut world.rows;
+        let mut own = Queue { members: rows.queue.members[..1].to_vec(), ..Queue::default() };
+        let state = own.claim_when_woken(at, &claims::claim(id, self.ttl), &mut rows.counter, None);
+        let Ok(State::Granted(grant)) = state else { return };
+        rows.queue.members[0] = own.members.remove(0);
+        rows.written = at.boot;
+        rows.truth.record_write(&rows.queue, read, at.boot);
+        world.raise_version();
+        world.grant(grant.token, read.now);
+        world.coverage.turn_taken = true;
+        let response = Response::Granted { token: grant.token, ttl: grant.ttl, already_held: false };
+        world.requests[index].stage = Stage::Answered(read, response);
     }
 }

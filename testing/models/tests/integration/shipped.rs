@@ -45,13 +45,8 @@ fn joins_and_handoffs_that_race_are_sound() {
 
 /// The situations that expose these mutants are too rare for the large configuration.
 #[test]
-fn a_release_grants_soundly_where_its_mutants_fail() {
-    use Mutant::{
-        HandoffCountsFromNotice, HandoffNotRewound, HandoffUncapped, HandoffUnchecked, OldHandoffAccepted,
-    };
-    for mutant in
-        [HandoffCountsFromNotice, HandoffUncapped, OldHandoffAccepted, HandoffNotRewound, HandoffUnchecked]
-    {
+fn a_turn_is_taken_soundly_where_its_mutants_fail() {
+    for mutant in [Mutant::TurnIgnoresHolder, Mutant::TurnNotRewound] {
         let correct = Table { mutant: None, ..Table::for_mutant(mutant) };
         assert!(budget().with_max_steps(20_000).walk(
             "table",
