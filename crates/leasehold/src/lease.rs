@@ -404,10 +404,27 @@ impl Lease {
         }
     }
 
-    fn stop_renewing(&self) {
+    /// Like [`keep`](Self::keep), for a detached lease whose claim nobody sends again. Returns whether it is a direct
+    /// claim that the engine has never seen, and so is still fresh.
+    pub(crate) fn keep_fresh(mut self) -> bool {
+        if self.client.shared.inbox.remove(&self.shared).is_none() {
+            self.keep();
+            return false;
+        }
+        self.released = true;
+        self.note_kept();
+        self.shared.end(LostReason::Released);
+        true
+    }
+
+    fn note_kept(&self) {
         if self.owner_id() == self.client.shared.owner.id() {
             self.client.has_kept_lease.store(true, Ordering::Relaxed);
         }
+    }
+
+    fn stop_renewing(&self) {
+        self.note_kept();
         // A closed client has already stopped renewing.
         drop(self.client.send(Command::Keep { lease: self.shared.clone() }));
     }

@@ -153,7 +153,11 @@ pub async fn acquire(client: &Leasehold, request: Request<'_>) -> Result<Detache
 async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Result<Detached> {
     let held_for = id.and_then(|id| id.held_for);
     let wait = Some(wait).filter(|wait| !wait.is_zero() && held_for.is_none());
-    let detached = DetachedOptions { owner: owner.clone(), id: id.map(|id| (id.id, id.sharing)) };
+    let detached = DetachedOptions {
+        owner: owner.clone(),
+        id: id.map(|id| (id.id, id.sharing)),
+        may_repeat_claim: true,
+    };
     let options =
         Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
     let mut lease = Acquire::new(lock.client().clone(), options, wait, true).one().await?;

@@ -41,7 +41,11 @@ pub async fn export(lease: Lease, within: Option<Duration>) -> Result<String> {
     let owner = Owner { pid: 0, program: "exported".to_owned(), ..Owner::clone(&client.shared.owner) };
     let options = AcquireOptions {
         ttl: within.unwrap_or(ttl),
-        detached: Some(Box::new(DetachedOptions { owner: Arc::new(owner), id: None })),
+        detached: Some(Box::new(DetachedOptions {
+            owner: Arc::new(owner),
+            id: None,
+            may_repeat_claim: true,
+        })),
         ..pending.ticket().clone().into_takeover()
     };
     let waiting = Acquire::new(client, options.into(), None, false).one().await?;

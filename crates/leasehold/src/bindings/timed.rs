@@ -94,8 +94,8 @@ impl TimedLock {
         let ticket = if timer == Timer::Store { Some(first_ticket(&lease)?) } else { None };
         let state = match ticket.clone().zip(stored_timeout) {
             Some((ticket, timeout)) => {
-                lease.keep();
-                let stored = Stored::new(ticket, longest);
+                let is_fresh = lease.keep_fresh();
+                let stored = Stored::new(ticket, longest, is_fresh);
                 if timeout != ttl {
                     let mut abandoned = Abandoned(Some((client, &stored)));
                     stored.change(client, Change::Set(timeout)).await?;
@@ -128,8 +128,10 @@ impl TimedLock {
             Wait::Within(wait) => (false, Some(wait)),
         };
         // A detached lease is never passed from task to task, so its id and its label are those of one holder.
-        let detached = (self.timer == Timer::Store)
-            .then(|| Box::new(DetachedOptions { owner: client.client.shared.owner.clone(), id: None }));
+        let detached = (self.timer == Timer::Store).then(|| {
+            let owner = client.client.shared.owner.clone();
+            Box::new(DetachedOptions { owner, id: None, may_repeat_claim: false })
+        });
         let options = Arc::new(AcquireOptions { detached, ..lock.options(is_try)? });
         if outer::may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&client.client, &options.name)).await;
@@ -157,7 +159,7 @@ impl TimedLock {
 
     /// Returns a handle to a lease of another process. It makes no request.
     pub fn adopt(&self, client: &Leasehold, ticket: LeaseTicket) -> TimedLease {
-        let stored = Stored::new(ticket.clone(), self.longest_ttl(client));
+        let stored = Stored::new(ticket.clone(), self.longest_ttl(client), false);
         TimedLease::new(client, ticket.token(), Some(ticket), State::Stored(stored))
     }
 
@@ -340,7 +342,7 @@ impl TimedLease {
             State::Released => return Ok(()),
         };
         let is_repeat = self.is_releasing.swap(true, Ordering::SeqCst);
-        match stored.end(&self.client).await {
+        match stored.release(&self.client).await {
             Err(Error::Lost(_)) if is_repeat => Ok(()),
             released => released,
         }
@@ -354,7 +356,7 @@ impl TimedLease {
             State::Renewed { lease, _holder, .. } => lease.release_with_cooldown(left, KEY_BOUND_NOTE).await,
             State::Stored(stored) => {
                 stored.stop_renewing();
-                Stored::new(stored.ticket.clone(), Duration::MAX)
+                Stored::new(stored.ticket.clone(), Duration::MAX, false)
                     .change(&self.client, Change::Set(left))
                     .await
             }

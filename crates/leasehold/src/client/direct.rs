@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Claim, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
+use leasehold_core::{Claim, ClaimId, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
@@ -44,7 +44,7 @@ impl Client {
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
-        if !can_block || !is_plain || waiter.is_set() || !options.allows_fresh_claim() {
+        if !can_block || !is_plain || waiter.is_set() || !options.allows_direct_claim() {
             return None;
         }
         let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options).ok()? };
@@ -89,6 +89,11 @@ impl Client {
         }
         // The waiter is being polled, and so needs no wake-up.
         drop(waiter.reply.offer(Offer::new([lease], Path::Direct)));
+    }
+
+    /// Makes one attempt from this thread to release a direct claim that was left to the store.
+    pub(crate) fn release_kept(&self, name: &LockName, id: ClaimId) -> Option<Result<Release>> {
+        self.send_direct(Op::Release, name, |direct, timeout| direct.release(name, id, timeout))
     }
 
     /// Releases a lease from this thread, if it is still in the inbox. The receiver gets the result.

@@ -46,6 +46,8 @@ pub(crate) struct DetachedOptions {
     pub(crate) owner: Arc<Owner>,
     /// The claim's id, if other clients may send it too.
     pub(crate) id: Option<(ClaimId, Sharing)>,
+    /// Whether the program may send the claim again, and not only renew and release it.
+    pub(crate) may_repeat_claim: bool,
 }
 
 /// What an earlier request has left in the store under a shared id.
@@ -124,7 +126,13 @@ impl AcquireOptions {
     /// Returns whether the first attempt may be a [fresh claim](leasehold_core::Store::claim_fresh). An anchored or
     /// detached lease is shared with other processes from the start, so it would have to be persisted at once.
     pub(crate) fn allows_fresh_claim(&self) -> bool {
-        !self.anchored && self.predecessor.is_none() && self.detached.is_none()
+        self.allows_direct_claim() && self.detached.is_none()
+    }
+
+    /// Returns whether a blocking caller may make the first attempt on its own thread.
+    pub(crate) fn allows_direct_claim(&self) -> bool {
+        let may_be_repeated = self.detached.as_ref().is_some_and(|detached| detached.may_repeat_claim);
+        !self.anchored && self.predecessor.is_none() && !may_be_repeated
     }
 
     /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`

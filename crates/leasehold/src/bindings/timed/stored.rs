@@ -1,12 +1,16 @@
 //! A lease whose timeout is its expiry in the store. It is renewed only while more than the longest TTL is left.
 
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
-use leasehold_core::{BootTime, Claim, Clock, Error, Lost, LostReason, Op, ReleaseMode, Renew, Result};
+use leasehold_core::{
+    BootTime, Claim, Clock, Error, Lost, LostReason, Op, Release, ReleaseMode, Renew, Result,
+};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Change;
@@ -14,6 +18,7 @@ use crate::client::Leasehold;
 use crate::engine::Engine;
 use crate::engine::ops::renew;
 use crate::engine::options::{renew_after, retry_after};
+use crate::engine::state::caller::TaskId;
 use crate::lease::ticket::LeaseTicket;
 
 /// The shortest TTL that Redis can keep, where a key expires a millisecond before its lease.
@@ -23,6 +28,8 @@ const MIN_TTL: Duration = Duration::from_millis(2);
 pub(super) struct Stored {
     pub(super) ticket: LeaseTicket,
     longest_ttl: Duration,
+    /// Whether its claim was sent once, on a direct connection, so that its release needs no tombstone.
+    is_fresh: bool,
     expiry: Mutex<Expiry>,
     /// Held during each change, so that concurrent additions all count and a renewal undoes none.
     changing: tokio::sync::Mutex<()>,
@@ -37,13 +44,31 @@ struct Expiry {
 }
 
 impl Stored {
-    pub(super) fn new(ticket: LeaseTicket, longest_ttl: Duration) -> Arc<Self> {
+    pub(super) fn new(ticket: LeaseTicket, longest_ttl: Duration, is_fresh: bool) -> Arc<Self> {
         let expiry = Mutex::new(Expiry { ttl: ticket.claim.ttl, beyond: None });
-        Arc::new(Self { ticket, longest_ttl, expiry, changing: tokio::sync::Mutex::default() })
+        Arc::new(Self { ticket, longest_ttl, is_fresh, expiry, changing: tokio::sync::Mutex::default() })
     }
 
     fn expiry(&self) -> MutexGuard<'_, Expiry> {
         self.expiry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Releases the lease. A blocking caller makes the first attempt for a fresh one on its own thread.
+    pub(super) async fn release(&self, client: &Leasehold) -> Result<()> {
+        let is_blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
+        if !(is_blocking && self.is_fresh) {
+            return self.end(client).await;
+        }
+        self.stop_renewing();
+        match client.client.release_kept(&self.ticket.claim.name, self.ticket.claim.id) {
+            Some(Ok(Release::Released)) => Ok(()),
+            Some(Ok(_)) | None => self.end(client).await,
+            Some(Err(_)) => match self.end(client).await {
+                // The attempt that failed may have released it.
+                Err(Error::Lost(_)) => Ok(()),
+                released => released,
+            },
+        }
     }
 
     /// Releases the lease, even if the future is never polled.

@@ -135,3 +135,33 @@ fn an_observer_sees_direct_requests_and_does_not_turn_them_off() {
     );
     assert!(is_complete, "{events:?}");
 }
+
+#[test]
+fn a_lock_with_a_stored_timeout_does_not_go_through_the_engine() {
+    use leasehold::bindings::lock::Wait;
+    use leasehold::bindings::poll_blocking;
+    use leasehold::bindings::timed::{TimedLock, Timer};
+
+    fn block_on<T>(future: impl Future<Output = T>) -> T {
+        let mut future = std::pin::pin!(future);
+        pollster::block_on(std::future::poll_fn(|context| poll_blocking(future.as_mut(), context)))
+    }
+
+    let store = Arc::new(FaultyStore::with_direct());
+    let client = Leasehold::builder().store(store.clone());
+    let lock = TimedLock { name: "x".into(), timer: Timer::Store, longest_ttl: None };
+    let acquire = || block_on(lock.acquire(&client, Some(Duration::from_secs(30)), Wait::Try, None)).unwrap();
+    for _ in 0..50 {
+        block_on(acquire().unwrap().release()).unwrap();
+    }
+    let methods = store.take_fresh_methods();
+    let count = |method| methods.iter().filter(|other| **other == method).count();
+    assert_eq!(count("direct claim"), 50);
+    // The engine persists and releases any lease that it has taken over in the meantime.
+    assert!(count("direct release") > 0, "{methods:?}");
+
+    let lease = acquire().unwrap();
+    store.inject(Op::Release, Fault::LoseReply, 1);
+    block_on(lease.release()).expect("a release whose response is lost is no loss of the lease");
+    assert!(block_on(is_free(&client, "x")));
+}
