@@ -243,3 +243,23 @@ def test_the_last_worker_of_redis_py_gets_its_share(kind, r):
     turns = take_turns(r, [kind, kind, kind, None], sleep=0.1, hold=0.05)
     each_of_ours = turns.count(kind) / 3
     assert turns.count(None) >= each_of_ours / 2 and each_of_ours >= turns.count(None) / 4
+
+
+def test_a_lock_from_the_callers_own_connection_is_extended_and_found_like_any_other(r):
+    """Such a lock is the only kind without a tombstone."""
+    locks = (CompatLock(r, f"job:{number}", timeout=HOUR) for number in range(100_000))
+
+    def take_directly():
+        lock = next(locks)
+        assert lock.acquire(token="mine")
+        return lock if not r.keys(f"lh:{{{lock.name}}}:x:*") else None
+
+    own, shared = until(take_directly), until(take_directly)
+    assert own.extend(HOUR) and hours_left(r, own.name) == 2
+    own.release()
+    other = CompatLock(r, shared.name)
+    other.local.token = b"mine"
+    other.release()
+    assert not r.exists(own.name, shared.name)
+    with pytest.raises(LockNotOwnedError):
+        shared.release()

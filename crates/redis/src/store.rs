@@ -92,6 +92,8 @@ impl Store for RedisStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
+        // A detached lease whose direct attempt found no connection comes here, and not in a batch.
+        self.0.open_direct_if_wanted();
         self.0.acquire(claim, Submission::Ordinary).await
     }
 

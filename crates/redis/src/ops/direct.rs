@@ -17,7 +17,7 @@ use crate::schema::script::{RELEASE, Script, with_requested_keys};
 
 impl Context {
     /// Starts to open the socket if callers have asked for it often enough. They have no runtime to do so.
-    pub(super) fn open_direct_if_wanted(&self) {
+    pub(crate) fn open_direct_if_wanted(&self) {
         if !self.blocking.should_open() {
             return;
         }
