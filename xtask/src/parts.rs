@@ -5,6 +5,7 @@ mod frameworks;
 mod http;
 mod java;
 mod lints;
+mod node;
 mod platforms;
 mod programs;
 mod python;
@@ -108,6 +109,9 @@ pub(crate) const PARTS: &[Part] = &[
     part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding")
         .concurrent()
         .portable(),
+    part("node", Tier::Default, node::package, "Tests, ESLint and tsc for the Node.js package")
+        .concurrent()
+        .portable(),
     part("scenarios", Tier::Default, scenarios::run, "The front ends behave alike, and jobs on every store")
         .per_store()
         .portable(),
@@ -121,6 +125,7 @@ pub(crate) const PARTS: &[Part] = &[
     part("versions", Tier::Full, runner::versions, "The default tests on the other server versions")
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
+    part("node-24", Tier::Full, node::on_newer_node, "The Node.js tests on Node.js 24"),
     part("frameworks", Tier::Full, frameworks::run, "FastAPI, Celery and Spring Boot share one counter"),
     part(
         "http-full",

@@ -31,6 +31,11 @@ pub(crate) use system::on_path;
 use crate::Result;
 use crate::command::prepend_path;
 
+/// Returns the path of the newest Node.js that the package is tested on.
+pub(crate) fn newer_node(target: &Path) -> Result<PathBuf> {
+    Ok(conda::provide(&target.join("servers"), &["nodejs=24"])?.join("node"))
+}
+
 /// The result of providing programs for tests.
 #[derive(Debug, Default)]
 pub(crate) struct Tools {

@@ -2,20 +2,18 @@
 #![expect(unsafe_code, reason = "the JVM finds native methods by their unmangled names")]
 
 use std::ffi::c_void;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use jni::EnvUnowned;
 use jni::errors::ThrowRuntimeExAndDefault;
 use jni::objects::{JByteArray, JClass};
 use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
-use leasehold::Result;
+use leasehold_native::operation::{self, Operation};
+use leasehold_native::{call, client, election, idempotent, job, lease, log, meter, password, schedule};
 
-use crate::convert::{error_reply, panic_reply};
-use crate::handles::Handle;
-use crate::message::{Reply, Request};
-use crate::{call, client, election, fence, idempotent, job, lease, log, meter, password, schedule, sys};
+use crate::{fence, sys};
 
-type Operation = fn(Handle, Request<'_>) -> Result<Reply>;
+const OWN_HOLDER_HINT: &str =
+    "if this is the same thread, reuse its lease or use reentrant(); otherwise wait longer";
 
 fn invoke<'local>(
     mut env: EnvUnowned<'local>,
@@ -25,10 +23,7 @@ fn invoke<'local>(
 ) -> JByteArray<'local> {
     env.with_env(|env| {
         let request = env.convert_byte_array(request)?;
-        let reply = match catch_unwind(AssertUnwindSafe(|| operation(handle, Request::new(&request)))) {
-            Ok(result) => result.unwrap_or_else(|error| error_reply(&error)),
-            Err(panic) => panic_reply(&*panic),
-        };
+        let reply = operation::run(operation, handle, &request, OWN_HOLDER_HINT);
         env.byte_array_from_slice(reply.bytes())
     })
     .resolve::<ThrowRuntimeExAndDefault>()

@@ -2,9 +2,8 @@
 
 use leasehold::{Code, Result};
 use leasehold_fence::{mysql, postgres, sqlite};
-
-use crate::handles::Handle;
-use crate::message::{Reply, Request};
+use leasehold_native::message::{Reply, Request};
+use leasehold_native::worker::Handle;
 
 /// Replies with a dialect's table, its statement that records a token, any query that reads the token back, and the
 /// code of a stale token.

@@ -20,7 +20,7 @@ use std::time::Duration;
 pub use leasehold_core::Process;
 use leasehold_core::{Check, Health, Result};
 
-pub use self::closing::{close_when_idle, let_expire, let_term_expire, stopped};
+pub use self::closing::{abandon, abandon_term, close_when_idle, let_expire, let_term_expire, stopped};
 pub use self::target::Target;
 use crate::client::Leasehold;
 use crate::client::builder::Builder;

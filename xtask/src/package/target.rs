@@ -90,6 +90,17 @@ impl Target {
         }
     }
 
+    /// The npm package with this target's library. `addon.ts` derives the same name.
+    pub(crate) fn npm_package(self) -> String {
+        let cpu = if self.architecture() == "aarch64" { "arm64" } else { "x64" };
+        match self.system {
+            System::Glibc => format!("leasehold-linux-{cpu}-gnu"),
+            System::Musl => format!("leasehold-linux-{cpu}-musl"),
+            System::Mac => format!("leasehold-darwin-{cpu}"),
+            System::Windows => format!("leasehold-win32-{cpu}"),
+        }
+    }
+
     /// The folder in which the jar's `NativeLibrary` looks.
     pub(super) fn jar_folder(self) -> String {
         let system = match self.system {

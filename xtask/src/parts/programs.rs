@@ -12,7 +12,8 @@ pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 /// Cargo's arguments with which single packages reuse the dependencies of the whole workspace's build.
 pub(super) const WORKSPACE_FEATURES: &str = "--all-features --package leasehold-features";
 /// The packages whose executables and native libraries the tests in other languages use.
-const PROGRAMS: [&str; 4] = ["leasehold-cli", "leasehold-harness", "leasehold-java", "leasehold-python"];
+const PROGRAMS: [&str; 5] =
+    ["leasehold-cli", "leasehold-harness", "leasehold-java", "leasehold-node", "leasehold-python"];
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
     session.run_checked(&session.context.cargo(cargo)?.timeout(TIME_LIMIT)).map(drop)

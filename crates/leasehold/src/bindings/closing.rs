@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use leasehold_core::{Error, Result};
 use tokio::sync::oneshot;
 
@@ -92,6 +93,24 @@ pub fn let_expire<'a>(leases: impl IntoIterator<Item = &'a Lease>) {
 /// Like [`let_expire`], for a leader's lease.
 pub fn let_term_expire(term: &Term) {
     let_expire(term.leases());
+}
+
+/// Lets leases expire whose holder has vanished, as a terminated thread has. Their `owner` is dropped only then, because
+/// dropping it releases them.
+pub fn abandon(leases: Vec<Lease>, owner: impl Send + 'static) {
+    let_expire(&leases);
+    let Some(client) = leases.first().map(|lease| lease.client().clone()) else { return };
+    let expire = async move {
+        join_all(leases.iter().map(Lease::lost)).await;
+        drop(owner);
+    };
+    // An engine that has stopped renews and releases nothing.
+    drop(client.call(move |engine| drop(engine.spawn(expire))));
+}
+
+/// Like [`abandon`], for a leader's term.
+pub fn abandon_term(term: Term) {
+    abandon(term.leases().into_iter().map(Lease::view).collect(), term);
 }
 
 /// Returns a future that ends when the client's thread does: after a close or after its last use, once no lease is left.

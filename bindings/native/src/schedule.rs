@@ -1,4 +1,4 @@
-//! Schedules. Java asks for each run, and ends it like that of any other job.
+//! Schedules. The binding asks for each run, and ends it like that of any other job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,21 +6,23 @@ use std::time::Duration;
 use leasehold::Result;
 use leasehold::bindings::schedule::Schedule;
 
-use crate::handles::{Handle, Table};
+use crate::handles::Table;
 use crate::message::{Reply, Request};
+use crate::worker::{Handle, Worker};
 use crate::{call, client, job};
 
 /// The schedules that have not been stopped, with the names of their jobs.
 static SCHEDULES: Table<Arc<(String, Schedule)>> = Table::new();
 
-pub(crate) fn new(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Creates a job's schedule, and replies with its handle.
+pub fn new(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (description, options) = job::read_scheduled(&mut request)?;
     let schedule = Schedule::new(&description, &client::get(client)?, &options)?;
     Ok(Reply::done().number(SCHEDULES.add(Arc::new((description.name().to_owned(), schedule)))))
 }
 
 /// Takes the lease of the previous run. The result says whether there is another, and then describes it.
-pub(crate) fn next_run(schedule: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn next_run(schedule: Handle, mut request: Request<'_>) -> Result<Reply> {
     job::leave_retry_to_schedule(request.number());
     let named = SCHEDULES.read(schedule, Arc::clone);
     call::start(async move {
@@ -34,7 +36,7 @@ pub(crate) fn next_run(schedule: Handle, mut request: Request<'_>) -> Result<Rep
 }
 
 /// It does nothing a second time.
-pub(crate) fn stop(schedule: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn stop(schedule: Handle, _: Request<'_>) -> Result<Reply> {
     if let Some((_, schedule)) = SCHEDULES.remove(schedule).as_deref() {
         schedule.stop();
     }
@@ -42,11 +44,18 @@ pub(crate) fn stop(schedule: Handle, _: Request<'_>) -> Result<Reply> {
 }
 
 /// Replies with times since the epoch. A schedule that has been stopped has none.
-pub(crate) fn firings_after(schedule: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn firings_after(schedule: Handle, mut request: Request<'_>) -> Result<Reply> {
     let after = request.duration().unwrap_or_default().as_micros().try_into().unwrap_or(u64::MAX);
     let count = request.number().try_into().unwrap_or_default();
     let named = SCHEDULES.read(schedule, Arc::clone);
     let firings = named.as_deref().map(|(_, schedule)| schedule.firings_after(after, count));
     let write = |reply: Reply, micros| reply.duration(Some(Duration::from_micros(micros)));
     Ok(Reply::done().list(firings.unwrap_or_default(), write))
+}
+
+/// Stops a worker's schedules.
+pub(crate) fn end_worker(worker: &Worker) {
+    for (_, named) in SCHEDULES.remove_all(worker) {
+        named.1.stop();
+    }
 }

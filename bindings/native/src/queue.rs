@@ -1,4 +1,4 @@
-//! A queue that the engine fills without waiting, and that a Java thread empties.
+//! A queue that the engine fills without waiting, and that a thread of the binding empties.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -26,7 +26,8 @@ impl<T> Queue<T> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn push(&self, item: T) {
+    /// Adds an item, and returns whether it is the first.
+    pub(crate) fn push(&self, item: T) -> bool {
         let mut state = self.lock();
         let was_empty = state.items.is_empty();
         if state.items.len() < self.limit {
@@ -36,6 +37,7 @@ impl<T> Queue<T> {
         if was_empty {
             self.filled.notify_one();
         }
+        was_empty
     }
 
     /// Waits until there are items, or for an interrupt.

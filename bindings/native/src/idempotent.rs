@@ -1,4 +1,4 @@
-//! Idempotent calls. Java runs the work between `begin` and `end`.
+//! Idempotent calls. The binding runs the work between `begin` and `end`.
 
 use std::ops::ControlFlow;
 
@@ -6,12 +6,12 @@ use leasehold::bindings::idempotent::{Description, Options, Value};
 use leasehold::bindings::lock::Setting;
 use leasehold::{Lost, LostReason, Result};
 
-use crate::handles::Handle;
 use crate::lease::{self, Owner};
 use crate::message::{Reply, Request};
+use crate::worker::Handle;
 use crate::{call, client};
 
-/// Reads what `IdempotentCall.java` writes.
+/// Reads what the binding writes.
 fn read_description(request: &mut Request<'_>) -> Result<Description> {
     let key = request.text();
     let options = Options {
@@ -24,7 +24,7 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
 }
 
 /// The result says whether the caller must do the work, and then has its lease, or the stored result as JSON and as text.
-pub(crate) fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request)?;
     call::start(async move {
@@ -39,7 +39,7 @@ pub(crate) fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
 }
 
 /// Stores the result and releases the lease. A request without an encoding says that the work has thrown.
-pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let Some(Owner::Call(run)) = lease::take(lease).and_then(|held| held.owner) else {
         return Err(Lost::new(LostReason::Released).into());
     };
@@ -58,11 +58,12 @@ pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
 }
 
 /// Always fails, with the error for a stored result that the caller's codec cannot decode.
-pub(crate) fn refuse_replay(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn refuse_replay(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     Err(read_description(&mut request)?.undecodable())
 }
 
-pub(crate) fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that removes a key's result, and says whether there was one.
+pub fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request)?;
     call::start(async move { Ok(Reply::done().flag(description.forget(&client).await?)) })

@@ -1,4 +1,4 @@
-//! Keeps a client's metrics until Java takes them. The library's [`Metrics`] decides their names and labels.
+//! Keeps a client's metrics until the binding takes them. The library's [`Metrics`] decides their names and labels.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,8 +9,9 @@ use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-use crate::handles::{Handle, Table, lock};
+use crate::handles::{Table, lock};
 use crate::message::{Reply, Request};
+use crate::worker::Handle;
 
 /// The most times that a series keeps between two calls of [`take`].
 const MAX_TIMES: usize = 50_000;
@@ -35,7 +36,7 @@ struct Values {
 
 impl Meter {
     pub(crate) fn new() -> Arc<Self> {
-        // The scheme is not known before the client has opened, so Java replaces the label `store`.
+        // The scheme is not known before the client has opened, so the binding replaces the label `store`.
         Arc::new(Self { metrics: Metrics::new(Scheme::Memory), series: Mutex::default() })
     }
 
@@ -98,7 +99,7 @@ pub(crate) fn forget(client: Handle) {
 }
 
 /// Returns what was measured since the last call, or nothing for a client without a meter.
-pub(crate) fn take(client: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn take(client: Handle, _: Request<'_>) -> Result<Reply> {
     let read = |meter: &Arc<Meter>| -> Vec<_> {
         let take = |(key, series): (&Key, &Arc<Series>)| (key.clone(), std::mem::take(&mut *lock(&series.0)));
         lock(&meter.series).iter().map(take).filter(|(_, values)| values.count > 0).collect()

@@ -1,4 +1,4 @@
-//! Writes errors and the engine's records into replies, for `Errors.java` and the Java records to read.
+//! Writes errors and the engine's records into replies, for the bindings to read.
 
 use std::any::Any;
 
@@ -11,20 +11,20 @@ fn failure(class: &str, code: Code, message: &str, hint: &str) -> Reply {
     Reply::new(Status::Failed).text(class).text(&code.to_string()).text(message).text(hint)
 }
 
-fn hint(error: &Error) -> String {
+fn hint(error: &Error, own_holder_hint: &str) -> String {
     match error {
-        // The library's advice is to use a scope, which Java does not have.
+        // The library's advice is to use a scope, which these bindings do not have.
         Error::Busy(busy) | Error::TimedOut { busy, .. }
             if busy.holder.as_ref().is_some_and(|it| it.is_you) =>
         {
-            "if this is the same thread, reuse its lease or use reentrant(); otherwise wait longer".to_owned()
+            own_holder_hint.to_owned()
         }
         _ => error.help().unwrap_or_default(),
     }
 }
 
-pub(crate) fn error_reply(error: &Error) -> Reply {
-    let reply = |class| failure(class, error.code(), &error.to_string(), &hint(error));
+pub(crate) fn error_reply(error: &Error, own_holder_hint: &str) -> Reply {
+    let reply = |class| failure(class, error.code(), &error.to_string(), &hint(error, own_holder_hint));
     match error {
         Error::Busy(details) => busy(reply("busy"), details),
         Error::TimedOut { busy: details, .. } => busy(reply("timed_out"), details),

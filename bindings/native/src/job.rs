@@ -1,4 +1,4 @@
-//! Jobs of every kind. Java runs the work between `begin` and `end`.
+//! Jobs of every kind. The binding runs the work between `begin` and `end`.
 
 use std::ops::ControlFlow;
 use std::time::UNIX_EPOCH;
@@ -9,9 +9,10 @@ use leasehold::bindings::schedule;
 use leasehold::jobs::{Ending, Rules};
 use leasehold::{Lost, LostReason, Result, Skip};
 
-use crate::handles::{Handle, Table};
+use crate::handles::Table;
 use crate::lease::Owner;
 use crate::message::{Reply, Request};
+use crate::worker::{Handle, Worker};
 use crate::{call, client, convert, lease};
 
 /// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
@@ -21,7 +22,7 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
     Ok(read_scheduled(request)?.0)
 }
 
-/// Reads what `JobSpec.java` writes, with the options that only a schedule uses.
+/// Reads what the binding writes, with the options that only a schedule uses.
 pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, schedule::Options)> {
     let rules = match request.text().as_str() {
         "ONCE" => Rules::Once,
@@ -64,7 +65,7 @@ pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, 
 }
 
 /// The result says whether the job should run, and then describes its lease or the skip.
-pub(crate) fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, description) = (client::get(client)?, read_description(&mut request)?);
     call::start(async move {
         let begun = description.begin(&client).await?;
@@ -74,7 +75,7 @@ pub(crate) fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
 
 /// Replies whether an attempt may follow the run that has ended under this lease, and then with a call that stands by for
 /// it. That call's result says whether the run's outcome is replaced, and then goes on as that of [`begin`].
-pub(crate) fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let previous = RETRYABLE.remove(request.number());
     // A closed client makes no further attempt.
     let Some((previous, client)) = previous.zip(client::get(client).ok()) else {
@@ -95,7 +96,7 @@ pub(crate) fn leave_retry_to_schedule(lease: Handle) {
     RETRYABLE.remove(lease);
 }
 
-/// Keeps a run for Java, and writes that it has begun.
+/// Keeps a run for the binding, and writes that it has begun.
 pub(crate) async fn describe_run(reply: Reply, name: &str, run: Run) -> Reply {
     let attempt = run.attempt();
     let period_start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
@@ -117,7 +118,7 @@ async fn describe(reply: Reply, description: &Description, begun: ControlFlow<Sk
 }
 
 /// It does nothing once the run has ended.
-pub(crate) fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let reason = request.text();
     lease::with_run(lease, |run| run.set_failure_reason(&reason));
     Ok(Reply::done())
@@ -125,7 +126,7 @@ pub(crate) fn set_failure_reason(lease: Handle, mut request: Request<'_>) -> Res
 
 /// Finishes the run. It has succeeded if there is no failure and its lease is valid. A caller that is stopped makes no
 /// further attempt, even if the run counts as lost or as too long.
-pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let Some(Owner::Job(run)) = lease::take(lease).and_then(|held| held.owner) else {
         return Err(Lost::new(LostReason::Released).into());
     };
@@ -141,13 +142,19 @@ pub(crate) fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     })
 }
 
-/// Replies with the job's zone, as a list of at most one, if it ignores the JVM's zone to some effect.
-pub(crate) fn zone_instead_of(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Replies with the job's zone, as a list of at most one, if it ignores the runtime's zone to some effect.
+pub fn zone_instead_of(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let zone = read_description(&mut request)?.zone_instead_of(&client::get(client)?, &request.text());
     Ok(Reply::done().list(zone, |reply, zone| reply.text(&zone)))
 }
 
-pub(crate) fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that removes a job's marker, and says whether there was one.
+pub fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let job = read_description(&mut request)?.job(&client::get(client)?);
     call::start(async move { Ok(Reply::done().flag(job.forget().await?)) })
+}
+
+/// Forgets a worker's failed runs.
+pub(crate) fn end_worker(worker: &Worker) {
+    drop(RETRYABLE.remove_all(worker));
 }

@@ -1,10 +1,10 @@
-//! Numbers by which Java refers to Rust objects. None is used twice, so a stale one finds nothing.
+//! Numbers by which the binding refers to Rust objects. None is used twice, so a stale one finds nothing.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub(crate) type Handle = i64;
+use crate::worker::{Handle, Worker};
 
 pub(crate) fn new_handle() -> Handle {
     static NEXT: AtomicI64 = AtomicI64::new(1);
@@ -16,9 +16,9 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The objects of one type.
+/// The objects of one type, each with the worker that owns it.
 #[derive(Debug)]
-pub(crate) struct Table<T>(Mutex<BTreeMap<Handle, T>>);
+pub(crate) struct Table<T>(Mutex<BTreeMap<Handle, (Arc<Worker>, T)>>);
 
 impl<T> Table<T> {
     pub(crate) const fn new() -> Self {
@@ -26,7 +26,7 @@ impl<T> Table<T> {
     }
 
     pub(crate) fn insert(&self, handle: Handle, value: T) {
-        lock(&self.0).insert(handle, value);
+        lock(&self.0).insert(handle, (Worker::current(), value));
     }
 
     pub(crate) fn add(&self, value: T) -> Handle {
@@ -37,10 +37,17 @@ impl<T> Table<T> {
 
     /// Reads an object while the table is locked, so `read` must not wait.
     pub(crate) fn read<R>(&self, handle: Handle, read: impl FnOnce(&T) -> R) -> Option<R> {
-        lock(&self.0).get(&handle).map(read)
+        lock(&self.0).get(&handle).map(|(_, value)| read(value))
     }
 
     pub(crate) fn remove(&self, handle: Handle) -> Option<T> {
-        lock(&self.0).remove(&handle)
+        lock(&self.0).remove(&handle).map(|(_, value)| value)
+    }
+
+    /// Removes the objects of a worker.
+    pub(crate) fn remove_all(&self, worker: &Worker) -> Vec<(Handle, T)> {
+        let mut objects = lock(&self.0);
+        let removed = objects.extract_if(.., |_, (owner, _)| std::ptr::eq(&**owner, worker));
+        removed.map(|(handle, (_, value))| (handle, value)).collect()
     }
 }

@@ -1,6 +1,6 @@
-//! The bytes that Java and Rust exchange: big-endian 64-bit numbers, and UTF-8 text after its length.
+//! The bytes that the binding and Rust exchange: big-endian 64-bit numbers, and UTF-8 text after its length.
 //!
-//! `Request.java` and `Reply.java` are the other side. A malformed request is a bug, so it panics.
+//! Each binding has the other side. A malformed request is a bug, so it panics.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ const NO_DURATION: i64 = -1;
 
 /// The arguments of an operation.
 #[derive(Debug)]
-pub(crate) struct Request<'a>(&'a [u8]);
+pub struct Request<'a>(&'a [u8]);
 
 impl<'a> Request<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
@@ -37,18 +37,22 @@ impl<'a> Request<'a> {
         Some(String::from_utf8_lossy(text).into_owned())
     }
 
-    pub(crate) fn text(&mut self) -> String {
+    /// Reads a text, which is empty if it is not set.
+    pub fn text(&mut self) -> String {
         self.optional_text().unwrap_or_default()
     }
 }
 
 /// The result of an operation. Its first byte is a [`Status`].
 #[derive(Debug)]
-pub(crate) struct Reply(Vec<u8>);
+pub struct Reply(Vec<u8>);
 
+/// What kind of reply follows.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Status {
+pub enum Status {
+    /// The operation's result.
     Done = 0,
+    /// An error.
     Failed = 1,
     /// A call has no result yet.
     Pending = 2,
@@ -61,11 +65,13 @@ impl Reply {
         Self(bytes)
     }
 
-    pub(crate) fn done() -> Self {
+    /// Starts the reply of an operation that has succeeded.
+    pub fn done() -> Self {
         Self::new(Status::Done)
     }
 
-    pub(crate) fn bytes(&self) -> &[u8] {
+    /// Returns what has been written.
+    pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
@@ -82,7 +88,8 @@ impl Reply {
         self.number(duration.map_or(NO_DURATION, |it| it.as_nanos().try_into().unwrap_or(i64::MAX)))
     }
 
-    pub(crate) fn text(self, text: &str) -> Self {
+    /// Appends a text.
+    pub fn text(self, text: &str) -> Self {
         let mut reply = self.length(text.len());
         reply.0.extend(text.as_bytes());
         reply

@@ -5,9 +5,10 @@ use leasehold::bindings::{
 };
 use leasehold::{ConfigError, Leasehold, Result, Secret, Token};
 
-use crate::handles::{Handle, Table};
+use crate::handles::Table;
 use crate::message::{Reply, Request};
 use crate::meter::{self, Meter};
+use crate::worker::{Handle, Worker};
 use crate::{call, convert, password};
 
 static CLIENTS: Table<Leasehold> = Table::new();
@@ -17,12 +18,13 @@ pub(crate) fn get(client: Handle) -> Result<Leasehold> {
     CLIENTS.read(client, Leasehold::clone).ok_or_else(closed)
 }
 
-pub(crate) fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
+/// Replies with the library's version.
+pub fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(env!("CARGO_PKG_VERSION")))
 }
 
 /// The handle is that of a password source, or 0.
-pub(crate) fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (url, namespace, timeout) = (request.optional_text(), request.optional_text(), request.duration());
     let builder = Leasehold::builder().program(request.text());
     let login = Login {
@@ -53,7 +55,7 @@ pub(crate) fn connect(password_source: Handle, mut request: Request<'_>) -> Resu
 }
 
 /// Closes the client once its leases and jobs have ended. It does nothing a second time.
-pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
     meter::forget(client);
     let client = CLIENTS.remove(client);
     call::start(async move {
@@ -64,15 +66,15 @@ pub(crate) fn close(client: Handle, _: Request<'_>) -> Result<Reply> {
     })
 }
 
-/// Gives up a client that Java can no longer use. Its calls and leases keep it open until they end.
-pub(crate) fn forget(client: Handle, _: Request<'_>) -> Result<Reply> {
+/// Gives up a client that the binding can no longer use. Its calls and leases keep it open until they end.
+pub fn forget(client: Handle, _: Request<'_>) -> Result<Reply> {
     meter::forget(client);
     CLIENTS.remove(client);
     Ok(Reply::done())
 }
 
 /// Starts a call that ends with the client's engine.
-pub(crate) fn stopped(client: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn stopped(client: Handle, _: Request<'_>) -> Result<Reply> {
     let stopped = bindings::stopped(&get(client)?);
     call::start(async move {
         stopped.await;
@@ -81,25 +83,28 @@ pub(crate) fn stopped(client: Handle, _: Request<'_>) -> Result<Reply> {
 }
 
 /// Waits briefly for the releases that are under way, in all clients.
-pub(crate) fn flush_before_exit(_: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn flush_before_exit(_: Handle, _: Request<'_>) -> Result<Reply> {
     bindings::flush_before_exit();
     Ok(Reply::done())
 }
 
-pub(crate) fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
+/// Replies with the client's namespace.
+pub fn namespace(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(get(client)?.namespace()))
 }
 
-pub(crate) fn shares_shedlock_table(client: Handle, _: Request<'_>) -> Result<Reply> {
+/// Replies whether the client's URL has `layout=shedlock`.
+pub fn shares_shedlock_table(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(shares_shedlock(&get(client)?)))
 }
 
-pub(crate) fn url_prefix(client: Handle, _: Request<'_>) -> Result<Reply> {
+/// Replies with the option `prefix` of the client's URL, as a list of at most one.
+pub fn url_prefix(client: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().list(bindings::url_prefix(&get(client)?), Reply::text))
 }
 
 /// Replies whether the store has told, and then its answer.
-pub(crate) fn shedlock_table_needs_utc(client: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn shedlock_table_needs_utc(client: Handle, _: Request<'_>) -> Result<Reply> {
     let client = get(client)?;
     call::start(async move {
         let needs_utc = shedlock_needs_utc(&client).await?;
@@ -107,20 +112,30 @@ pub(crate) fn shedlock_table_needs_utc(client: Handle, _: Request<'_>) -> Result
     })
 }
 
-pub(crate) fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that reads the holders, waiters and cooldown of a lock.
+pub fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, name) = (get(client)?, request.text());
     call::start(async move { Ok(convert::snapshot(Reply::done(), &client.inspect(name).await?)) })
 }
 
-pub(crate) fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that lists the locks in use.
+pub fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, prefix) = (get(client)?, request.text());
     call::start(async move {
         Ok(Reply::done().list(list_short_names(&client, &prefix).await?, |reply, name| reply.text(&name)))
     })
 }
 
-pub(crate) fn break_lease(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that ends the lease with this token, and says whether there was one.
+pub fn break_lease(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, name, token) = (get(client)?, request.text(), Token::new(request.number().cast_unsigned()));
     let Some(token) = token else { return Err(ConfigError::new("a token is never 0").into()) };
     call::start(async move { Ok(Reply::done().flag(client.break_lease(name, token).await?.is_some())) })
+}
+
+/// Gives up a worker's clients. Their leases keep them open until they end.
+pub(crate) fn end_worker(worker: &Worker) {
+    for (client, _) in CLIENTS.remove_all(worker) {
+        meter::forget(client);
+    }
 }

@@ -8,8 +8,9 @@ use leasehold::bindings::{self, idempotent, job, leases};
 use leasehold::jobs::Ending;
 use leasehold::{Lease, Lost, LostReason, Result};
 
-use crate::handles::{Handle, Table};
+use crate::handles::Table;
 use crate::message::{Reply, Request};
+use crate::worker::{Handle, Worker};
 use crate::{call, client, convert};
 
 /// What one acquire returned. Dropping it releases the locks.
@@ -31,7 +32,7 @@ pub(crate) enum Owner {
 
 static HELD: Table<Held> = Table::new();
 
-/// Keeps the leases for Java, and writes their handle, names and tokens.
+/// Keeps the leases for the binding, and writes their handle, names and tokens.
 pub(crate) async fn hold(reply: Reply, names: &[String], leases: Vec<Lease>, owner: Option<Owner>) -> Reply {
     let holder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
     let named = names.iter().zip(&leases);
@@ -79,7 +80,7 @@ fn read_description(request: &mut Request<'_>) -> Description {
 }
 
 /// The result says whether there is a lease, and then describes it.
-pub(crate) fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (client, description) = (client::get(client)?, read_description(&mut request));
     let wait = match (request.text().as_str(), request.duration()) {
         ("TRY", _) => Wait::Try,
@@ -94,45 +95,49 @@ pub(crate) fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply>
 }
 
 /// Returns the remaining validity, or fails if the lease is lost.
-pub(crate) fn check(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn check(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let held = views(lease)?;
     leases::check(&held)?;
     Ok(Reply::done().duration(Some(leases::remaining(&held))))
 }
 
-pub(crate) fn set_deadline(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Sets or removes the time at which the leases are released.
+pub fn set_deadline(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     leases::set_deadline(&views(lease)?, request.duration()).map(|()| Reply::done())
 }
 
 /// Makes the release skip the `at_least` cooldown. It does nothing after the release.
-pub(crate) fn waive_at_least(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn waive_at_least(lease: Handle, _: Request<'_>) -> Result<Reply> {
     views(lease).into_iter().flatten().for_each(|view| drop(view.unused()));
     Ok(Reply::done())
 }
 
-pub(crate) fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// Starts a call that renews each lease with less than the given time left.
+pub fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (held, validity) = (views(lease)?, request.duration().unwrap_or_default());
     call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })
 }
 
-pub(crate) fn renew(lease: Handle, _: Request<'_>) -> Result<Reply> {
+/// Starts a call that renews the leases now.
+pub fn renew(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let held = views(lease)?;
     call::start(async move { leases::renew(&held).await.map(|()| Reply::done()) })
 }
 
-pub(crate) fn downgrade(lease: Handle, _: Request<'_>) -> Result<Reply> {
+/// Starts a call that turns a write lease into a read lease.
+pub fn downgrade(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let mut held = views(lease)?;
     call::start(async move { held[0].downgrade().await.map(|()| Reply::done()) })
 }
 
 /// Starts a call that fails when the lease is lost or released.
-pub(crate) fn lost(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn lost(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let held = views(lease);
     call::start(async move { Err(leases::lost(&held?).await.into()) })
 }
 
 /// Releases the leases. It does nothing a second time.
-pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let (cooldown, held) = (request.duration().unwrap_or_default(), take(lease));
     call::start(async move {
         match held {
@@ -149,19 +154,19 @@ pub(crate) fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> 
 }
 
 /// Stops the renewals, after the client was closed.
-pub(crate) fn let_expire(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn let_expire(lease: Handle, _: Request<'_>) -> Result<Reply> {
     bindings::let_expire(&views(lease).unwrap_or_default());
     Ok(Reply::done())
 }
 
 /// Frees the memory of leases that have ended, without a release.
-pub(crate) fn forget(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn forget(lease: Handle, _: Request<'_>) -> Result<Reply> {
     take(lease).into_iter().flat_map(|held| held.leases).for_each(Lease::keep);
     Ok(Reply::done())
 }
 
 /// Releases leases that no caller has seen, in the background and without their cooldown.
-pub(crate) fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
     if let Some(Held { leases, owner, _holder }) = take(lease) {
         leases.into_iter().for_each(|lease| drop(lease.unused()));
         if let Some(Owner::Job(run)) = owner {
@@ -169,4 +174,11 @@ pub(crate) fn discard(lease: Handle, _: Request<'_>) -> Result<Reply> {
         }
     }
     Ok(Reply::done())
+}
+
+/// Lets a worker's leases expire.
+pub(crate) fn end_worker(worker: &Worker) {
+    for (_, held) in HELD.remove_all(worker) {
+        bindings::abandon(leases::views(&held.leases), held);
+    }
 }

@@ -1,4 +1,4 @@
-//! An operation in progress. It advances only while Java polls it, and is cancelled when it is dropped.
+//! An operation in progress. It advances only while the binding polls it, and is cancelled when it is dropped.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
@@ -9,16 +9,14 @@ use futures_util::future::BoxFuture;
 use leasehold::bindings::poll_blocking;
 use leasehold::{Clock, Result};
 
-use crate::handles::{Handle, Table, lock, new_handle};
+use crate::handles::{Table, lock, new_handle};
 use crate::message::{Reply, Request, Status};
-use crate::queue::Queue;
+use crate::worker::{Handle, Worker};
 
 /// How long a thread waits here, where it cannot be interrupted. Most calls end sooner, and so need no second thread.
 const NATIVE_WAIT: Duration = Duration::from_millis(20);
 
 static CALLS: Table<Arc<Call>> = Table::new();
-/// The calls that Java should poll again.
-static WOKEN: Queue<Handle> = Queue::new(usize::MAX);
 
 struct Call {
     /// `None` once the call has ended.
@@ -31,13 +29,14 @@ enum State {
     /// A thread may be waiting in [`block`].
     Waiting,
     Woken,
-    /// Wake-ups go to [`WOKEN`].
+    /// Wake-ups go to the worker's queue.
     Forwarding,
 }
 
 #[derive(Debug)]
 struct Signal {
     call: Handle,
+    worker: Arc<Worker>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -57,7 +56,7 @@ impl Wake for Signal {
     fn wake(self: Arc<Self>) {
         let mut state = lock(&self.state);
         if *state == State::Forwarding {
-            return WOKEN.push(self.call);
+            return self.worker.wake(self.call);
         }
         *state = State::Woken;
         drop(state);
@@ -91,7 +90,12 @@ pub(crate) fn start(future: impl Future<Output = Result<Reply>> + Send + 'static
 /// Creates a call.
 pub(crate) fn add(future: impl Future<Output = Result<Reply>> + Send + 'static) -> Handle {
     let call = new_handle();
-    let signal = Arc::new(Signal { call, state: Mutex::new(State::Waiting), changed: Condvar::new() });
+    let signal = Arc::new(Signal {
+        call,
+        worker: Worker::current(),
+        state: Mutex::new(State::Waiting),
+        changed: Condvar::new(),
+    });
     CALLS.insert(call, Arc::new(Call { future: Mutex::new(Some(future.boxed())), signal }));
     call
 }
@@ -101,14 +105,14 @@ fn pending() -> Result<Reply> {
 }
 
 /// Polls without waiting. A call that has ended is reported as pending.
-pub(crate) fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
     *lock(&call.signal.state) = State::Forwarding;
     call.poll(false).unwrap_or_else(pending)
 }
 
 /// Polls for a thread that does nothing else until the call ends. The first time, it also waits a little.
-pub(crate) fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
     let (clock, mut until) = (Clock::system(), None);
     loop {
@@ -122,26 +126,32 @@ pub(crate) fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
     }
 }
 
-pub(crate) fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
+/// Drops a call. It does nothing once the call has ended.
+pub fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
     if let Some(call) = CALLS.remove(call) {
         drop(lock(&call.future).take());
     }
     Ok(Reply::done())
 }
 
-/// Makes Java run its listener for this handle.
-pub(crate) fn wake(handle: Handle) {
-    WOKEN.push(handle);
-}
-
 /// Ends the current or the next wait of [`next_woken`].
-pub(crate) fn interrupt(_: Handle, _: Request<'_>) -> Result<Reply> {
-    WOKEN.interrupt();
+pub fn interrupt(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Worker::current().woken.interrupt();
     Ok(Reply::done())
 }
 
 /// Waits until calls are woken, and returns them.
-pub(crate) fn next_woken(_: Handle, _: Request<'_>) -> Result<Reply> {
-    WOKEN.wait();
-    Ok(Reply::done().list(WOKEN.take(), Reply::number))
+pub fn next_woken(handle: Handle, request: Request<'_>) -> Result<Reply> {
+    Worker::current().woken.wait();
+    take_woken(handle, request)
+}
+
+/// Returns the calls that have been woken, without waiting.
+pub fn take_woken(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().list(Worker::current().woken.take(), Reply::number))
+}
+
+/// Cancels a worker's calls.
+pub(crate) fn end_worker(worker: &Worker) {
+    drop(CALLS.remove_all(worker));
 }

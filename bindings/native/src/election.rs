@@ -1,16 +1,17 @@
 //! Leader election.
 
-use leasehold::bindings::{let_term_expire, next_term};
+use leasehold::bindings::{abandon_term, let_term_expire, next_term};
 use leasehold::{Election, Lost, LostReason, Result, Term};
 
-use crate::handles::{Handle, Table};
+use crate::handles::Table;
 use crate::message::{Reply, Request};
+use crate::worker::{Handle, Worker};
 use crate::{call, client, convert};
 
 static TERMS: Table<Term> = Table::new();
 
 /// Waits for a term, through any outage of the store.
-pub(crate) fn campaign(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn campaign(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let election = client::get(client)?.election(request.text());
     let election = request.duration().into_iter().fold(election, Election::ttl);
     let election = request.optional_text().into_iter().fold(election, Election::note);
@@ -21,7 +22,7 @@ pub(crate) fn campaign(client: Handle, mut request: Request<'_>) -> Result<Reply
 }
 
 /// Replies with the current leader, as a list of at most one.
-pub(crate) fn leader(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+pub fn leader(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let election = client::get(client)?.election(request.text());
     call::start(async move {
         let leader = election.watch().changed().await?;
@@ -30,13 +31,13 @@ pub(crate) fn leader(client: Handle, mut request: Request<'_>) -> Result<Reply> 
 }
 
 /// Returns whether the leader should stop, or fails if the term is over.
-pub(crate) fn check(term: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn check(term: Handle, _: Request<'_>) -> Result<Reply> {
     let is_ending = TERMS.read(term, |term| term.check().map(|_| term.cancelled().is_cancelled()));
     Ok(Reply::done().flag(is_ending.unwrap_or(Err(Lost::new(LostReason::Released)))?))
 }
 
 /// Starts a call that ends when the leader should stop.
-pub(crate) fn ending(term: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn ending(term: Handle, _: Request<'_>) -> Result<Reply> {
     let cancelled = TERMS.read(term, Term::cancelled);
     call::start(async move {
         if let Some(cancelled) = cancelled {
@@ -47,13 +48,13 @@ pub(crate) fn ending(term: Handle, _: Request<'_>) -> Result<Reply> {
 }
 
 /// Stops the renewals, after the client was closed.
-pub(crate) fn let_expire(term: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn let_expire(term: Handle, _: Request<'_>) -> Result<Reply> {
     TERMS.read(term, let_term_expire);
     Ok(Reply::done())
 }
 
 /// Ends the term. It does nothing a second time.
-pub(crate) fn resign(term: Handle, _: Request<'_>) -> Result<Reply> {
+pub fn resign(term: Handle, _: Request<'_>) -> Result<Reply> {
     let term = TERMS.remove(term);
     call::start(async move {
         if let Some(term) = term {
@@ -61,4 +62,11 @@ pub(crate) fn resign(term: Handle, _: Request<'_>) -> Result<Reply> {
         }
         Ok(Reply::done())
     })
+}
+
+/// Lets a worker's terms expire.
+pub(crate) fn end_worker(worker: &Worker) {
+    for (_, term) in TERMS.remove_all(worker) {
+        abandon_term(term);
+    }
 }

@@ -1,0 +1,18 @@
+//! The library's parsers, for a binding that checks its arguments before any request.
+
+use leasehold::config::parse_duration;
+use leasehold::{Result, StoreUrl};
+
+use crate::message::{Reply, Request};
+use crate::worker::Handle;
+
+/// Replies with the duration that a text such as `30s` stands for.
+pub fn duration(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().duration(Some(parse_duration(&request.text())?)))
+}
+
+/// Fails if a text is not the URL of a store.
+pub fn url(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    request.text().parse::<StoreUrl>()?;
+    Ok(Reply::done())
+}

@@ -1,0 +1,31 @@
+// Paths are relative to the repository's root, where `npm run lint` starts ESLint.
+
+import js from "@eslint/js";
+import globals from "globals";
+import typescript from "typescript-eslint";
+
+/** The Node.js code of the package, and of the tests and benchmarks that use it. */
+const FOLDERS = ["bindings/node", "testing/scenarios/drivers", "testing/frameworks/apps", "testing/bench/peers"];
+const inFolders = (extensions) => FOLDERS.map((folder) => `${folder}/**/*.{${extensions}}`);
+
+export default typescript.config(
+  { ignores: ["**/*", "!**/*/", ...inFolders("js,cjs,mjs,ts,mts").map((files) => `!${files}`)] },
+  { ignores: ["**/node_modules/", "target/", "bindings/node/dist/"] },
+  {
+    files: inFolders("js,cjs,mjs,ts,mts"),
+    extends: [js.configs.recommended],
+    languageOptions: { globals: globals.node },
+    linterOptions: { reportUnusedDisableDirectives: "error" },
+    rules: { eqeqeq: "error", "max-lines": ["error", 600], "no-var": "error", "prefer-const": "error" },
+  },
+  { files: inFolders("ts,mts"), extends: [typescript.configs.recommended] },
+  {
+    files: ["bindings/node/src/**/*.{ts,mts}"],
+    extends: [typescript.configs.strictTypeChecked],
+    languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
+    rules: {
+      "@typescript-eslint/explicit-function-return-type": "error",
+      "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
+    },
+  },
+);

@@ -1,0 +1,37 @@
+// Listens to callers' signals. Each signal has one listener, because Node warns of a leak from the eleventh on.
+
+interface Listening {
+  readonly callbacks: Set<() => void>;
+  readonly listener: () => void;
+}
+
+const listening = new WeakMap<AbortSignal, Listening>();
+
+function listen(signal: AbortSignal): Listening {
+  const callbacks = new Set<() => void>();
+  const listener = (): void => {
+    for (const callback of callbacks) {
+      callback();
+    }
+  };
+  signal.addEventListener("abort", listener);
+  const entry = { callbacks, listener };
+  listening.set(signal, entry);
+  return entry;
+}
+
+/** Calls `callback` when the signal aborts, or now if it has. Returns a function that stops listening. */
+export function onAbort(signal: AbortSignal, callback: () => void): (() => void) | undefined {
+  if (signal.aborted) {
+    callback();
+    return undefined;
+  }
+  const { callbacks, listener } = listening.get(signal) ?? listen(signal);
+  callbacks.add(callback);
+  return () => {
+    if (callbacks.delete(callback) && callbacks.size === 0) {
+      signal.removeEventListener("abort", listener);
+      listening.delete(signal);
+    }
+  };
+}

@@ -1,0 +1,142 @@
+// The client, from which every lock and job is made.
+
+import { Connection, type PasswordCallback } from "./connection";
+import { Election, type ElectionOptions } from "./election";
+import { IdempotentCall, type IdempotentOptions } from "./idempotent";
+import { readSnapshot, type Snapshot } from "./info";
+import * as input from "./input";
+import type { Duration } from "./input";
+import { Job, type JobOptions } from "./job";
+import { Lock, LOCK_OPTIONS, type LockOptions, type ReadWriteLock } from "./lock";
+import { Request } from "./message";
+import { invoke, NO_HANDLE } from "./native";
+
+export interface ConnectOptions {
+  /** A prefix for every name, so that several applications can share one store. */
+  namespace?: string | undefined;
+  /** How long a call tries to reach the store before it rejects with a `StoreError`. */
+  timeout?: Duration | undefined;
+  /** The user, if the URL has none. */
+  user?: string | undefined;
+  /** The password, if the URL has none. A function is called for new connections and after a refused login. */
+  password?: string | (() => string | PromiseLike<string>) | undefined;
+}
+
+function password(value: unknown, label: string): string | PasswordCallback {
+  return typeof value === "function" ? (value as PasswordCallback) : input.text(value, label);
+}
+
+const CONNECT_OPTIONS = { namespace: input.text, timeout: input.duration, user: input.text, password };
+const EXAMPLE = 'such as connect("redis://cache-1:6379")';
+
+function parseUrl(value: unknown): string {
+  // Falling back to the default would give each host a store of its own, and so no exclusion.
+  if (value === undefined || value === null || value === "") {
+    const advice = "is its environment variable set? To use LEASEHOLD_STORE or the default, leave the argument out";
+    throw new TypeError(`the store's URL is ${value === "" ? "empty" : String(value)}: ${advice}`);
+  }
+  if (typeof value !== "string" && !(value instanceof URL)) {
+    const reason = "Leasehold opens its own connections, which work while the event loop is blocked";
+    throw new TypeError(`connect() takes a URL, ${EXAMPLE}, not ${input.describe(value)}. ${reason}`);
+  }
+  const url = input.text(String(value), "the store's URL");
+  invoke("checkUrl", NO_HANDLE, new Request().text(url));
+  return url;
+}
+
+/**
+ * Creates a client. It makes no request and opens nothing until its first call, so it is safe at import time.
+ *
+ * Without a URL, the store is that of `LEASEHOLD_STORE` or the configuration file, or else this host's SQLite file.
+ * `memory:` is a store for tests, which only this client sees.
+ */
+export function connect(options?: ConnectOptions): Client;
+export function connect(url: string | URL, options?: ConnectOptions): Client;
+export function connect(...args: unknown[]): Client {
+  const [first, second] = args;
+  const hasUrl = args.length > 1 || (args.length === 1 && !input.isPlainObject(first));
+  if (input.isPlainObject(first) && ["host", "port", "url"].some((name) => name in first)) {
+    throw new TypeError(`connect() takes the store's URL as its first argument, ${EXAMPLE}`);
+  }
+  const url = hasUrl ? parseUrl(first) : undefined;
+  const options = input.parseOptions(hasUrl ? second : first, "connect", CONNECT_OPTIONS);
+  return new Client(new Connection({ url, ...options }));
+}
+
+function lockName(name: unknown): string {
+  return input.text(name, "the lock's name");
+}
+
+/** A connection to a store. Make one per process or worker, and share it. An idle client does not keep the process alive. */
+export class Client implements AsyncDisposable {
+  readonly #connection: Connection;
+
+  /** @internal */
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  /** Returns an exclusive lock. With several names, it takes all of them or none, and cannot deadlock with another such call. */
+  lock(name: string | readonly string[], options?: LockOptions): Lock {
+    const parsed = input.parseOptions(options, "lock", LOCK_OPTIONS);
+    if (!Array.isArray(name)) {
+      return new Lock(this.#connection, { kind: "mutex", names: [lockName(name)], options: parsed });
+    }
+    if (name.length === 0) {
+      throw new TypeError("lock() needs at least one name, but the array is empty");
+    }
+    return new Lock(this.#connection, { kind: "all", names: Array.from(name, lockName), options: parsed });
+  }
+
+  /** Returns a lock that many readers or one writer may hold. */
+  readWriteLock(name: string, options?: LockOptions): ReadWriteLock {
+    const names = [lockName(name)];
+    const parsed = input.parseOptions(options, "readWriteLock", LOCK_OPTIONS);
+    return {
+      read: new Lock(this.#connection, { kind: "read", names, options: parsed }),
+      write: new Lock(this.#connection, { kind: "write", names, options: parsed }),
+    };
+  }
+
+  /** Returns a lock that up to `permits` callers may hold. Every caller must give the same number. */
+  semaphore(name: string, permits: number, options?: LockOptions): Lock {
+    return new Lock(this.#connection, {
+      kind: "semaphore",
+      names: [lockName(name)],
+      permits: input.count(permits, "permits"),
+      options: input.parseOptions(options, "semaphore", LOCK_OPTIONS),
+    });
+  }
+
+  /** Returns an election, in which one process at a time leads. */
+  election(name: string, options?: ElectionOptions): Election {
+    return new Election(this.#connection, name, options);
+  }
+
+  /** Returns a job, which one host runs and the others skip. */
+  job(name: string, options?: JobOptions): Job {
+    return new Job(this.#connection, name, options);
+  }
+
+  /** Returns a call whose work is done once for this key, and whose result every caller gets. */
+  idempotent(key: string, options?: IdempotentOptions): IdempotentCall {
+    return new IdempotentCall(this.#connection, key, options);
+  }
+
+  /** Returns who holds a lock and who waits for it. It also shows that the store can be reached. */
+  async inspect(name: string): Promise<Snapshot> {
+    return readSnapshot(await this.#connection.call("inspect", new Request().text(lockName(name))));
+  }
+
+  /**
+   * Rejects all waits and later calls, stops schedules and tells leaders to stop. Work in progress keeps its lease until it
+   * ends, and the client disconnects after that. A program that only exits need not call this.
+   */
+  async close(): Promise<void> {
+    await this.#connection.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}

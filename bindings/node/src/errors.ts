@@ -1,0 +1,102 @@
+// The classes of errors, and how a reply describes them. `convert.rs` in `bindings/native` writes those replies.
+
+import { type Holder, readHolder } from "./info";
+import type { Reply } from "./message";
+
+/** The base class of Leasehold's errors. An argument of the wrong type or form is a `TypeError` instead. */
+export class LeaseholdError extends Error {
+  override readonly name: string = "LeaseholdError";
+  /** A stable code such as `LH0011`, which `leasehold explain` describes. */
+  readonly code: string;
+  /** What to do about the error. The message ends with it. */
+  readonly hint: string | undefined;
+
+  /** @internal */
+  constructor(reply: Reply) {
+    const code = reply.text();
+    const message = reply.text();
+    const hint = reply.text();
+    super(hint ? `${message} (hint: ${hint})` : message);
+    this.code = code;
+    this.hint = hint || undefined;
+  }
+}
+
+/** The lock is held or in cooldown (`LH0011`), or was for the whole wait (`LH0012`). */
+export class BusyError extends LeaseholdError {
+  override readonly name: string = "BusyError";
+  /** The holder, if there is one and it is known. */
+  readonly holder: Holder | undefined;
+  /** The time until the lock's cooldown ends, in milliseconds, if it has one. */
+  readonly cooldown: number | undefined;
+
+  /** @internal */
+  constructor(reply: Reply) {
+    super(reply);
+    this.holder = reply.list(readHolder)[0];
+    this.cooldown = reply.duration();
+  }
+}
+
+/** Why a lease has ended. Later releases may add reasons. */
+export type LostReason = "expired" | "broken" | "superseded" | "store_forgot" | "held_too_long" | "released";
+
+/** The lease has ended, so another process may hold the lock. */
+export class LeaseLostError extends LeaseholdError {
+  override readonly name: string = "LeaseLostError";
+  readonly reason: LostReason;
+
+  /** @internal */
+  constructor(reply: Reply) {
+    super(reply);
+    this.reason = reply.text() as LostReason;
+  }
+}
+
+/** The store cannot be reached, or has refused the request. */
+export class StoreError extends LeaseholdError {
+  override readonly name: string = "StoreError";
+  /** Whether the same call may succeed later. */
+  readonly isRetryable: boolean;
+  /** Whether the request may have taken effect. Leasehold releases a lock that may have been granted. */
+  readonly isOutcomeUnknown: boolean;
+
+  /** @internal */
+  constructor(reply: Reply) {
+    super(reply);
+    this.isRetryable = reply.flag();
+    this.isOutcomeUnknown = reply.flag();
+  }
+}
+
+/** A URL, name or option is invalid, the store does not support it, or the client is closed. */
+export class ConfigError extends LeaseholdError {
+  override readonly name: string = "ConfigError";
+}
+
+/** An idempotency key was used before with another fingerprint. */
+export class FingerprintMismatchError extends LeaseholdError {
+  override readonly name: string = "FingerprintMismatchError";
+}
+
+/** The work of an idempotency key is done, but its result was not stored. */
+export class ResultUnavailableError extends LeaseholdError {
+  override readonly name: string = "ResultUnavailableError";
+}
+
+const CLASSES: Readonly<Record<string, typeof LeaseholdError>> = {
+  busy: BusyError,
+  timed_out: BusyError,
+  lost: LeaseLostError,
+  store: StoreError,
+  config: ConfigError,
+  unsupported: ConfigError,
+  fingerprint: FingerprintMismatchError,
+  no_result: ResultUnavailableError,
+};
+
+/** @internal */
+export function readError(reply: Reply): LeaseholdError {
+  const ErrorClass = CLASSES[reply.text()] ?? LeaseholdError;
+  return new ErrorClass(reply);
+}

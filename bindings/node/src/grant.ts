@@ -1,0 +1,113 @@
+// What the engine has granted, from its delivery to its end.
+
+import { onAbort } from "./abort";
+import { LeaseLostError, readError } from "./errors";
+import { log } from "./log";
+import type { Reply, Request } from "./message";
+import { call, invoke, type Operation, watch } from "./native";
+
+/** The operations of one kind of grant. */
+export interface GrantKind {
+  readonly check: Operation;
+  /** A call that ends when the holder should stop. */
+  readonly watch: Operation;
+}
+
+export const LEASE: GrantKind = { check: "check", watch: "lost" };
+export const TERM: GrantKind = { check: "checkTerm", watch: "termEnding" };
+
+export interface NamedToken {
+  readonly name: string;
+  readonly token: number;
+}
+
+export interface GrantOptions {
+  /** The caller's signal, which the grant's own signal follows. */
+  readonly signal: AbortSignal | undefined;
+  /** Whether work that waits for the grant's signal keeps the event loop alive. */
+  readonly keepsAlive: boolean;
+}
+
+export class Grant {
+  readonly handle: number;
+  /** Never empty. */
+  readonly locks: readonly [NamedToken, ...NamedToken[]];
+  readonly #kind: GrantKind;
+  readonly #options: GrantOptions;
+  #controller: AbortController | undefined;
+  #stopWatching: (() => unknown) | undefined;
+  #stopListening: (() => void) | undefined;
+  #hasEnded = false;
+
+  constructor(kind: GrantKind, locks: readonly NamedToken[], handle: number, options: GrantOptions) {
+    this.#kind = kind;
+    this.locks = locks as [NamedToken, ...NamedToken[]];
+    this.handle = handle;
+    this.#options = options;
+  }
+
+  /** Reads what `lease::hold` writes. */
+  static read(reply: Reply, options: GrantOptions): Grant {
+    const locks = reply.list(() => ({ name: reply.text(), token: reply.number() }));
+    return new Grant(LEASE, locks, reply.number(), options);
+  }
+
+  /** It is made on first use, because most work never reads it. */
+  get signal(): AbortSignal {
+    this.#controller ??= this.#watch();
+    return this.#controller.signal;
+  }
+
+  check(): Reply {
+    return invoke(this.#kind.check, this.handle);
+  }
+
+  /** Checks a lease just before user code gets it. Other code may have aborted the call or blocked the loop since. */
+  deliver(): void {
+    try {
+      this.#options.signal?.throwIfAborted();
+      this.check();
+    } catch (error) {
+      invoke("discard", this.handle);
+      throw error;
+    }
+  }
+
+  /** Ends the grant. Its signal does not abort, so that a response that outlives the lock can still be read. */
+  async end(operation: Operation, request?: Request): Promise<void> {
+    this.#hasEnded = true;
+    this.#stopWatching?.();
+    this.#stopListening?.();
+    await call(operation, this.handle, request);
+  }
+
+  /** Ends the grant after its work has thrown. Returns the error to report: a loss, or else the work's own. */
+  async fail(error: unknown, operation: Operation, request?: Request): Promise<unknown> {
+    try {
+      await this.end(operation, request);
+    } catch (endError) {
+      if (endError instanceof LeaseLostError) {
+        return error instanceof LeaseLostError ? error : Object.assign(endError, { cause: error });
+      }
+      log("warn", `${this.locks[0].name} was not released cleanly`, endError);
+    }
+    return error;
+  }
+
+  #watch(): AbortController {
+    const controller = new AbortController();
+    if (this.#hasEnded) {
+      return controller;
+    }
+    const { signal, keepsAlive } = this.#options;
+    const onEnding = (reply: Reply): void => {
+      controller.abort(reply.isError ? readError(reply) : new DOMException("the term is ending", "AbortError"));
+    };
+    this.#stopWatching = watch(invoke(this.#kind.watch, this.handle).number(), keepsAlive, onEnding);
+    const follow = (): void => {
+      controller.abort(signal?.reason);
+    };
+    this.#stopListening = signal && onAbort(signal, follow);
+    return controller;
+  }
+}

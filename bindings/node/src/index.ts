@@ -1,0 +1,25 @@
+// The package's public API.
+
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export { Client, connect, type ConnectOptions } from "./client";
+export type { Election, ElectionOptions } from "./election";
+export {
+  BusyError,
+  ConfigError,
+  FingerprintMismatchError,
+  LeaseholdError,
+  LeaseLostError,
+  type LostReason,
+  ResultUnavailableError,
+  StoreError,
+} from "./errors";
+export type { IdempotentCall, IdempotentOptions } from "./idempotent";
+export type { Holder, Snapshot } from "./info";
+export type { Duration, Work } from "./input";
+export type { Job, JobOptions, JobOutcome, Ran, RunOptions, ScheduleOptions, Skipped } from "./job";
+export type { JobRun } from "./job-run";
+export type { AcquiredLease, Lease } from "./lease";
+export type { AcquireOptions, Lock, LockOptions, ReadWriteLock } from "./lock";
+export { type Logger, setLogger } from "./log";
+export type { Schedule } from "./schedule";

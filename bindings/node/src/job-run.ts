@@ -1,0 +1,76 @@
+// One run of a job, from its grant to its record.
+
+import { Grant } from "./grant";
+import * as input from "./input";
+import type { Work } from "./input";
+import { Lease } from "./lease";
+import { type Reply, Request } from "./message";
+import { invoke } from "./native";
+
+/** A run of a job, as its work receives it. */
+export class JobRun extends Lease {
+  /** The number of this run among the attempts at its period or key, on all hosts, from 1. */
+  readonly attempt: number;
+  /** When the run's period began. Name the work by it, because a takeover may start after the period has ended. */
+  readonly periodStart: Date | undefined;
+  readonly #handle: number;
+
+  /** @internal */
+  constructor(grant: Grant, reply: Reply) {
+    super(grant);
+    this.#handle = grant.handle;
+    this.attempt = reply.number();
+    const start = reply.duration();
+    this.periodStart = start === undefined ? undefined : new Date(Math.round(start));
+  }
+
+  /** Sets what is recorded if the work throws, instead of the error's class. Anyone who can read the store can read it. */
+  setFailureReason(reason: string): void {
+    // A reason that was cut in the middle of a character must not cause another failure.
+    const whole: unknown = typeof reason === "string" ? reason.toWellFormed() : reason;
+    invoke("setFailureReason", this.#handle, new Request().text(input.text(whole, "the reason")));
+  }
+}
+
+/** Returns the request of `endJob`. `failure` is not set for a success. */
+function ending(failure: string | undefined, isStopped: boolean): Request {
+  return new Request().text(failure).duration(undefined).flag(isStopped);
+}
+
+/** Names an error by its class. Its message may contain secrets. */
+function nameOf(error: unknown): string {
+  const { name, constructor } = Object(error) as { name?: unknown; constructor?: { name: string } };
+  return typeof name === "string" && name !== "Error" ? name : (constructor?.name ?? "Error");
+}
+
+/**
+ * A run that has begun.
+ * @internal
+ */
+export class BegunRun {
+  readonly grant: Grant;
+  readonly run: JobRun;
+  readonly #signal: AbortSignal | undefined;
+
+  /** Reads what `job::describe_run` writes after its flag. */
+  constructor(reply: Reply, signal: AbortSignal | undefined) {
+    this.grant = Grant.read(reply, { signal, keepsAlive: true });
+    this.run = new JobRun(this.grant, reply);
+    this.#signal = signal;
+  }
+
+  /** Does the work, and finishes the run. */
+  async perform<T>(work: Work<JobRun, T>): Promise<T> {
+    this.grant.deliver();
+    let value: T;
+    try {
+      value = await work(this.run);
+      // Work that returns after an abort has probably stopped halfway.
+      this.#signal?.throwIfAborted();
+    } catch (error) {
+      throw await this.grant.fail(error, "endJob", ending(nameOf(error), this.#signal?.aborted ?? false));
+    }
+    await this.grant.end("endJob", ending(undefined, false));
+    return value;
+  }
+}

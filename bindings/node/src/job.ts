@@ -1,0 +1,215 @@
+// Jobs: work that one host does, and that the others skip.
+
+import type { Connection } from "./connection";
+import { type Holder, readHolder } from "./info";
+import * as input from "./input";
+import type { Duration, Work } from "./input";
+import { BegunRun, type JobRun } from "./job-run";
+import { log } from "./log";
+import { type Reply, Request } from "./message";
+import { invoke, settle } from "./native";
+import { Schedule } from "./schedule";
+
+/** The options of a job. They mean the same as in the other languages and in the configuration. */
+export interface JobOptions {
+  /** Skips if the job has succeeded in this period: `"daily"`, `"hourly"`, `"15m"` or a cron expression. */
+  period?: string | undefined;
+  /** Skips if the job has succeeded for this key. */
+  key?: string | undefined;
+  /** The time zone of the period, such as `"Europe/Berlin"`. The default is UTC, or the host's for a cron expression. */
+  tz?: string | undefined;
+  /** Counts a run that starts this early for the next period. */
+  tolerance?: Duration | undefined;
+  /** With `"start"`, a run that fails or crashes is not repeated. */
+  after?: "success" | "start" | undefined;
+  /** How long a success is remembered. The default is two periods, or 30 days for a key. */
+  remember?: Duration | undefined;
+  /** Waits this long for a run in progress, and then runs if the job is still not done. */
+  wait?: Duration | undefined;
+  /** Stays this long if the job cannot start, and takes over if the run in progress dies. */
+  standby?: Duration | undefined;
+  /** Starts a failed job again this many times per period or key, on all hosts together. */
+  retries?: number | undefined;
+  /** The delay before the first retry, which doubles with each further one. The default is a minute. */
+  retryDelay?: Duration | undefined;
+  /** Keeps others out for this long from the start, even if the work ends sooner. */
+  atLeast?: Duration | undefined;
+  /** Aborts the run's signal after this long, and stops its renewals. */
+  atMost?: Duration | undefined;
+  /** With `"release"`, a failure drops the cooldown and the start marker, so that another host can retry. */
+  onFail?: "hold" | "release" | undefined;
+  /** The longest time allowed without a success, for alerts. */
+  overdue?: Duration | undefined;
+  /** How long the lock stays held after this process dies. The default is 30 s. */
+  ttl?: Duration | undefined;
+  /** One line of text that others see beside the holder. */
+  note?: string | undefined;
+}
+
+export interface RunOptions {
+  /** Ends a wait, which then rejects with the signal's reason. After the start, it aborts the work's `signal`. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface ScheduleOptions {
+  /** Makes up for the latest missed run, if it is at most this old. */
+  catchUp?: Duration | undefined;
+  /** How long `stop()` lets a run go on before its signal aborts. The default is 5 s. */
+  stopGrace?: Duration | undefined;
+}
+
+/** This caller has run the job. */
+export interface Ran<T> {
+  readonly ran: true;
+  readonly value: T;
+}
+
+/** The job did not start here. */
+export interface Skipped {
+  readonly ran: false;
+  /** Later releases may add reasons. With `gave_up`, a standby has ended although the work may not be done. */
+  readonly reason: "held" | "cooldown" | "paused" | "done" | "gave_up";
+  /** The holder of the lock, if there is one and it is known. */
+  readonly holder: Holder | undefined;
+  /** Who paused the job, or the process that did it. */
+  readonly by: string | undefined;
+  /** The note of the pause or cooldown, or why the call has given up. */
+  readonly note: string | undefined;
+  /** The time until the pause or cooldown ends, in milliseconds. */
+  readonly remaining: number | undefined;
+  /** The time since the job was done, in milliseconds. */
+  readonly age: number | undefined;
+}
+
+export type JobOutcome<T> = Ran<T> | Skipped;
+
+const JOB_OPTIONS = {
+  period: input.text,
+  key: input.text,
+  tz: input.text,
+  tolerance: input.duration,
+  after: input.text,
+  remember: input.duration,
+  wait: input.duration,
+  standby: input.duration,
+  retries: input.count,
+  retryDelay: input.duration,
+  atLeast: input.duration,
+  atMost: input.duration,
+  onFail: input.text,
+  overdue: input.duration,
+  ttl: input.ttl,
+  note: input.text,
+};
+const SCHEDULE_OPTIONS = { catchUp: input.duration, stopGrace: input.duration };
+/** @internal */
+export const RUN_OPTIONS = { signal: input.signal };
+
+/** This ends before Docker kills a container. */
+const DEFAULT_STOP_GRACE_MILLIS = 5000;
+
+type Settings = input.Parsed<typeof JOB_OPTIONS & { catchUp: typeof input.duration }>;
+
+/** Writes what `job::read_scheduled` reads. */
+function describe(request: Request, name: string, settings: Settings): Request {
+  const entries = Object.entries(settings);
+  request.text("ALL").text(name).number(entries.length);
+  for (const [option, value] of entries) {
+    request.text(option === "tz" ? "ZONE" : option.replace(/[A-Z]/g, "_$&").toUpperCase());
+    if (typeof value === "string") {
+      request.text(value);
+    } else if (option === "retries") {
+      request.number(value);
+    } else {
+      request.duration(value);
+    }
+  }
+  return request;
+}
+
+function readSkip(reply: Reply): Skipped {
+  return {
+    ran: false,
+    reason: reply.text() as Skipped["reason"],
+    holder: reply.list(readHolder)[0],
+    by: reply.optionalText(),
+    note: reply.optionalText(),
+    remaining: reply.duration(),
+    age: reply.duration(),
+  };
+}
+
+/** A job and its options. `leasehold run` with the same name is the same job. */
+export class Job {
+  readonly #connection: Connection;
+  readonly #name: string;
+  readonly #settings: Settings;
+
+  /** @internal */
+  constructor(connection: Connection, name: unknown, options: unknown) {
+    this.#connection = connection;
+    this.#name = input.text(name, "the job's name");
+    this.#settings = input.parseOptions(options, "job", JOB_OPTIONS);
+  }
+
+  /**
+   * Runs the work unless the job is running elsewhere, is paused or is done. Work that throws has failed, and so has work
+   * that returns after the caller's signal has aborted. The call rejects if no further attempt follows.
+   */
+  run<T>(work: Work<JobRun, T>): Promise<JobOutcome<T>>;
+  run<T>(options: RunOptions, work: Work<JobRun, T>): Promise<JobOutcome<T>>;
+  async run<T>(...args: unknown[]): Promise<JobOutcome<T>> {
+    const [options, work] = input.optionsAndWork<JobRun, T>(args, "run");
+    const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
+    let reply = await this.#connection.call("beginJob", this.#describe(), signal);
+    while (reply.flag()) {
+      const begun = new BegunRun(reply, signal);
+      try {
+        return { ran: true, value: await begun.perform(work) };
+      } catch (error) {
+        reply = await this.#standByAfter(begun, error, signal);
+      }
+    }
+    return readSkip(reply);
+  }
+
+  /** Runs the work once in each period, on one of the hosts that have this schedule. Failures are logged. */
+  schedule(work: Work<JobRun, unknown>): Promise<Schedule>;
+  schedule(options: ScheduleOptions, work: Work<JobRun, unknown>): Promise<Schedule>;
+  async schedule(...args: unknown[]): Promise<Schedule> {
+    const [options, work] = input.optionsAndWork<JobRun, unknown>(args, "schedule");
+    const { stopGrace = DEFAULT_STOP_GRACE_MILLIS, ...rest } = input.parseOptions(
+      options,
+      "schedule",
+      SCHEDULE_OPTIONS,
+    );
+    const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
+    const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
+    return new Schedule(this.#name, handle, stopGrace, work);
+  }
+
+  /** Forgets the success of the current period or key, so that the job runs again. Returns whether there was one. */
+  async forget(): Promise<boolean> {
+    return (await this.#connection.call("forgetJob", this.#describe())).flag();
+  }
+
+  #describe(request = new Request()): Request {
+    return describe(request, this.#name, this.#settings);
+  }
+
+  /** Waits for the next attempt, or for another caller's success. Throws `error` if the failure stands. */
+  async #standByAfter(failed: BegunRun, error: unknown, signal: AbortSignal | undefined): Promise<Reply> {
+    const request = this.#describe(new Request().number(failed.grant.handle));
+    const standby = invoke("beginJobAfter", await this.#connection.handle(), request);
+    if (!standby.flag()) {
+      throw error;
+    }
+    // The caller never sees this error if a later attempt is made.
+    log("warn", `attempt ${failed.run.attempt} of ${this.#name} has failed; standing by for the next`, error);
+    const reply = await settle(standby.number(), signal);
+    if (!reply.flag()) {
+      throw error;
+    }
+    return reply;
+  }
+}

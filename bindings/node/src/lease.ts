@@ -1,0 +1,77 @@
+// What user code gets while it holds a lock.
+
+import type { Grant } from "./grant";
+import { Request } from "./message";
+
+/** A held lock. The engine renews it on its own thread, also while the event loop is blocked. */
+export class Lease {
+  /** The lock's name. With several locks, it is the first in sorted order. */
+  readonly name: string;
+  /** The fencing token, which is higher than that of every earlier holder of this lock. */
+  readonly token: number;
+  readonly #grant: Grant;
+
+  /** @internal */
+  constructor(grant: Grant) {
+    this.name = grant.locks[0].name;
+    this.token = grant.locks[0].token;
+    this.#grant = grant;
+  }
+
+  /** The fencing token of each lock, by name. */
+  get tokens(): ReadonlyMap<string, number> {
+    return new Map(this.#grant.locks.map(({ name, token }) => [name, token]));
+  }
+
+  /**
+   * Aborts when the lease is lost, or when the signal that was passed to the call aborts. It cannot fire while the event
+   * loop is blocked, so call `check()` after synchronous work.
+   */
+  get signal(): AbortSignal {
+    return this.#grant.signal;
+  }
+
+  /**
+   * Returns the fencing token, or throws a `LeaseLostError`. It reads the local clock and makes no request, so call it
+   * before each write.
+   */
+  check(): number {
+    this.#grant.check();
+    return this.token;
+  }
+}
+
+/** A lease that its holder must release, with `release()` or `await using`. */
+export class AcquiredLease extends Lease implements AsyncDisposable {
+  readonly #grant: Grant;
+  #released: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(grant: Grant) {
+    super(grant);
+    this.#grant = grant;
+  }
+
+  /** Releases the lock. Rejects with a `LeaseLostError` if it was lost before. A second call does nothing. */
+  async release(): Promise<void> {
+    if (this.#released !== undefined) {
+      // The first call reports the result.
+      await this.#released.catch(() => undefined);
+      return;
+    }
+    this.#released = this.#grant.end("release", withoutCooldown());
+    await this.#released;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+}
+
+/**
+ * Returns the request of a release.
+ * @internal
+ */
+export function withoutCooldown(): Request {
+  return new Request().duration(undefined);
+}

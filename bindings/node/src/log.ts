@@ -1,0 +1,68 @@
+// Passes the engine's warnings, and this package's own, to a logger.
+
+import { isMainThread } from "node:worker_threads";
+
+import { describe } from "./input";
+import { Request } from "./message";
+import { invoke, listeners, NO_HANDLE } from "./native";
+
+/** What receives Leasehold's messages. `console`, pino, winston and NestJS's `Logger` all fit. */
+export interface Logger {
+  warn(message: string): void;
+  error(message: string): void;
+}
+
+/** The engine's number for the level of warnings. */
+const WARNING = 30;
+
+let logger: Logger | undefined;
+let isListening = false;
+
+/** Sends Leasehold's warnings and errors to this logger, instead of the console. */
+export function setLogger(newLogger: Logger): void {
+  const given = newLogger as Partial<Logger> | null | undefined;
+  if (typeof given?.warn !== "function" || typeof given.error !== "function") {
+    throw new TypeError(`a logger must have the methods warn and error, not be ${describe(given)}`);
+  }
+  logger = newLogger;
+}
+
+/** @internal */
+export function log(level: keyof Logger, message: string, error?: unknown): void {
+  try {
+    const detail = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    (logger ?? console)[level](`leasehold: ${message}${error === undefined ? "" : `: ${detail}`}`);
+  } catch {
+    // A logger that fails must not stop a release.
+  }
+}
+
+/**
+ * Logs the engine's pending messages now.
+ * @internal
+ */
+export function flushLog(): void {
+  const records = invoke("takeLogRecords").list((reply) => ({ level: reply.number(), message: reply.text() }));
+  for (const { level, message } of records) {
+    log(level > WARNING ? "error" : "warn", message);
+  }
+}
+
+/**
+ * Starts to receive the engine's messages. They go to the main thread if that uses Leasehold, and else to a worker.
+ * @internal
+ */
+export function listenToLog(): void {
+  if (isListening) {
+    return;
+  }
+  invoke("setLogLevel", NO_HANDLE, new Request().number(WARNING));
+  listeners.set(invoke("listenToLog", NO_HANDLE, new Request().flag(isMainThread)).number(), flushLog);
+  isListening = true;
+  process.once("exit", () => {
+    if (isMainThread) {
+      invoke("flushBeforeExit");
+    }
+    flushLog();
+  });
+}

@@ -1,0 +1,173 @@
+// Runs the engine's operations. One that may wait returns the number of a call, which is polled whenever it is woken.
+
+import { MessageChannel, type MessagePort } from "node:worker_threads";
+
+import { onAbort } from "./abort";
+import { loadAddon, type NativeWorker } from "./addon";
+import { readError } from "./errors";
+import { Reply, type Request } from "./message";
+
+/** The names in the table of `native/lib.rs`. */
+export type Operation =
+  | "checkUrl"
+  | "parseDuration"
+  | "connect"
+  | "close"
+  | "forgetClient"
+  | "clientStopped"
+  | "flushBeforeExit"
+  | "newPasswordSource"
+  | "answerPassword"
+  | "inspect"
+  | "acquire"
+  | "check"
+  | "lost"
+  | "release"
+  | "discard"
+  | "beginJob"
+  | "beginJobAfter"
+  | "setFailureReason"
+  | "endJob"
+  | "forgetJob"
+  | "newSchedule"
+  | "nextRun"
+  | "stopSchedule"
+  | "beginIdempotent"
+  | "endIdempotent"
+  | "forgetIdempotent"
+  | "campaign"
+  | "leader"
+  | "checkTerm"
+  | "termEnding"
+  | "resign"
+  | "poll"
+  | "cancel"
+  | "takeWoken"
+  | "setLogLevel"
+  | "listenToLog"
+  | "takeLogRecords";
+
+export const NO_HANDLE = 0;
+const NO_BYTES = new Uint8Array();
+
+interface Engine {
+  readonly worker: NativeWorker;
+  readonly indexes: ReadonlyMap<string, number>;
+  /** Keeps the event loop alive while it is referenced. Unlike a timer, a test's fake clock leaves it alone. */
+  readonly port: MessagePort;
+}
+
+let engine: Engine | undefined;
+/** The number of calls that keep the event loop alive. */
+let awaited = 0;
+
+/** What to do when a handle is woken. */
+export const listeners = new Map<number, () => void>();
+
+function start(): Engine {
+  const addon = loadAddon();
+  const port = new MessageChannel().port1;
+  port.unref();
+  const indexes = new Map(addon.operations().map((name, index) => [name, index]));
+  return { worker: new addon.NativeWorker(dispatch), indexes, port };
+}
+
+function dispatch(): void {
+  for (const handle of invoke("takeWoken").list((reply) => reply.number())) {
+    listeners.get(handle)?.();
+  }
+}
+
+function send(operation: Operation, handle: number, request?: Request): Reply | undefined {
+  engine ??= start();
+  const bytes = engine.worker.invoke(engine.indexes.get(operation) ?? -1, handle, request?.bytes ?? NO_BYTES);
+  return bytes === null ? undefined : new Reply(bytes);
+}
+
+function succeeded(reply: Reply | undefined): Reply {
+  if (reply === undefined) {
+    throw new Error("an operation has no result; this is a bug in Leasehold");
+  }
+  if (reply.isError) {
+    throw readError(reply);
+  }
+  return reply;
+}
+
+/** Runs an operation that does not wait. */
+export function invoke(operation: Operation, handle = NO_HANDLE, request?: Request): Reply {
+  return succeeded(send(operation, handle, request));
+}
+
+function countAwaited(change: 1 | -1): void {
+  awaited += change;
+  if (awaited === 0) {
+    engine?.port.unref();
+  } else if (awaited === change) {
+    engine?.port.ref();
+  }
+}
+
+/**
+ * Polls a call until it has a reply, which may be an error, and passes that on. Returns a function that cancels the call,
+ * and tells whether it was still pending.
+ */
+export function watch(handle: number, keepsAlive: boolean, onReply: (reply: Reply) => void): () => boolean {
+  const stop = (): boolean => {
+    const wasPending = listeners.delete(handle);
+    if (wasPending && keepsAlive) {
+      countAwaited(-1);
+    }
+    return wasPending;
+  };
+  const poll = (): void => {
+    const reply = send("poll", handle);
+    if (reply !== undefined) {
+      stop();
+      onReply(reply);
+    }
+  };
+  listeners.set(handle, poll);
+  if (keepsAlive) {
+    countAwaited(1);
+  }
+  poll();
+  return () => {
+    const wasPending = stop();
+    if (wasPending) {
+      invoke("cancel", handle);
+    }
+    return wasPending;
+  };
+}
+
+/** Waits for the result of a call. The signal cancels it, unless the result has arrived. */
+export async function settle(handle: number, signal?: AbortSignal): Promise<Reply> {
+  let stopListening: (() => void) | undefined;
+  const reply = await new Promise<Reply | undefined>((resolve) => {
+    const cancel = watch(handle, true, resolve);
+    const abort = (): void => {
+      if (cancel()) {
+        resolve(undefined);
+      }
+    };
+    stopListening = signal && onAbort(signal, abort);
+  });
+  stopListening?.();
+  if (reply === undefined) {
+    signal?.throwIfAborted();
+  }
+  // The error is made here, so that its stack shows the caller.
+  return succeeded(reply);
+}
+
+/** Runs an operation that may wait. */
+export async function call(
+  operation: Operation,
+  handle: number,
+  request?: Request,
+  signal?: AbortSignal,
+): Promise<Reply> {
+  signal?.throwIfAborted();
+  return await settle(invoke(operation, handle, request).number(), signal);
+}

@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+
+import { ConfigError } from "leasehold";
+
+import { breakLease, clientOf, REDIS, uniqueName, untilQueued } from "./support.mjs";
+
+test("a candidate leads once the leader has resigned", async (t) => {
+  const name = uniqueName();
+  const client = clientOf(t, REDIS);
+  const election = client.election(name, { note: "10.0.0.1" });
+  let successor;
+  const first = await election.lead(async (term) => {
+    successor = clientOf(t, REDIS)
+      .election(name)
+      .lead((next) => next.token);
+    await untilQueued(client, name);
+    assert.equal((await election.leader()).note, "10.0.0.1");
+    return term.check();
+  });
+  assert.ok((await successor) > first);
+  assert.equal(await election.leader(), undefined);
+});
+
+test("a leader that loses its term stops, and campaigns again", async (t) => {
+  let terms = 0;
+  const work = async (term) => {
+    if (++terms === 1) {
+      await Promise.all([once(term.signal, "abort"), breakLease(REDIS, term)]);
+      term.signal.throwIfAborted();
+    }
+    return terms;
+  };
+  assert.equal(await clientOf(t, REDIS).election(uniqueName(), { ttl: "3s" }).lead(work), 2);
+});
+
+test("a leader's error resigns, and is passed on", async (t) => {
+  const election = clientOf(t).election("x");
+  await assert.rejects(
+    election.lead(() => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  assert.equal(await election.leader(), undefined);
+});
+
+test("closing the client tells the leader to stop", async (t) => {
+  const client = clientOf(t);
+  const work = (term) => Promise.all([once(term.signal, "abort"), client.close()]);
+  await assert.rejects(client.election("x").lead(work), ConfigError);
+});

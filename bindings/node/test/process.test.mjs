@@ -1,0 +1,123 @@
+// Stalls, exits, signals and memory, which concern a whole process.
+
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { test } from "node:test";
+
+import { clientOf, isFree, REDIS, runScript, startScript, temporaryDirectory, uniqueName } from "./support.mjs";
+
+const CLIENT = `const client = connect(${JSON.stringify(REDIS)});`;
+
+test("a holder keeps its lock while its event loop is blocked for three TTLs", async (t) => {
+  const name = uniqueName();
+  const { nextLine } = startScript(
+    t,
+    `${CLIENT}
+    await client.lock("${name}", { ttl: "2s" }).run((lease) => {
+      console.log("held");
+      const end = Date.now() + 6000;
+      while (Date.now() < end);
+      lease.check();
+      console.log(Date.now());
+    });`,
+  );
+  assert.equal(await nextLine(), "held");
+  const grantedAt = await clientOf(t, REDIS)
+    .lock(name)
+    .run(() => Date.now());
+  assert.ok(grantedAt >= Number(await nextLine()));
+});
+
+test("a pending call keeps a script alive, and nothing else does", async () => {
+  const { stdout, stderr } = await runScript(`${CLIENT}
+    const lease = await client.lock("${uniqueName()}").acquire();
+    lease.signal.addEventListener("abort", () => {});
+    client.lock(lease.name).acquire({ wait: "300ms" }).catch((error) => console.log(error.code));`);
+  assert.deepEqual([stdout, stderr], ["LH0012\n", ""]);
+});
+
+test("a release that has begun reaches the store before process.exit", async (t) => {
+  const name = uniqueName();
+  await runScript(`${CLIENT}
+    const lease = await client.lock("${name}", { ttl: "1h" }).acquire();
+    lease.release();
+    process.exit(0);`);
+  assert.ok(await isFree(clientOf(t, REDIS), name));
+});
+
+test("a loss is logged, and is no unhandled rejection", async () => {
+  const { stdout, stderr } = await runScript(`
+    const lease = await connect("memory:").lock("import", { ttl: "200ms", maxHold: "300ms" }).acquire();
+    const timer = setInterval(() => {}, 1000);
+    lease.signal.addEventListener("abort", () => clearInterval(timer));
+    process.on("exit", () => console.log(lease.signal.reason.reason));`);
+  assert.equal(stdout, "held_too_long\n");
+  assert.match(stderr, /^leasehold: .*import/);
+});
+
+test("SIGTERM keeps its default action", async (t) => {
+  const { child, nextLine } = startScript(
+    t,
+    `${CLIENT}
+    await client.job("${uniqueName()}", { period: "daily" }).schedule(() => {});
+    console.log(process.listenerCount("SIGTERM") + process.listenerCount("SIGINT"));`,
+  );
+  assert.equal(await nextLine(), "0");
+  const exited = new Promise((resolve) => child.on("exit", (_, signal) => resolve(signal)));
+  child.kill("SIGTERM");
+  assert.equal(await exited, "SIGTERM");
+});
+
+test("connect opens nothing, and the default store is this host's SQLite file", async (t) => {
+  const home = temporaryDirectory(t);
+  const env = { HOME: home, XDG_STATE_HOME: home, XDG_CONFIG_HOME: home, LEASEHOLD_STORE: `sqlite:${home}/locks.db` };
+  await runScript(`connect().lock("x");`, { env });
+  assert.deepEqual(readdirSync(home), []);
+  const { stdout } = await runScript(
+    `await connect().lock("x").run(() => connect().lock("x").acquire({ wait: 0 }).catch((error) => console.log(error.code)));`,
+    { env },
+  );
+  assert.equal(stdout, "LH0011\n");
+  assert.ok(readdirSync(home).includes("locks.db"));
+});
+
+test("clients that the program has dropped end their threads", async () => {
+  await runScript(
+    `import { readdirSync } from "node:fs";
+    import { setTimeout as sleep } from "node:timers/promises";
+    const threads = () => readdirSync("/proc/self/task").length;
+    const before = threads();
+    for (let reload = 0; reload < 30; reload++) {
+      await connect("memory:").lock("x").run(() => {});
+    }
+    while (threads() > before + 10) {
+      gc();
+      await sleep(20);
+    }`,
+    { flags: ["--expose-gc"] },
+  );
+});
+
+test("100,000 locks add under 10 MB after a warm-up", async (t) => {
+  const { stdout } = await runScript(
+    `${CLIENT}
+    const { signal } = new AbortController();
+    const prefix = "${uniqueName()}";
+    let taken = 0;
+    async function memoryAfter(total) {
+      const caller = async () => {
+        while (taken < total) {
+          await client.lock(prefix + taken++).run({ signal }, (lease) => lease.signal.aborted);
+        }
+      };
+      await Promise.all(Array.from({ length: 64 }, caller));
+      gc();
+      return process.memoryUsage.rss();
+    }
+    const before = await memoryAfter(30_000);
+    console.log(((await memoryAfter(130_000)) - before) / 1e6);`,
+    { flags: ["--expose-gc"] },
+  );
+  t.diagnostic(`added ${stdout.trim()} MB`);
+  assert.ok(Number(stdout) < 10, stdout);
+});

@@ -1,0 +1,103 @@
+//! The parts that check the Node.js package.
+
+use std::fs;
+use std::path::Path;
+
+use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
+use crate::Result;
+use crate::command::{CommandLine, Exit};
+use crate::context::Session;
+use crate::package::target::Target;
+use crate::servers::newer_node;
+use crate::tally::Tally;
+
+const PACKAGE: &str = "bindings/node";
+
+fn npm(session: &Session<'_>, args: &str) -> CommandLine {
+    CommandLine::new("npm")
+        .args(args.split(' '))
+        .prepend_path(session.context.tools().bin_dir())
+        .current_dir(&session.context.root().join(PACKAGE))
+        .timeout(TIME_LIMIT)
+}
+
+/// Compiles the package in the checkout, and gives it the workspace's own build of the library. Returns whether that
+/// succeeded.
+pub(super) fn build(session: &mut Session<'_>) -> Result<bool> {
+    let install = npm(session, "ci --no-audit --no-fund --ignore-scripts");
+    let compile = npm(session, "run build");
+    if !(build_programs(session)? && session.run_checked(&install)? && session.run_checked(&compile)?) {
+        return Ok(false);
+    }
+    let modules = session.context.root().join(PACKAGE).join("node_modules");
+    let native = modules.join(Target::host()?.npm_package());
+    fs::create_dir_all(&native)?;
+    fs::copy(session.context.target().join("debug/libleasehold_node.so"), native.join("index.node"))?;
+    Ok(true)
+}
+
+/// Lints the package, and tests it on this machine's Node.js.
+pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
+    if !build(session)? {
+        return Ok(());
+    }
+    session.run_checked(&npm(session, "run lint"))?;
+    test(session, Path::new("node"))
+}
+
+/// Tests the package on a newer Node.js.
+pub(super) fn on_newer_node(session: &mut Session<'_>) -> Result<()> {
+    match newer_node(session.context.target()) {
+        Ok(node) if build(session)? => test(session, &node)?,
+        Ok(_) => {}
+        Err(error) => session.skipped.push(format!("Node.js 24 is missing: {error}")),
+    }
+    Ok(())
+}
+
+/// A filter selects test files by name.
+fn test(session: &mut Session<'_>, node: &Path) -> Result<()> {
+    let filters = &session.context.filter;
+    let mut files = Vec::new();
+    for entry in fs::read_dir(session.context.root().join(PACKAGE).join("test"))? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".test.mjs") && (filters.is_empty() || filters.iter().any(|it| name.contains(it))) {
+            files.push(format!("{PACKAGE}/test/{name}"));
+        }
+    }
+    if files.is_empty() {
+        return Err(format!("no test file in {PACKAGE}/test matches the filter").into());
+    }
+    files.sort();
+    let test = with_stores(session, &text(node))
+        .args(["--test", "--test-reporter=spec"])
+        .args(files)
+        .env("LEASEHOLD_TEST_EXECUTABLE", text(&session.context.target().join("debug/leasehold")));
+    let outcome = session.capture(&test)?;
+    let tally = tally(&outcome.output);
+    session.tally += tally;
+    if outcome.exit != Exit::Success || tally.passed == 0 || tally.skipped > 0 {
+        session.fail(&test, "", &outcome.output);
+    }
+    Ok(())
+}
+
+/// Reads the counts in the summary of Node's test runner.
+fn tally(output: &str) -> Tally {
+    let count = |label: &str| {
+        let number = |line: &str| line.strip_prefix("ℹ ")?.strip_prefix(label)?.trim().parse().ok();
+        output.lines().rev().find_map(number).unwrap_or(0)
+    };
+    Tally { passed: count("pass"), failed: count("fail") + count("cancelled"), skipped: count("skipped") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_counts_of_the_test_runner() {
+        let counted = tally("✔ pass 1\nℹ tests 10\nℹ pass 4\nℹ fail 3\nℹ cancelled 1\nℹ skipped 2\n");
+        assert_eq!(counted, Tally { passed: 4, failed: 4, skipped: 2 });
+    }
+}
