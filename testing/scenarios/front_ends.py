@@ -21,8 +21,10 @@ import api
 from programs import EXECUTABLE, Program
 from support import Server, until
 
-CLI, HTTP, JAVA = ("cli",), ("http",), ("java",)
-LIBRARIES = ("rust", "python", "java")
+CLI, HTTP, JAVA, NODE = ("cli",), ("http",), ("java",), ("node",)
+WITH_OLDER_FORMS = ("rust", "python", "java")
+"""The libraries that have calls of their own for `once` and `only_one`, from before `client.job`."""
+LIBRARIES = WITH_OLDER_FORMS + NODE
 FRONT_ENDS = CLI + LIBRARIES + HTTP
 
 Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
@@ -33,6 +35,9 @@ Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
 | `job` | `client.job`; in Rust, with `run_retrying` | `"job": true` |
 | `once` | `once_per` | `"once"` |
 | `only_one` | Python's `only_one`, the ShedLock provider's run, Rust's `try_run` | a plain acquire |
+
+Node.js has one call for each purpose: `once` and `only_one` are `client.job` with and without a period, and `try` is a
+wait of 0.
 """
 
 Ending = Literal["succeed", "fail", "await_loss"]

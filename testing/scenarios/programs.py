@@ -29,7 +29,11 @@ def compile_java(source: Path, directory: Path) -> list[str]:
 
 def library_drivers(directory: Path, *, with_java: bool) -> dict[str, list[str]]:
     """Returns the command of each library's driver. Java's is compiled into `directory`."""
-    drivers = {"rust": [HARNESS, "scenario"], "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")]}
+    drivers = {
+        "rust": [HARNESS, "scenario"],
+        "python": [sys.executable, "-S", "-u", str(DRIVERS / "driver.py")],
+        "node": ["node", str(DRIVERS / "driver.cjs")],
+    }
     if with_java:
         drivers["java"] = compile_java(DRIVERS / "Driver.java", directory)
     return drivers

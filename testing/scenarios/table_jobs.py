@@ -3,7 +3,7 @@
 import signal
 import time
 
-from front_ends import CLI, FAILURE, HTTP, LIBRARIES, Kind
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, WITH_OLDER_FORMS, Kind
 from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, Differs, row
 from scene import Scene, finish, finish_together
 from support import until
@@ -143,7 +143,7 @@ def a_pause_skips_a_job(scene: Scene) -> object:
     return scene.run("job"), scene.run("job", period=PERIOD)
 
 
-@row(("paused", "paused"), Differs(LIBRARIES, ("held", "held"), "Released programs need `respect_pauses`."))
+@row(("paused", "paused"), Differs(WITH_OLDER_FORMS, ("held", "held"), "Released programs need `respect_pauses`."))
 def a_pause_skips_the_older_forms_of_a_job(scene: Scene) -> object:
     scene.pause()
     return scene.run("once", period=PERIOD), scene.run("only_one")
@@ -228,7 +228,7 @@ def the_list_has_the_state_of_a_job(scene: Scene) -> object:
 
 @row(
     [None, "failed", "ok", "paused"],
-    Differs(LIBRARIES, [None, "failed", "ok", "ok"], "It runs despite the pause, so it must still alert."),
+    Differs(WITH_OLDER_FORMS, [None, "failed", "ok", "ok"], "It runs despite the pause, so it must still alert."),
 )
 def the_list_has_the_state_of_once_per(scene: Scene) -> object:
     return states_after_runs(scene, "once")

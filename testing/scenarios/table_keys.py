@@ -2,7 +2,7 @@
 
 import time
 
-from front_ends import HTTP, LIBRARIES, Ending, Kind
+from front_ends import HTTP, LIBRARIES, WITH_OLDER_FORMS, Ending, Kind
 from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, Differs, row
 from scene import Scene, finish
 from support import until
@@ -120,7 +120,7 @@ def key_respect_pauses(scene: Scene) -> object:
 
 @row(
     (("done", "done"), True),
-    Differs(LIBRARIES + HTTP, (("held", "held"), False), "Released programs and requests take no new rule."),
+    Differs(WITH_OLDER_FORMS + HTTP, (("held", "held"), False), "Released programs and requests take no new rule."),
 )
 def the_older_forms_of_a_job_ignore_the_other_keys(scene: Scene) -> object:
     scene.configure('once_key = "v2"\nat_least = "10m"')

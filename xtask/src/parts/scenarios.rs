@@ -1,9 +1,10 @@
-//! The part that requires the same behaviour from the CLI, Rust, Python, Java and HTTP, and of jobs on every store.
+//! The part that requires the same behaviour from the CLI, Rust, Python, Java, Node.js and HTTP, and of jobs on every
+//! store.
 
-use super::java;
 use super::programs::text;
 use super::python::{Staged, run_tests};
 use super::runner::{ADAPTED_STORES, STORES};
+use super::{java, node};
 use crate::Result;
 use crate::command::CommandLine;
 use crate::context::Session;
@@ -28,7 +29,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
         stores.extend(REDIS_DEPLOYMENTS);
     }
     let Some(staged) = Staged::new(session)? else { return Ok(()) };
-    if has_redis && !java::build(session, "compile", &[])? {
+    if has_redis && !build_bindings(session)? {
         return Ok(());
     }
     if only.is_none() {
@@ -39,10 +40,10 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     run_tests(session, &pytest.args([tests, "-m", DEFAULT_MARKER, "-k", &context.filter.join(" or ")]))
 }
 
-/// This rebuilds files of the parts `python` and `java`, so it cannot run beside them.
+/// This rebuilds files of the parts `python`, `java` and `node`, so it cannot run beside them.
 pub(super) fn run_marked(session: &mut Session<'_>, marker: &str, filter: &str) -> Result<()> {
     let Some(staged) = Staged::new(session)? else { return Ok(()) };
-    if !java::build(session, "compile", &[])? {
+    if !build_bindings(session)? {
         return Ok(());
     }
     lint(session, &staged)?;
@@ -57,7 +58,7 @@ pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
         ADAPTED_STORES.into_iter().filter(|store| context.store.as_deref().is_none_or(|only| only == *store));
     for store in stores {
         let Some(staged) = Staged::new(session)? else { return Ok(()) };
-        if !java::build(session, "compile", &[])? {
+        if !build_bindings(session)? {
             return Ok(());
         }
         let table = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", store);
@@ -67,6 +68,11 @@ pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
         run_tests(session, &pytest.args(["-p", "leasehold._pytest_plugin"]).args(forks))?;
     }
     Ok(())
+}
+
+/// Builds the Java and Node.js packages, and returns whether that succeeded.
+fn build_bindings(session: &mut Session<'_>) -> Result<bool> {
+    Ok(java::build(session, "compile", &[])? && node::build(session)?)
 }
 
 fn lint(session: &mut Session<'_>, staged: &Staged) -> Result<()> {

@@ -1,0 +1,111 @@
+// Makes one call with the Node.js package. `front_ends.py` describes the protocol.
+
+"use strict";
+
+const { once } = require("node:events");
+const { createInterface } = require("node:readline");
+
+const { BusyError, connect, LeaseholdError, LeaseLostError } = require("../../../bindings/node");
+
+const [KIND, NAME, ...PAIRS] = process.argv.slice(2);
+const OPTIONS = Object.fromEntries(PAIRS.map((pair) => pair.split(/=(.*)/s, 2)));
+const INPUT = createInterface({ input: process.stdin });
+const LINES = INPUT[Symbol.asyncIterator]();
+
+class JobFailed extends Error {}
+
+function number(option) {
+  return option in OPTIONS ? Number(OPTIONS[option]) : undefined;
+}
+
+/** Prints an event, and returns the reply. */
+async function ask(event) {
+  console.log(event);
+  return (await LINES.next()).value;
+}
+
+async function awaitLoss({ signal }) {
+  if (!signal.aborted) {
+    await once(signal, "abort");
+  }
+}
+
+async function jobCode(run) {
+  run.setFailureReason("no rows");
+  let ending = await ask("held");
+  if (ending === "describe") {
+    ending = await ask(`${run.attempt} ${Math.floor((run.periodStart?.getTime() ?? 0) / 1000)}`);
+  }
+  if (ending === "fail") {
+    throw new JobFailed();
+  }
+  if (ending === "await_loss") {
+    await awaitLoss(run);
+  }
+}
+
+async function runJob(client) {
+  const job = client.job(NAME, {
+    period: OPTIONS.period,
+    key: OPTIONS.key,
+    ttl: number("ttl"),
+    atLeast: number("at_least"),
+    overdue: number("overdue"),
+    standby: number("standby"),
+    retries: number("retries"),
+    retryDelay: number("retry_delay"),
+  });
+  const outcome = await job.run(jobCode);
+  if (outcome.ran) {
+    return "released";
+  }
+  return ["held", "cooldown"].includes(outcome.reason) ? "skipped" : outcome.reason;
+}
+
+function makeLock(client) {
+  const options = { ttl: number("ttl"), atLeast: number("at_least"), note: OPTIONS.note };
+  if ("slots" in OPTIONS) {
+    return client.semaphore(NAME, number("slots"), options);
+  }
+  return "shared" in OPTIONS ? client.readWriteLock(NAME, options).read : client.lock(NAME, options);
+}
+
+async function hold(client) {
+  const lease = await makeLock(client).acquire({ wait: KIND === "try" ? 0 : number("wait") });
+  if ((await ask("held")) === "await_loss") {
+    await awaitLoss(lease);
+  }
+  await lease.release();
+  return "released";
+}
+
+function describeError(error) {
+  if (error instanceof JobFailed) {
+    return "released";
+  }
+  if (error instanceof BusyError) {
+    return error.cooldown === undefined ? error.code : `${error.code} cooldown`;
+  }
+  if (error instanceof LeaseLostError) {
+    return `${error.code} ${error.reason}`;
+  }
+  if (error instanceof LeaseholdError) {
+    console.error(error.message);
+    return error.code;
+  }
+  throw error;
+}
+
+async function main() {
+  const options = { timeout: number("timeout") };
+  const client = "url" in OPTIONS ? connect(OPTIONS.url, options) : connect(options);
+  if ("connected" in OPTIONS) {
+    await client.inspect(NAME);
+  }
+  await ask("ready");
+  const call = ["job", "once", "only_one"].includes(KIND) ? runJob : hold;
+  console.log(await call(client).catch(describeError));
+  INPUT.close();
+}
+
+main();
