@@ -1,4 +1,5 @@
-//! Gets passwords from the binding. The engine asks on a thread for that purpose, which wakes the binding and waits for its answer.
+//! Gets passwords from the binding. The engine asks on a thread for that purpose, which wakes the binding and waits
+//! for its answer.
 
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;

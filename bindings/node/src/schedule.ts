@@ -27,7 +27,7 @@ export class Schedule implements AsyncDisposable {
 
   /**
    * Starts no further run, and resolves once the run in progress has ended. If that takes longer than `stopGrace`, the
-   * run's signal aborts, and another host takes over without using a retry.
+   * run's signal aborts, and another host takes over without using a retry. The work itself must not await this.
    */
   async stop(): Promise<void> {
     invoke("stopSchedule", this.#handle);

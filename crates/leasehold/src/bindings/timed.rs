@@ -342,7 +342,7 @@ impl TimedLease {
             State::Released => return Ok(()),
         };
         let is_repeat = self.is_releasing.swap(true, Ordering::SeqCst);
-        match stored.release(&self.client).await {
+        match stored.end_now(&self.client).await {
             Err(Error::Lost(_)) if is_repeat => Ok(()),
             released => released,
         }

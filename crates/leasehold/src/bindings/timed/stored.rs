@@ -53,8 +53,8 @@ impl Stored {
         self.expiry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Releases the lease. A blocking caller makes the first attempt for a fresh one on its own thread.
-    pub(super) async fn release(&self, client: &Leasehold) -> Result<()> {
+    /// Like [`end`](Self::end), but a blocking caller makes the first attempt for a fresh lease on its own thread.
+    pub(super) async fn end_now(&self, client: &Leasehold) -> Result<()> {
         let is_blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
         if !(is_blocking && self.is_fresh) {
             return self.end(client).await;
