@@ -1,8 +1,8 @@
 """Turns the README's samples into programs that a test can steer.
 
 A program prints `ready`, and runs its sample for each line that it reads. The block prints its usual message, and lasts
-until the next line. The program then prints `left`, or `timed out` if the block never ran. SIGUSR1 makes Rust and
-Python print `stalled`, and block the waiting thread or its event loop for 3 s.
+until the next line. The program then prints `left`, or `timed out` if the block never ran. SIGUSR1 makes Rust,
+Python and Node.js print `stalled`, and block the waiting thread or its event loop for 3 s.
 """
 
 import re
@@ -52,6 +52,26 @@ class Sample {
 }
 """
 
+_NODE = """
+import { createInterface } from "node:readline";
+%s
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+process.on("SIGUSR1", () => {
+  console.log("stalled");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+});
+console.log("ready");
+while (!(await lines.next()).done) {
+  try {
+    await %s
+    console.log("left");
+  } catch (error) {
+    if (error.code !== "LH0012") throw error;
+    console.log("timed out");
+  }
+}
+"""
+
 
 def _sample(language: str) -> str:
     return str(block(language, page=ROOT / "README.md"))
@@ -83,6 +103,13 @@ def _java(directory: Path) -> list[str]:
     return compile_java(source, directory)
 
 
+def _node() -> list[str]:
+    package = (ROOT / "bindings/node/dist/index.mjs").as_uri()
+    changes = {'"leasehold"': f'"{package}"', "order:17": LOCK, "lease.token);": "lease.token); await lines.next();"}
+    connect, call = adapt(_sample("js"), changes).split("\nawait ", 1)
+    return ["node", "--input-type=module", "--eval", _NODE % (connect, call)]
+
+
 def build(directory: Path) -> dict[str, list[str]]:
     """Returns the command of each program."""
     return {
@@ -90,4 +117,5 @@ def build(directory: Path) -> dict[str, list[str]]:
         "python": _python(is_async=False),
         "asyncio": _python(is_async=True),
         "java": _java(directory),
+        "node": _node(),
     }

@@ -23,6 +23,8 @@ ROUNDS = [
     {"python": signal.SIGUSR1, "rust": signal.SIGSTOP},
     {"rust": signal.SIGUSR1, "python": signal.SIGSTOP},
     {"java": signal.SIGSTOP, "asyncio": signal.SIGSTOP},
+    {"node": signal.SIGUSR1},
+    {"node": signal.SIGSTOP},
 ]
 Tokens = dict[str, Future[list[int]]]
 
@@ -100,4 +102,4 @@ def tokens(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 def test_no_two_blocks_overlap(store: str, tokens: Tokens, request: pytest.FixtureRequest) -> None:
     in_order = tokens[request.node.name].result()
     assert in_order == sorted(set(in_order))
-    assert len(in_order) == 4 * len(ROUNDS)
+    assert len(in_order) == 5 * len(ROUNDS)
