@@ -1,0 +1,299 @@
+// Type-checks and runs every sample of docs/guide/node.md.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+
+import { Module } from "@nestjs/common";
+import { NestFactory } from "@nestjs/core";
+import { ScheduleModule } from "@nestjs/schedule";
+import { Queue } from "bullmq";
+import Redis from "ioredis";
+import { BusyError, FingerprintMismatchError, LeaseLostError } from "leasehold";
+import { Mutex, TimeoutError } from "redis-semaphore";
+import Redlock, { ExecutionError } from "redlock";
+import ts from "typescript";
+
+import { clientOf, isFree, PACKAGE, REDIS, stall, uniqueName, until, untilQueued } from "./support.mjs";
+
+const GUIDE = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
+const SAMPLES = Array.from(GUIDE.matchAll(/^```\w*\n(.*?)^```$/gms), (match) => match[1]);
+const [SERVER] = REDIS.split("?");
+const COMPILER_OPTIONS = {
+  strict: true,
+  target: ts.ScriptTarget.ES2022,
+  lib: ["lib.es2022.d.ts"],
+  experimentalDecorators: true,
+  skipLibCheck: true,
+};
+
+/** A project in which the samples find this package and its development dependencies. */
+const project = mkdtempSync(join(tmpdir(), "leasehold-guide-"));
+after(() => rmSync(project, { recursive: true }));
+mkdirSync(join(project, "node_modules"));
+symlinkSync(PACKAGE, join(project, "node_modules/leasehold"));
+for (const name of readdirSync(join(PACKAGE, "node_modules"))) {
+  symlinkSync(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
+}
+
+const notRun = new Set(SAMPLES);
+
+/** Runs the only sample that contains `text`, on the test server and with these replacements. Returns its exports. */
+async function runSample(text, replacements = {}) {
+  const found = SAMPLES.filter((sample) => sample.includes(text));
+  assert.equal(found.length, 1, `samples with ${text}`);
+  notRun.delete(found[0]);
+  let source = found[0].replaceAll("redis://cache-1:6379", SERVER);
+  for (const [old, replacement] of Object.entries(replacements)) {
+    assert.ok(source.includes(old), `the sample no longer has ${old}`);
+    source = source.replaceAll(old, replacement);
+  }
+  const compilerOptions = { ...COMPILER_OPTIONS, module: ts.ModuleKind.ES2022 };
+  const file = join(project, `${randomUUID()}.mjs`);
+  writeFileSync(file, ts.transpileModule(source, { compilerOptions }).outputText);
+  return import(pathToFileURL(file));
+}
+
+/** Gives the samples the globals of `guide.d.ts` that a test needs. Returns their client. */
+function provide(t, globals, namespace = randomUUID()) {
+  const client = clientOf(t, REDIS, { namespace });
+  Object.assign(globalThis, { client }, globals);
+  return client;
+}
+
+const callsOf = (mock) => mock.mock.calls.map((call) => call.arguments);
+const untilAborted = (signal) => sleep(60_000, undefined, { signal });
+
+test("the samples are strict TypeScript", () => {
+  const files = SAMPLES.map((sample, index) => {
+    const file = join(project, `sample-${index + 1}.mts`);
+    writeFileSync(file, sample);
+    return file;
+  });
+  const options = {
+    ...COMPILER_OPTIONS,
+    module: ts.ModuleKind.Node16,
+    typeRoots: [join(PACKAGE, "node_modules/@types")],
+    types: ["node"],
+  };
+  const host = ts.createCompilerHost(options);
+  const program = ts.createProgram([...files, join(PACKAGE, "test/guide.d.ts")], options, host);
+  assert.equal(ts.formatDiagnostics(ts.getPreEmitDiagnostics(program), host), "");
+});
+
+test("connecting", async (t) => {
+  const { client } = await runSample("export const client = connect(");
+  t.after(() => client.close());
+  assert.ok(await isFree(client, uniqueName()));
+});
+
+test("run and `await using` hold the lock during the work", async (t) => {
+  const held = [];
+  const client = provide(t, { ship: async () => held.push(!(await isFree(client, "order:17"))) });
+  for (const text of ['"order:17", { maxHold', "await using"]) {
+    await runSample(text);
+    assert.ok(await isFree(client, "order:17"));
+  }
+  assert.deepEqual(held, [true, true]);
+});
+
+test("the fenced write has the token, and is not sent after a loss during a stall", async (t) => {
+  const query = t.mock.fn(async () => ({ rowCount: 1 }));
+  provide(t, { database: { query }, renderReport: () => "body" });
+  await runSample("UPDATE report");
+  const [[, [, token]]] = callsOf(query);
+  assert.ok(Number.isSafeInteger(token) && token > 0);
+
+  provide(t, { renderReport: () => stall(600) });
+  await assert.rejects(runSample("UPDATE report", { '"10m"': '"500ms"' }), LeaseLostError);
+  assert.equal(query.mock.callCount(), 1);
+});
+
+test("a busy lock names its holder", async (t) => {
+  const warn = t.mock.fn();
+  const client = provide(t, { logger: { warn }, ship: assert.fail });
+  await client.lock("order:17").run(async () => {
+    await runSample("is being shipped");
+    const { holders } = await client.inspect("order:17");
+    assert.deepEqual(callsOf(warn), [[`order 17 is being shipped by ${holders[0].host}`]]);
+  });
+});
+
+test("the other kinds of lock", async (t) => {
+  const work = t.mock.fn();
+  provide(t, { transfer: work, exportCatalogue: work, importCatalogue: work, renderReport: work });
+  await runSample("readWriteLock");
+  assert.equal(work.mock.callCount(), 4);
+});
+
+test("a job runs once in its period", async (t) => {
+  const sendReport = t.mock.fn();
+  const info = t.mock.fn();
+  provide(t, { sendReport, logger: { info } });
+  // A day could end between the two calls.
+  const yearly = { '"daily"': `"0 0 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *"` };
+  await runSample("standby:", yearly);
+  await runSample("standby:", yearly);
+  assert.equal(sendReport.mock.callCount(), 1);
+  assert.deepEqual(callsOf(info), [["the report was skipped: done"]]);
+});
+
+test("SIGTERM stops the schedule, the leader, a candidate and the server", async (t) => {
+  const sendReport = t.mock.fn();
+  const relayNextBatch = t.mock.fn(() => sleep(10));
+  const server = createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  const client = provide(t, { sendReport, relayNextBatch, server });
+  const { schedule } = await runSample("catchUp", { "0 2 * * *": "* * * * * *" });
+  const stop = t.mock.method(schedule, "stop");
+  const { shutdown } = await runSample("SIGTERM");
+  Object.assign(globalThis, { schedule, shutdown });
+  const candidates = Promise.all([runSample("outbox-relay"), runSample("outbox-relay")]);
+  await until(() => sendReport.mock.callCount() > 0 && relayNextBatch.mock.callCount() > 0);
+
+  process.listeners("SIGTERM").at(-1)();
+  await candidates;
+  await stop.mock.calls[0].result;
+  assert.equal(await client.election("outbox-relay").leader(), undefined);
+  assert.equal(server.listening, false);
+});
+
+test("a payment is charged once", async (t) => {
+  provide(t, { charge: async () => ({ id: randomUUID() }) });
+  const { pay } = await runSample("idempotent(");
+  const [first, second] = await Promise.all([pay("key", "17", 995), pay("key", "17", 995)]);
+  assert.deepEqual(first, second);
+  await assert.rejects(pay("key", "17", 1), FingerprintMismatchError);
+});
+
+test("the logger hears of a loss", async (t) => {
+  const log = t.mock.fn();
+  const client = provide(t, { logger: { warn: log, error: log } });
+  await runSample("setLogger");
+  const overdue = client.lock("overdue", { maxHold: "300ms" }).run((lease) => untilAborted(lease.signal));
+  await assert.rejects(overdue, LeaseLostError);
+  await until(() => callsOf(log).some(([message]) => message.includes("overdue")));
+});
+
+/** Starts the Express recipe. Returns a function that asks it to ship order 17. */
+async function startExpress(t, replacements) {
+  const { app } = await runSample("express()", replacements);
+  const server = app.listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  return (signal) => fetch(`http://127.0.0.1:${server.address().port}/orders/17/ship`, { method: "POST", signal });
+}
+
+test("Express answers 204, or 409 while the order is locked", async (t) => {
+  const client = provide(t, { ship: () => {} });
+  const post = await startExpress(t, { '"5s"': "0" });
+  assert.equal((await post()).status, 204);
+  assert.equal((await client.lock("order:17").run(() => post())).status, 409);
+});
+
+test("Express ends the wait, and the work, of a request that is closed", async (t) => {
+  const ship = t.mock.fn((_, signal) => sleep(3_600_000, undefined, { signal, ref: false }));
+  const namespace = randomUUID();
+  provide(t, { ship }, namespace);
+  // A caller that waits behind its own client is not in the store's queue, so another client holds the lock.
+  const client = clientOf(t, REDIS, { namespace });
+  const post = await startExpress(t, { '"5s"': '"1h"' });
+  const closeAfter = async (condition) => {
+    const caller = new AbortController();
+    const response = post(caller.signal);
+    await condition();
+    caller.abort();
+    await assert.rejects(response, { name: "AbortError" });
+  };
+  await client.lock("order:17").run(async () => {
+    await closeAfter(() => untilQueued(client, "order:17"));
+    await until(async () => (await client.inspect("order:17")).waiters.length === 0);
+  });
+  assert.equal(ship.mock.callCount(), 0);
+  await closeAfter(() => until(() => ship.mock.callCount() === 1));
+  await until(() => isFree(client, "order:17"));
+});
+
+test("two NestJS applications run each firing once", async (t) => {
+  const periods = [];
+  provide(t, { sendReport: (start) => periods.push(start.getTime()) });
+  const applications = [];
+  try {
+    while (applications.length < 2) {
+      const { ReportService } = await runSample("@Cron", { "0 0 2 * * *": "* * * * * *", '"1m"': '"200ms"' });
+      class Application {}
+      Module({ imports: [ScheduleModule.forRoot()], providers: [ReportService] })(Application);
+      applications.push(await NestFactory.createApplicationContext(Application, { logger: false }));
+    }
+    await until(() => periods.length >= 4);
+  } finally {
+    await Promise.all(applications.map((application) => application.close()));
+  }
+  assert.deepEqual(periods, [...new Set(periods)]);
+});
+
+test("BullMQ postpones the job of a busy account, without using an attempt", async (t) => {
+  const syncAccount = t.mock.fn();
+  const client = provide(t, { syncAccount });
+  const name = randomUUID();
+  const queue = new Queue(name, { connection: { url: SERVER } });
+  t.after(() => queue.close());
+  const { worker } = await runSample("bullmq", { "account-sync": name });
+  t.after(() => worker.close());
+  const job = await client.lock("account:1").run(async () => {
+    const added = await queue.add("sync", { account: "1" }, { attempts: 1 });
+    await until(() => added.isDelayed());
+    assert.equal(syncAccount.mock.callCount(), 0);
+    return added;
+  });
+  await until(() => job.isCompleted());
+  assert.equal(syncAccount.mock.callCount(), 1);
+});
+
+test("a hot reload keeps the client, and runs only the new code", async (t) => {
+  const versions = [];
+  provide(t, { deleteExpiredCarts: (version) => versions.push(version) });
+  const name = uniqueName();
+  const load = (version) =>
+    runSample("globalThis", { '"cleanup"': `"${name}"`, hourly: "* * * * * *", "Carts()": `Carts(${version})` });
+  const { client } = await load(1);
+  t.after(() => client.close());
+  assert.equal((await load(2)).client, client);
+  versions.length = 0;
+  await until(() => versions.length >= 2);
+  assert.deepEqual(new Set(versions), new Set([2]));
+});
+
+test("the migration's URLs share a key with node-redlock and with redis-semaphore's Mutex", async (t) => {
+  const { besideRedlock, besideMutex } = await runSample("prefix=");
+  const redis = new Redis(SERVER);
+  t.after(() => Promise.all([besideRedlock.close(), besideMutex.close(), redis.quit()]));
+  const key = uniqueName();
+  const takeRedlock = () => new Redlock([redis], { retryCount: 0 }).acquire([key], 30_000);
+  const takeMutex = async () => {
+    const mutex = new Mutex(redis, key, { acquireAttemptsLimit: 1 });
+    await mutex.acquire();
+    return mutex;
+  };
+  for (const [client, takeTheirs, TheirError] of [
+    [besideRedlock, takeRedlock, ExecutionError],
+    [besideMutex, takeMutex, TimeoutError],
+  ]) {
+    await client.lock(key).run(() => assert.rejects(takeTheirs(), TheirError));
+    const theirs = await takeTheirs();
+    await assert.rejects(client.lock(key).acquire({ wait: 0 }), BusyError);
+    await theirs.release();
+    await client.lock(key).run({ wait: 0 }, () => {});
+  }
+});
+
+test("every sample has run", () => {
+  assert.deepEqual([...notRun], []);
+});
