@@ -7,17 +7,18 @@ use crate::prove::{Job, run_job};
 
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 /// The parts and groups of parts that need a package beside the benchmark's own.
-const PACKAGES: [(&str, &str); 5] = [
+const PACKAGES: [(&str, &str); 6] = [
     ("http", "leasehold-cli"),
     ("cron", "leasehold-cli"),
     ("trips", "leasehold-cli"),
     ("java", "leasehold-java"),
     ("python", "leasehold-python"),
+    ("node", "leasehold-node"),
 ];
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
-/// The peers need Go, a JDK and Maven. If `BENCH_BASELINE` is the path of another build of `leasehold-bench`, the
+/// The peers need Go, npm, a JDK and Maven. If `BENCH_BASELINE` is the path of another build of `leasehold-bench`, the
 /// `handoff` parts also compare with its library.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

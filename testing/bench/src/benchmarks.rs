@@ -31,6 +31,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("delay", redis::delay),
     ("python", languages::python),
     ("java", languages::java),
+    ("node", languages::node),
     ("postgres", stores::postgres),
     ("advisory", stores::advisory),
     ("mariadb", stores::mariadb),

@@ -46,6 +46,8 @@ enum Program {
     OneThread(&'static str),
     /// A subject of the script that can import the Python package.
     Python(&'static str),
+    /// A subject of the script that can import the Node.js package.
+    Node(&'static str),
     /// A library of the Go program in `peers`.
     Go(&'static str),
     /// A class in `peers`, and its arguments before the URL.
@@ -103,6 +105,8 @@ pub(crate) const JAVA: Subject = Subject { name: "Leasehold", program: Program::
 /// The same, for a URL with Redisson's layout.
 pub(crate) const JAVA_REDISSON_LAYOUT: Subject =
     Subject { name: "Leasehold, layout=redisson", program: Program::JavaBinding };
+/// The Node.js package.
+pub(crate) const NODE: Subject = Subject { name: "Leasehold", program: Program::Node("leasehold") };
 
 /// The crate `rslock`.
 pub(crate) const RSLOCK: Subject = multi_thread("rslock", "rslock");
@@ -115,6 +119,11 @@ pub(crate) const REDIS_PY: Subject = Subject { name: "redis-py", program: Progra
 /// The lock of redis-py, with asyncio.
 pub(crate) const REDIS_PY_ASYNCIO: Subject =
     Subject { name: "redis-py", program: Program::Python("redis-py-asyncio") };
+/// The npm package `redlock`.
+pub(crate) const NODE_REDLOCK: Subject = Subject { name: "node-redlock", program: Program::Node("redlock") };
+/// The mutex of the npm package `redis-semaphore`.
+pub(crate) const REDIS_SEMAPHORE: Subject =
+    Subject { name: "redis-semaphore", program: Program::Node("redis-semaphore") };
 /// Redisson's lock, through its asynchronous API.
 pub(crate) const REDISSON: Subject =
     Subject { name: "Redisson", program: Program::Java(&["RedissonPeer", "async"]) };
@@ -160,6 +169,7 @@ impl Subject {
             Program::MultiThread(what) => current_exe_command(&["play", what, url]),
             Program::OneThread(what) => current_exe_command(&["play", what, url, "--one-thread"]),
             Program::Python(subject) => peers::python(subject, url),
+            Program::Node(subject) => peers::node(subject, url),
             Program::Go(library) => peers::go(library, &addresses(url)?),
             Program::Java(main) => peers::java(main, url, jvm_warm_up),
             Program::JavaContenders(library) => peers::java(&["ContendedPeer", library], url, jvm_warm_up),

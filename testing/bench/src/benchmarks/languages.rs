@@ -1,4 +1,4 @@
-//! The Python package against redis-py, and the Java binding against Redisson.
+//! The Python, Java and Node.js packages against the Redis locks of their languages.
 
 use std::slice;
 
@@ -9,8 +9,8 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    JAVA, JAVA_REDISSON_LAYOUT, PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_COMPAT_LOCK, PYTHON_REDIS_LOCK,
-    REDIS_PY, REDIS_PY_ASYNCIO, REDISSON_THREADS,
+    JAVA, JAVA_REDISSON_LAYOUT, NODE, NODE_REDLOCK, PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_COMPAT_LOCK,
+    PYTHON_REDIS_LOCK, REDIS_PY, REDIS_PY_ASYNCIO, REDIS_SEMAPHORE, REDISSON_THREADS,
 };
 
 pub(super) fn python(budget: Budget) -> Rows {
@@ -41,5 +41,19 @@ pub(super) fn java(budget: Budget) -> Rows {
         Row::rate("Java, 64 threads", &many[0], &many[2]),
         Row::rate("Java, `layout=redisson`, 1 thread", &one[1], &one[2]),
         Row::rate("Java, `layout=redisson`, 64 threads", &many[1], &many[2]),
+    ])
+}
+
+pub(super) fn node(budget: Budget) -> Rows {
+    let server = redis::open().start()?;
+    let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
+    let subjects = [NODE, NODE_REDLOCK, REDIS_SEMAPHORE];
+    let one = runner.measure_latency(subjects)?;
+    let many = runner.measure(subjects, &RoundRequest::new_names(MANY))?;
+    Ok(vec![
+        Row::rate("Node.js, 1 caller", &one[0], &one[1]),
+        Row::rate("Node.js, 1 caller", &one[0], &one[2]),
+        Row::rate("Node.js, 256 callers", &many[0], &many[1]),
+        Row::rate("Node.js, 256 callers", &many[0], &many[2]),
     ])
 }

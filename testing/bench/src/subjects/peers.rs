@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
@@ -43,6 +43,42 @@ pub(super) fn python(subject: &str, url: &str) -> Result<Command, BoxError> {
     let path = std::env::join_paths(installed.into_iter().chain([site.as_os_str()]))?;
     command.env("PYTHONPATH", path).arg(url);
     Ok(command)
+}
+
+/// Installs the peers, and beside them the Node.js package, from its source and the library beside this executable.
+pub(super) fn node(subject: &str, url: &str) -> Result<Command, BoxError> {
+    let site = output("node")?;
+    for file in ["package.json", "package-lock.json", "locks.mjs"] {
+        install(&Path::new(PEERS).join("node").join(file), &site.join(file))?;
+    }
+    let mut npm = Command::new(require("npm")?);
+    npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]).arg(&site);
+    build(&mut npm, "")?;
+
+    let source = Path::new(PEERS).join("../../../bindings/node");
+    let modules = site.join("node_modules");
+    let mut tsc = Command::new(require("node")?);
+    tsc.arg(modules.join("typescript/bin/tsc")).arg("--project").arg(&source);
+    tsc.arg("--typeRoots").arg(modules.join("@types"));
+    tsc.arg("--outDir").arg(modules.join("leasehold/dist"));
+    build(&mut tsc, "")?;
+    install(&source.join("package.json"), &modules.join("leasehold/package.json"))?;
+    let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "x64" };
+    let library = std::env::current_exe()?.with_file_name("libleasehold_node.so");
+    install(&library, &modules.join(format!("leasehold-linux-{arch}-gnu/index.node")))?;
+
+    let mut command = Command::new(require("node")?);
+    command.arg(site.join("locks.mjs")).args([subject, url]);
+    Ok(command)
+}
+
+/// Replaces a file by renaming a copy, because a running subject may have mapped the old one. A link would not do:
+/// Node.js takes a module's type and dependencies from its real path.
+fn install(from: &Path, to: &Path) -> Result<(), BoxError> {
+    std::fs::create_dir_all(to.with_file_name(""))?;
+    let copy = to.with_extension("new");
+    std::fs::copy(from, &copy).map_err(|error| format!("cannot copy {}: {error}", from.display()))?;
+    Ok(std::fs::rename(copy, to)?)
 }
 
 pub(super) fn go(library: &str, addresses: &[String]) -> Result<Command, BoxError> {
