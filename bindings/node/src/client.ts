@@ -123,7 +123,7 @@ export class Client implements AsyncDisposable {
     return new IdempotentCall(this.#connection, key, options);
   }
 
-  /** Returns who holds a lock and who waits for it. It also shows that the store can be reached. */
+  /** Asks the store who holds a lock and who waits for it. Callers that wait behind another of the same client are not listed. */
   async inspect(name: string): Promise<Snapshot> {
     return readSnapshot(await this.#connection.call("inspect", new Request().text(lockName(name))));
   }

@@ -48,7 +48,7 @@ export class Election {
   /**
    * Waits until this process leads, through any outage of the store, and runs the work. The work's `signal` aborts when its
    * term starts to end. Once the work has stopped, the process campaigns again. If the work settles while it still leads,
-   * it resigns, and the call settles in the same way.
+   * it resigns, and the call settles in the same way. After the caller's signal has aborted, it rejects with the reason.
    */
   lead<T>(work: Work<Lease, T>): Promise<T>;
   lead<T>(options: RunOptions, work: Work<Lease, T>): Promise<T>;
@@ -61,6 +61,8 @@ export class Election {
         signal?.throwIfAborted();
         if (isLeading(term)) {
           const value = await work(new Lease(term));
+          // An abort ends the call in the same way on the leader and on every candidate.
+          signal?.throwIfAborted();
           if (isLeading(term)) {
             return value;
           }

@@ -49,3 +49,10 @@ test("closing the client tells the leader to stop", async (t) => {
   const work = (term) => Promise.all([once(term.signal, "abort"), client.close()]);
   await assert.rejects(client.election("x").lead(work), ConfigError);
 });
+
+test("an abort rejects the leader's call as it does a candidate's", async (t) => {
+  const election = clientOf(t).election("x");
+  const controller = new AbortController();
+  const lead = () => election.lead({ signal: controller.signal }, () => controller.abort());
+  await Promise.all([lead(), lead()].map((call) => assert.rejects(call, { name: "AbortError" })));
+});
