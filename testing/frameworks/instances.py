@@ -1,4 +1,4 @@
-"""Starts, calls and stops the instances of the three applications."""
+"""Starts, calls and stops the instances of the applications."""
 
 import http.client
 import os
@@ -52,8 +52,11 @@ class Instance:
                 stderr=log,
                 start_new_session=True,
             )
-        until(lambda: self.process.poll() is not None or self.call("ship", order=0, seconds=0, limit=60) == "done")
+        until(lambda: self.process.poll() is not None or self.is_ready())
         assert self.process.poll() is None, self.log.read_text()
+
+    def is_ready(self):
+        return self.call("ship", order=0, seconds=0, limit=60) == "done"
 
     def stop(self):
         self.process.terminate()

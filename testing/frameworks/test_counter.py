@@ -11,7 +11,6 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import psycopg
 import pytest
 from instances import TIMEOUT, CeleryWorker, FastApi, Spring, until
 from stores import url_of
@@ -41,15 +40,6 @@ def start(apps, request):
         return instance
 
     return start
-
-
-@pytest.fixture
-def db():
-    with psycopg.connect(DATABASE, autocommit=True) as db:
-        db.execute("CREATE TABLE counter AS SELECT 0::bigint AS value")
-        db.execute("CREATE TABLE increments (request text PRIMARY KEY, instance text NOT NULL)")
-        yield db
-        db.execute("DROP TABLE counter, increments")
 
 
 def send_increments(instance, seed, outcomes, stopped):

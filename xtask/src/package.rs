@@ -1,10 +1,11 @@
-//! `cargo xtask package`: builds archives, wheels, the jar, source packages, the Debian package and the image.
+//! `cargo xtask package`: builds archives, wheels, the jar, npm tarballs, source packages, the Debian package and the image.
 
 mod archive;
 mod compile;
 mod debian;
 mod frameworks;
 mod jar;
+mod node;
 mod notices;
 mod python;
 pub(crate) mod target;
@@ -26,6 +27,7 @@ use crate::workspace::Workspace;
 const CLI: &str = "leasehold-cli";
 const PYTHON: &str = "leasehold-python";
 const JAVA: &str = "leasehold-java";
+const NODE: &str = "leasehold-node";
 
 const HELP_FOOTER: &str = "\
 Packages are built on Linux and written to target/package, with their checksums in SHA256SUMS. Zig, maturin and the \
@@ -33,7 +35,7 @@ source of Rust's standard library are downloaded to target/ when needed. docs/in
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Kind {
-    /// Static archives with musl, wheels, the sdist, the jar and the crates
+    /// Static archives with musl, wheels, the sdist, the jar, the npm tarballs and the crates
     All,
     /// An archive with a statically linked binary, for any Linux
     Static,
@@ -43,6 +45,8 @@ enum Kind {
     Sdist,
     /// One jar with the native library of each target
     Jar,
+    /// The npm package, and one package with the native library of each target
+    Node,
     /// The crates, as `cargo publish` would upload them
     Crates,
     /// A package for Debian and its derivatives, for this machine
@@ -73,6 +77,7 @@ pub(crate) enum Job {
     Static(Target),
     Wheel(Target),
     Jar(Vec<Target>),
+    Node(Vec<Target>),
     Sdist,
     Crates,
     Debian,
@@ -86,6 +91,7 @@ impl Job {
             Self::Static(target) => ("static", std::slice::from_ref(target)),
             Self::Wheel(target) => ("wheel", std::slice::from_ref(target)),
             Self::Jar(targets) => ("jar", &targets[..]),
+            Self::Node(targets) => ("node", &targets[..]),
             Self::Sdist => ("sdist", &[][..]),
             Self::Crates => ("crates", &[][..]),
             Self::Debian => ("debian", &[][..]),
@@ -102,6 +108,9 @@ impl Job {
             Self::Wheel(target) => tools::linkers(*target).collect(),
             Self::Jar(targets) => {
                 targets.iter().copied().flat_map(tools::linkers).chain(&jar::TOOLS).collect()
+            }
+            Self::Node(targets) => {
+                targets.iter().copied().flat_map(tools::linkers).chain([&node::NPM]).collect()
             }
             Self::Sdist => vec![&tools::PYTHON],
             Self::Crates | Self::Debian | Self::Image => Vec::new(),
@@ -122,7 +131,12 @@ fn plan(kinds: &[Kind], targets: &[Target], host: Target) -> Result<Vec<Job>> {
             Kind::All => {
                 jobs.extend(each.clone().filter(|target| target.system == System::Musl).map(Job::Static));
                 jobs.extend(each.clone().map(Job::Wheel));
-                jobs.extend([Job::Jar(targets.to_vec()), Job::Sdist, Job::Crates]);
+                jobs.extend([
+                    Job::Jar(targets.to_vec()),
+                    Job::Node(targets.to_vec()),
+                    Job::Sdist,
+                    Job::Crates,
+                ]);
             }
             Kind::Static => {
                 if let Some(other) =
@@ -135,6 +149,7 @@ fn plan(kinds: &[Kind], targets: &[Target], host: Target) -> Result<Vec<Job>> {
             }
             Kind::Wheel => jobs.extend(each.clone().map(Job::Wheel)),
             Kind::Jar => jobs.push(Job::Jar(targets.to_vec())),
+            Kind::Node => jobs.push(Job::Node(targets.to_vec())),
             Kind::Sdist => jobs.push(Job::Sdist),
             Kind::Crates => jobs.push(Job::Crates),
             Kind::Debian => jobs.push(Job::Debian),
@@ -144,6 +159,14 @@ fn plan(kinds: &[Kind], targets: &[Target], host: Target) -> Result<Vec<Job>> {
     Ok(jobs)
 }
 
+/// Lists the Cargo packages to compile for each target. All kinds but `node` share one selection, and so one build.
+fn crates_to_compile(jobs: &[Job]) -> Vec<&'static str> {
+    let is_node = |job: &Job| matches!(job, Job::Node(_));
+    let mut crates = if jobs.iter().all(is_node) { Vec::new() } else { vec![PYTHON, JAVA, CLI] };
+    crates.extend(jobs.iter().any(is_node).then_some(NODE));
+    crates
+}
+
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let host = Target::host()?;
     let jobs = plan(&args.kinds, &args.targets, host)?;
@@ -151,12 +174,13 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     if !missing.is_empty() {
         return Err(missing.join("\n       ").into());
     }
-    let packager = Packager::new(host, args.dev)?;
+    let packager = Packager::new(host, args.dev, crates_to_compile(&jobs))?;
     for job in &jobs {
         let packages = match job {
             Job::Static(target) => vec![archive::build(&packager, *target)?],
             Job::Wheel(target) => vec![python::wheel(&packager, *target)?],
             Job::Jar(targets) => vec![jar::build(&packager, targets)?],
+            Job::Node(targets) => node::build(&packager, targets)?,
             Job::Sdist => vec![python::sdist(&packager)?],
             Job::Crates => crates(&packager)?,
             Job::Debian => vec![debian::build(&packager)?],
@@ -176,8 +200,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
 /// Lists every package in the directory, also those of earlier runs.
 fn write_checksums(dir: &Path) -> Result<()> {
-    let script = "find . -maxdepth 1 -type f -name 'leasehold*' -printf '%P\\0' | LC_ALL=C sort -z \
-                  | xargs -0r sha256sum > SHA256SUMS";
+    let script = "find . -maxdepth 2 -path ./dev -prune -o -type f -name 'leasehold*' -printf '%P\\0' \
+                  | LC_ALL=C sort -z | xargs -0r sha256sum > SHA256SUMS";
     sh(script, dir, &[]).map(drop)
 }
 
@@ -209,6 +233,8 @@ struct Packager {
     workspace: Workspace,
     host: Target,
     is_dev: bool,
+    /// The Cargo packages that a build for a target compiles.
+    crates: Vec<&'static str>,
     version: String,
     /// The Unix time that all files get, so that the same sources give the same package.
     date: String,
@@ -217,7 +243,7 @@ struct Packager {
 }
 
 impl Packager {
-    fn new(host: Target, is_dev: bool) -> Result<Self> {
+    fn new(host: Target, is_dev: bool, crates: Vec<&'static str>) -> Result<Self> {
         let workspace = Workspace::load(true)?;
         let version = workspace.member(CLI).ok_or("the CLI package is missing")?.version.to_string();
         let date = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
@@ -226,7 +252,7 @@ impl Packager {
         })?;
         let out = workspace.target_directory.join(if is_dev { "package/dev" } else { "package" });
         std::fs::create_dir_all(&out)?;
-        Ok(Self { workspace, host, is_dev, version, date, out })
+        Ok(Self { workspace, host, is_dev, crates, version, date, out })
     }
 
     fn root(&self) -> &Path {
@@ -271,10 +297,21 @@ mod tests {
         let all = plan(Kind::All, &[]).unwrap();
         assert_eq!(all[..2], [Job::Static(MUSL_X86), Job::Static(MUSL_ARM)]);
         assert_eq!(all[2..9], TARGETS.map(Job::Wheel));
-        assert_eq!(all[9..], [Job::Jar(TARGETS.to_vec()), Job::Sdist, Job::Crates]);
+        assert_eq!(
+            all[9..],
+            [Job::Jar(TARGETS.to_vec()), Job::Node(TARGETS.to_vec()), Job::Sdist, Job::Crates]
+        );
         assert_eq!(plan(Kind::All, &[WINDOWS]).unwrap()[..2], [Job::Wheel(WINDOWS), Job::Jar(vec![WINDOWS])]);
         assert_eq!(plan(Kind::Static, &[]).unwrap(), [Job::Static(LINUX_X86)]);
         assert!(plan(Kind::Static, &[LINUX_ARM]).unwrap_err().to_string().contains("name a musl target"));
+    }
+
+    #[test]
+    fn the_node_library_is_compiled_only_on_request() {
+        let crates = |kind| crates_to_compile(&plan(&[kind], &[], LINUX_X86).unwrap());
+        assert_eq!(crates(Kind::Node), [NODE]);
+        assert_eq!(crates(Kind::Wheel), [PYTHON, JAVA, CLI]);
+        assert_eq!(crates(Kind::All), [PYTHON, JAVA, CLI, NODE]);
     }
 
     #[test]

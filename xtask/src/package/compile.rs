@@ -1,12 +1,13 @@
-//! Compiles the command and the native libraries of Python and Java.
+//! Compiles the command and the native libraries of Python, Java and Node.js.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use shell_words::quote;
 
 use super::target::{GLIBC, MACOS, System, Target};
-use super::{CLI, JAVA, PYTHON, Packager, frameworks, tools};
+use super::{CLI, Packager, frameworks, tools};
 use crate::command::{cargo_package_vars, prepend_path};
 use crate::{Result, shell};
 
@@ -32,7 +33,7 @@ pub(super) fn for_host(packager: &Packager, is_static: bool) -> Result<PathBuf> 
 
 /// Builds everything for a target, and returns the directory that has it.
 ///
-/// One Cargo command builds all three packages, because each selection has other features and so compiles the
+/// One Cargo command builds all the packages, because each selection has other features and so compiles the
 /// dependencies again.
 pub(super) fn for_target(packager: &Packager, target: Target) -> Result<PathBuf> {
     let (profile, profile_dir) = profile(packager);
@@ -42,7 +43,7 @@ pub(super) fn for_target(packager: &Packager, target: Target) -> Result<PathBuf>
         if target.system == System::Windows { shell::cargo("build") } else { zigbuild(packager)? };
     let suffix = if target.system == System::Glibc { format!(".{GLIBC}") } else { String::new() };
     cargo.args(["--locked", "--profile", profile, "--target", &format!("{}{suffix}", target.triple)]);
-    let packages = [PYTHON, JAVA].into_iter().chain(target.has_cli().then_some(CLI));
+    let packages = packager.crates.iter().copied().filter(|&package| package != CLI || target.has_cli());
     cargo.args(packages.flat_map(|package| ["--package", package])).arg("--target-dir").arg(&dir);
     if target.system == System::Musl {
         // Without this, rustc builds no dynamic libraries.
@@ -51,6 +52,9 @@ pub(super) fn for_target(packager: &Packager, target: Target) -> Result<PathBuf>
     if target.system == System::Mac {
         cargo.env("MACOSX_DEPLOYMENT_TARGET", format!("{MACOS}.0"));
     }
+    if target.system == System::Windows {
+        cargo.env("LIBNODE_PATH", empty_libnode(&dir)?);
+    }
     tools::provide_std(&mut cargo, target, packager.target_dir())?;
     let wrapper = dir.join(format!("rustc-{}", target.triple));
     shell::write_rustc_wrapper(&wrapper, &link_flags(packager, target)?)?;
@@ -58,6 +62,15 @@ pub(super) fn for_target(packager: &Packager, target: Target) -> Result<PathBuf>
     cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("PYO3_NO_PYTHON", "1");
     shell::run(cargo.current_dir(packager.root()))?;
     Ok(dir.join(target.triple).join(profile_dir))
+}
+
+/// Returns a directory with an empty archive named `libnode.dll`. napi-build links that library, although napi looks up
+/// Node's symbols when it is loaded.
+fn empty_libnode(parent: &Path) -> Result<PathBuf> {
+    let dir = parent.join("libnode");
+    fs::create_dir_all(&dir)?;
+    fs::write(dir.join("libnode.dll"), "!<arch>\n")?;
+    Ok(dir)
 }
 
 fn zigbuild(packager: &Packager) -> Result<Command> {

@@ -90,9 +90,13 @@ impl Target {
         }
     }
 
+    pub(super) fn npm_cpu(self) -> &'static str {
+        if self.architecture() == "aarch64" { "arm64" } else { "x64" }
+    }
+
     /// The npm package with this target's library. `addon.ts` derives the same name.
     pub(crate) fn npm_package(self) -> String {
-        let cpu = if self.architecture() == "aarch64" { "arm64" } else { "x64" };
+        let cpu = self.npm_cpu();
         match self.system {
             System::Glibc => format!("leasehold-linux-{cpu}-gnu"),
             System::Musl => format!("leasehold-linux-{cpu}-musl"),

@@ -1,9 +1,11 @@
-//! The part that runs applications of FastAPI, Celery and Spring Boot on the installed wheel and jars.
+//! The part that runs applications of FastAPI, Celery, Spring Boot, Express and NestJS on the installed packages.
 
 use super::programs::text;
-use super::{java, python};
+use super::{java, platforms, python};
 use crate::Result;
 use crate::context::Session;
+use crate::package::Job;
+use crate::package::target::Target;
 
 const TESTS: &str = "testing/frameworks";
 
@@ -12,8 +14,13 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     if !python::install(session, environment.path())? || !java::install(session, &[])? {
         return Ok(());
     }
+    let package = platforms::package_command(&Job::Node(vec![Target::host()?]))?;
+    let package = package.prepend_path(session.context.tools().bin_dir());
+    let tarballs = std::env::join_paths(platforms::build(session, &package)?)?;
     let repository = text(&session.context.target().join(java::REPOSITORY));
     // The tests print their counts.
-    let pytest = python::pytest(session, environment.path()).args([TESTS, "-rP"]);
+    let pytest = python::pytest(session, environment.path())
+        .args([TESTS, "-rP"])
+        .env("LEASEHOLD_TEST_NPM_TARBALLS", text(tarballs.as_ref()));
     python::run_tests(session, &pytest.env("LEASEHOLD_TEST_MAVEN_REPOSITORY", repository))
 }

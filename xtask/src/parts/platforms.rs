@@ -97,22 +97,25 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
 fn run_check(session: &mut Session<'_>, check: &Check) -> Result<()> {
     let mut packages = Vec::new();
     for job in &check.packages {
-        packages.extend(build(session, job)?);
+        packages.extend(build(session, &package_command(job)?)?);
     }
     (check.run)(&mut Sandbox::new(session)?, &packages)
 }
 
-/// Runs `cargo xtask package --dev`, and returns the files that it built.
-fn build(session: &mut Session<'_>, job: &Job) -> Result<Vec<PathBuf>> {
-    let command =
-        CommandLine::new(&text(&std::env::current_exe()?)).args(["package", "--dev"]).args(job.args());
-    let outcome = session.capture(&command)?;
+/// Returns `cargo xtask package --dev` for one job.
+pub(super) fn package_command(job: &Job) -> Result<CommandLine> {
+    Ok(CommandLine::new(&text(&std::env::current_exe()?)).args(["package", "--dev"]).args(job.args()))
+}
+
+/// Runs a [`package_command`], and returns the files that it built.
+pub(super) fn build(session: &mut Session<'_>, command: &CommandLine) -> Result<Vec<PathBuf>> {
+    let outcome = session.capture(command)?;
     // Maven resets the colours even in batch mode, and ends without a newline.
     let output = outcome.output.replace("\x1b[0m", "");
     let paths = output.lines().filter_map(|line| line.strip_prefix("built ")?.rsplit_once(" ("));
     let packages: Vec<_> = paths.map(|(path, _size)| session.context.root().join(path)).collect();
     if outcome.exit != Exit::Success || packages.is_empty() {
-        session.fail(&command, "", &outcome.output);
+        session.fail(command, "", &outcome.output);
         return Err("its package was not built".into());
     }
     Ok(packages)

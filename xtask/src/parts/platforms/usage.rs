@@ -129,7 +129,7 @@ fn contend(sandbox: &mut Sandbox<'_, '_>, contender: &CommandLine) -> Result<()>
 
 /// The native client is the command in this machine's wheel.
 fn install_native_client(sandbox: &mut Sandbox<'_, '_>) -> Result<CommandLine> {
-    let wheel = super::build(sandbox.session, &Job::Wheel(LINUX_X86))?;
+    let wheel = super::build(sandbox.session, &super::package_command(&Job::Wheel(LINUX_X86))?)?;
     sandbox.unzip(&wheel[0], "native")?;
     let program = format!("native/leasehold-{}.data/scripts/leasehold", env!("CARGO_PKG_VERSION"));
     sys::set_mode(&sandbox.path(&program), 0o755)?;
