@@ -16,7 +16,7 @@ export interface Addon {
 }
 
 const INSTALL_HINT =
-  "It is an optional dependency, so install without --omit=optional, on the platform that runs the program. " +
+  "Install that package beside leasehold, on the platform that runs the program. " +
   'With a bundler, mark "leasehold" as external.';
 
 function usesMusl(): boolean {

@@ -76,7 +76,10 @@ export class Client implements AsyncDisposable {
     this.#connection = connection;
   }
 
-  /** Returns an exclusive lock. With several names, it takes all of them or none, and cannot deadlock with another such call. */
+  /**
+   * Returns an exclusive lock. With several names, it takes all of them or none, and cannot deadlock with another such
+   * call.
+   */
   lock(name: string | readonly string[], options?: LockOptions): Lock {
     const parsed = input.parseOptions(options, "lock", LOCK_OPTIONS);
     if (!Array.isArray(name)) {
@@ -103,7 +106,7 @@ export class Client implements AsyncDisposable {
     return new Lock(this.#connection, {
       kind: "semaphore",
       names: [lockName(name)],
-      permits: input.count(permits, "permits"),
+      permits: input.permits(permits, "permits"),
       options: input.parseOptions(options, "semaphore", LOCK_OPTIONS),
     });
   }
@@ -123,7 +126,10 @@ export class Client implements AsyncDisposable {
     return new IdempotentCall(this.#connection, key, options);
   }
 
-  /** Asks the store who holds a lock and who waits for it. Callers that wait behind another of the same client are not listed. */
+  /**
+   * Asks the store who holds a lock and who waits for it. Callers that wait behind another of the same client are not
+   * listed.
+   */
   async inspect(name: string): Promise<Snapshot> {
     return readSnapshot(await this.#connection.call("inspect", new Request().text(lockName(name))));
   }

@@ -3,6 +3,13 @@
 import { type Holder, readHolder } from "./info";
 import type { Reply } from "./message";
 
+/** What every error has. */
+interface Basics {
+  readonly code: string;
+  readonly message: string;
+  readonly hint: string;
+}
+
 /** The base class of Leasehold's errors. An argument of the wrong type or form is a `TypeError` instead. */
 export class LeaseholdError extends Error {
   override readonly name: string = "LeaseholdError";
@@ -12,10 +19,7 @@ export class LeaseholdError extends Error {
   readonly hint: string | undefined;
 
   /** @internal */
-  constructor(reply: Reply) {
-    const code = reply.text();
-    const message = reply.text();
-    const hint = reply.text();
+  constructor({ code, message, hint }: Basics) {
     super(hint ? `${message} (hint: ${hint})` : message);
     this.code = code;
     this.hint = hint || undefined;
@@ -31,8 +35,8 @@ export class BusyError extends LeaseholdError {
   readonly cooldown: number | undefined;
 
   /** @internal */
-  constructor(reply: Reply) {
-    super(reply);
+  constructor(basics: Basics, reply: Reply) {
+    super(basics);
     this.holder = reply.list(readHolder)[0];
     this.cooldown = reply.duration();
   }
@@ -41,15 +45,21 @@ export class BusyError extends LeaseholdError {
 /** Why a lease has ended. Later releases may add reasons. */
 export type LostReason = "expired" | "broken" | "superseded" | "store_forgot" | "held_too_long" | "released";
 
+const LOSS_HINTS: Partial<Record<LostReason, string>> = {
+  held_too_long: "the work outlasted maxHold, or a job's atMost; raise that limit, or shorten the work",
+  released: "await everything that needs the lock before the function that holds it returns",
+};
+
 /** The lease has ended, so another process may hold the lock. */
 export class LeaseLostError extends LeaseholdError {
   override readonly name: string = "LeaseLostError";
   readonly reason: LostReason;
 
   /** @internal */
-  constructor(reply: Reply) {
-    super(reply);
-    this.reason = reply.text() as LostReason;
+  constructor(basics: Basics, reply: Reply) {
+    const reason = reply.text() as LostReason;
+    super({ ...basics, hint: LOSS_HINTS[reason] ?? basics.hint });
+    this.reason = reason;
   }
 }
 
@@ -62,8 +72,8 @@ export class StoreError extends LeaseholdError {
   readonly isOutcomeUnknown: boolean;
 
   /** @internal */
-  constructor(reply: Reply) {
-    super(reply);
+  constructor(basics: Basics, reply: Reply) {
+    super(basics);
     this.isRetryable = reply.flag();
     this.isOutcomeUnknown = reply.flag();
   }
@@ -84,7 +94,7 @@ export class ResultUnavailableError extends LeaseholdError {
   override readonly name: string = "ResultUnavailableError";
 }
 
-const CLASSES: Readonly<Record<string, typeof LeaseholdError>> = {
+const CLASSES: Readonly<Record<string, new (basics: Basics, reply: Reply) => LeaseholdError>> = {
   busy: BusyError,
   timed_out: BusyError,
   lost: LeaseLostError,
@@ -98,5 +108,5 @@ const CLASSES: Readonly<Record<string, typeof LeaseholdError>> = {
 /** @internal */
 export function readError(reply: Reply): LeaseholdError {
   const ErrorClass = CLASSES[reply.text()] ?? LeaseholdError;
-  return new ErrorClass(reply);
+  return new ErrorClass({ code: reply.text(), message: reply.text(), hint: reply.text() }, reply);
 }

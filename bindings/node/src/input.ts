@@ -20,6 +20,14 @@ const MIN_TTL_MILLIS = 100;
 const MAX_COUNT = 2 ** 32 - 1;
 const MAX_CACHED_DURATIONS = 256;
 
+/** What to write instead of an option that a method does not have. */
+const INSTEAD = new Map([
+  ["lock.wait", "pass it to run() or acquire()"],
+  ["lock.signal", "pass it to run() or acquire()"],
+  ["job.signal", "pass it to run()"],
+  ["job.once", "write period"],
+]);
+
 const parsedDurations = new Map<string, number>();
 
 /** Describes a value by its type. Text is left out, because it may be a secret. */
@@ -65,6 +73,13 @@ export function count(value: unknown, label: string): number {
     throw new TypeError(`${label} must be a whole number from 0 to ${MAX_COUNT}, not ${describe(value)}`);
   }
   return value;
+}
+
+export function permits(value: unknown, label: string): number {
+  if (value === 0) {
+    throw new TypeError(`${label} must be at least 1`);
+  }
+  return count(value, label);
 }
 
 function parseDuration(value: string, label: string): number {
@@ -129,7 +144,9 @@ export function parseOptions<P extends Record<string, Parser<unknown>>>(
   for (const [name, value] of Object.entries(given)) {
     const parse = Object.hasOwn(parsers, name) ? parsers[name] : undefined;
     if (parse === undefined) {
-      throw new TypeError(`${method}() has no option "${name}"; its options are ${Object.keys(parsers).join(", ")}`);
+      const instead = INSTEAD.get(`${method}.${name}`);
+      const advice = instead ?? `its options are ${Object.keys(parsers).join(", ")}`;
+      throw new TypeError(`${method}() has no option "${name}"; ${advice}`);
     }
     if (value !== undefined) {
       parsed[name] = parse(value, name);

@@ -1,6 +1,7 @@
 // Jobs: work that one host does, and that the others skip.
 
 import type { Connection } from "./connection";
+import { StoreError } from "./errors";
 import { type Holder, readHolder } from "./info";
 import * as input from "./input";
 import type { Duration, Work } from "./input";
@@ -173,7 +174,10 @@ export class Job {
     return readSkip(reply);
   }
 
-  /** Runs the work once in each period, on one of the hosts that have this schedule. Failures are logged. */
+  /**
+   * Runs the work once in each period, on one of the hosts that have this schedule. Failures and outages are logged. It
+   * rejects if the store refuses the client at the start, as for a wrong password.
+   */
   schedule(work: Work<JobRun, unknown>): Promise<Schedule>;
   schedule(options: ScheduleOptions, work: Work<JobRun, unknown>): Promise<Schedule>;
   async schedule(...args: unknown[]): Promise<Schedule> {
@@ -184,6 +188,7 @@ export class Job {
       SCHEDULE_OPTIONS,
     );
     const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
+    await this.#checkAccess();
     const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
     return new Schedule(this.#name, handle, stopGrace, work);
   }
@@ -191,6 +196,17 @@ export class Job {
   /** Forgets the success of the current period or key, so that the job runs again. Returns whether there was one. */
   async forget(): Promise<boolean> {
     return (await this.#connection.call("forgetJob", this.#describe())).flag();
+  }
+
+  /** Fails if waiting cannot help. A schedule would otherwise look healthy, and never run. */
+  async #checkAccess(): Promise<void> {
+    try {
+      await this.#connection.call("inspect", new Request().text(this.#name));
+    } catch (error) {
+      if (!(error instanceof StoreError && (error.isRetryable || error.isOutcomeUnknown))) {
+        throw error;
+      }
+    }
   }
 
   #describe(request = new Request()): Request {

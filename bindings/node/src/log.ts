@@ -2,14 +2,13 @@
 
 import { isMainThread } from "node:worker_threads";
 
-import { describe } from "./input";
 import { Request } from "./message";
 import { invoke, listeners, NO_HANDLE } from "./native";
 
 /** What receives Leasehold's messages. `console`, pino, winston and NestJS's `Logger` all fit. */
 export interface Logger {
-  warn(message: string): void;
-  error(message: string): void;
+  warn(message: string): unknown;
+  error(message: string): unknown;
 }
 
 /** The engine's number for the level of warnings. */
@@ -22,7 +21,7 @@ let isListening = false;
 export function setLogger(newLogger: Logger): void {
   const given = newLogger as Partial<Logger> | null | undefined;
   if (typeof given?.warn !== "function" || typeof given.error !== "function") {
-    throw new TypeError(`a logger must have the methods warn and error, not be ${describe(given)}`);
+    throw new TypeError("setLogger() takes an object with the methods warn and error, such as console");
   }
   logger = newLogger;
 }
@@ -31,9 +30,10 @@ export function setLogger(newLogger: Logger): void {
 export function log(level: keyof Logger, message: string, error?: unknown): void {
   try {
     const detail = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    (logger ?? console)[level](`leasehold: ${message}${error === undefined ? "" : `: ${detail}`}`);
+    const line = `leasehold: ${message}${error === undefined ? "" : `: ${detail}`}`;
+    Promise.resolve((logger ?? console)[level](line)).catch(() => undefined);
   } catch {
-    // A logger that fails must not stop a release.
+    // A logger that fails must not stop a release, or end the process.
   }
 }
 

@@ -1,5 +1,7 @@
 // Runs a job in each of its periods. The engine decides when, and this asks it for one run after another.
 
+import { AsyncLocalStorage } from "node:async_hooks";
+
 import type { Work } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
@@ -8,16 +10,22 @@ import { call, invoke, NO_HANDLE } from "./native";
 
 /** A longer timer would fire at once. */
 const MAX_TIMER_MILLIS = 2 ** 31 - 1;
+/** How long a run may go on after its signal has aborted, before that is logged. */
+const INTERRUPT_WAIT_MILLIS = 3000;
 
 /** A job that runs in each of its periods. It keeps the process alive until it is stopped or its client is closed. */
 export class Schedule implements AsyncDisposable {
+  readonly #name: string;
   readonly #handle: number;
   readonly #stopGrace: number;
   readonly #interrupt = new AbortController();
+  /** It is set inside the work. */
+  readonly #inWork = new AsyncLocalStorage<true>();
   readonly #ended: Promise<void>;
 
   /** @internal */
   constructor(name: string, handle: number, stopGrace: number, work: Work<JobRun, unknown>) {
+    this.#name = name;
     this.#handle = handle;
     this.#stopGrace = stopGrace;
     this.#ended = this.#loop(name, work).catch((error: unknown) => {
@@ -27,14 +35,22 @@ export class Schedule implements AsyncDisposable {
 
   /**
    * Starts no further run, and resolves once the run in progress has ended. If that takes longer than `stopGrace`, the
-   * run's signal aborts, and another host takes over without using a retry. The work itself must not await this.
+   * run's signal aborts, and another host takes over without using a retry. Called from the work itself, this only stops
+   * the schedule.
    */
   async stop(): Promise<void> {
     invoke("stopSchedule", this.#handle);
+    if (this.#inWork.getStore()) {
+      return;
+    }
+    const warn = (): void => {
+      log("warn", `the job ${this.#name} ignores its signal, and keeps its lock until its work ends`);
+    };
     const interrupt = (): void => {
       this.#interrupt.abort(new DOMException("the schedule was stopped", "AbortError"));
+      timer = setTimeout(warn, INTERRUPT_WAIT_MILLIS);
     };
-    const timer = setTimeout(interrupt, Math.min(this.#stopGrace, MAX_TIMER_MILLIS));
+    let timer = setTimeout(interrupt, Math.min(this.#stopGrace, MAX_TIMER_MILLIS));
     await this.#ended;
     clearTimeout(timer);
   }
@@ -55,13 +71,16 @@ export class Schedule implements AsyncDisposable {
       const begun = new BegunRun(reply, signal);
       previous = begun.grant.handle;
       try {
-        await begun.perform(work);
+        await begun.perform((run) => this.#inWork.run(true, work, run));
       } catch (error) {
         if (signal.aborted) {
           log("warn", `the job ${name} was interrupted because its schedule is stopped`);
         } else {
           log("error", `the job ${name} has failed`, error);
         }
+      } finally {
+        // While it is enabled, it slows down every promise of the process.
+        this.#inWork.disable();
       }
     }
   }

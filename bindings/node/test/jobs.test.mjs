@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
-import { clientOf, command, logged, REDIS, startScript, uniqueName, until } from "./support.mjs";
+import { clientOf, command, logged, REDIS, runScript, startScript, STORES, uniqueName, until } from "./support.mjs";
 
 /** A period that does not end during a test. */
 const period = "365d";
@@ -95,4 +95,32 @@ test("stopping a schedule aborts its run after the grace, and waits for it", asy
   await until(() => events.length > 0);
   await schedule.stop();
   assert.deepEqual(events, ["started", "AbortError"]);
+});
+
+test("a run may stop its own schedule, and still succeeds", async (t) => {
+  const job = clientOf(t).job("report", { period: "1s" });
+  let wasAborted;
+  const schedule = await job.schedule({ stopGrace: 0 }, async (run) => {
+    await schedule.stop();
+    wasAborted = run.signal.aborted;
+  });
+  await until(() => wasAborted !== undefined);
+  assert.equal(wasAborted, false);
+});
+
+test("a schedule is refused for a wrong password, but starts during an outage", async (t) => {
+  const url = new URL(STORES.postgres);
+  url.password = "wrong";
+  const refused = clientOf(t, url, { timeout: "30s" }).job("report", { period });
+  await assert.rejects(refused.schedule(assert.fail), { name: "StoreError", code: "LH0103" });
+  const down = clientOf(t, "redis://127.0.0.1:1", { timeout: "200ms" }).job("report", { period });
+  await (await down.schedule(assert.fail)).stop();
+});
+
+test("a logger that rejects does not end the process", async () => {
+  const { stdout } = await runScript(`import { setLogger } from "leasehold";
+    setLogger({ warn: () => Promise.reject(new Error()), error: () => {} });
+    const job = connect("memory:").job("report", { key: "k", retries: 1, retryDelay: "10ms" });
+    console.log((await job.run((run) => (run.attempt === 1 ? Promise.reject(new Error()) : "ran"))).value);`);
+  assert.equal(stdout, "ran\n");
 });

@@ -97,7 +97,7 @@ test("check sees the end of maxHold while the loop is still blocked", async (t) 
     lease.check();
   };
   const lock = clientOf(t).lock("x", { ttl: "500ms", maxHold: "600ms" });
-  await assert.rejects(lock.run(work), { name: "LeaseLostError", reason: "held_too_long" });
+  await assert.rejects(lock.run(work), { name: "LeaseLostError", reason: "held_too_long", hint: /maxHold/ });
 });
 
 test("readers share a lock, and a writer holds it alone", async (t) => {
