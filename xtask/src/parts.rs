@@ -126,7 +126,12 @@ pub(crate) const PARTS: &[Part] = &[
         .per_store(),
     part("wheel", Tier::Full, python::wheel, "The Python tests after `pip install .` in a new environment"),
     part("node-24", Tier::Full, node::on_newer_node, "The Node.js tests on Node.js 24"),
-    part("frameworks", Tier::Full, frameworks::run, "FastAPI, Celery and Spring Boot share one counter"),
+    part(
+        "frameworks",
+        Tier::Full,
+        frameworks::run,
+        "Applications of five frameworks, on the installed packages",
+    ),
     part(
         "http-full",
         Tier::Full,

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::target::{System, TARGETS, Target};
+use super::target::{System, Target};
 use super::{NODE, Packager, compile, notices, sh};
 use crate::Result;
 use crate::servers::Requirement;
@@ -35,7 +35,7 @@ await client.lock("order:17", { ttl: "30s" }).run({ wait: "5s" }, async (lease) 
 });
 ```
 
-The native library is in an optional dependency for each platform, such as `leasehold-linux-x64-gnu`. With a bundler, mark
+Install the native library of your platform beside it, such as `leasehold-linux-x64-gnu`. With a bundler, mark
 `leasehold` as external. The guide is `docs/guide/node.md` in Leasehold's repository.
 "#;
 
@@ -59,9 +59,8 @@ fn javascript(packager: &Packager) -> Result<PathBuf> {
 
     // npm keeps the order of the keys, which matters in `exports`.
     output(&mut npm("pkg delete devDependencies scripts"))?;
-    let version = &packager.version;
-    let optional = TARGETS.map(|target| format!("optionalDependencies.{}={version}", target.npm_package()));
-    output(npm("pkg set").arg(format!("version={version}")).args(optional))?;
+    // The platform packages are no dependencies of it: `npm ci` refuses a lock file that lacks an unpublished one.
+    output(npm("pkg set").arg(format!("version={}", packager.version)))?;
 
     for name in ["package.json", "dist"] {
         fs::rename(build.join(name), dir.join(name))?;
