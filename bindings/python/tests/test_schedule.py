@@ -151,11 +151,14 @@ def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path,
     schedule = f"*/{seconds} * * * * *"
     (tmp_path / "work.sh").write_text(f"""
         cd {tmp_path}
+        # The first run may start so late in its period that the next firing comes before a takeover.
+        if mkdir "$1.began" 2>/dev/null; then exit; fi
         if mkdir "$1.hangs" 2>/dev/null; then echo "$LEASE_PERIOD_START" > hung; exec sleep {TIMEOUT}; fi
         echo "$LEASE_PERIOD_START $1 $LEASE_ATTEMPT" >> done
     """)
     (tmp_path / "crontab").write_text(f"{schedule} leasehold run {name} --ttl 1s -- sh {tmp_path}/work.sh cron\n")
     survivor = "cron" if victim == "python" else "python"
+    (tmp_path / f"{survivor}.began").mkdir()
     (tmp_path / f"{survivor}.hangs").mkdir()
     executable = os.environ["LEASEHOLD_TEST_EXECUTABLE"]
     crons = []

@@ -74,15 +74,18 @@ fn a_dead_waiter_does_not_make_a_run_skip_a_free_lock_on_redis() {
 fn a_command_starts_under_the_full_ttl_after_a_wait_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let _holder = hold(&fixture, "job", &[]);
-    let waiter = fixture.spawn(&["run", "job", "-vv", "--ttl", "60s", "--wait", "60s", "--", "true"]);
+    let command = "touch started; while [ -e started ]; do sleep 0.05; done";
+    let waiter = fixture.spawn(&["run", "job", "-vv", "--ttl", "10m", "--wait", "60s", "-c", command]);
     wait_for_waiters(&fixture, "job", 1);
     finish(&fixture);
+    wait_until("the waiter runs", || fixture.path("started").exists());
+    let left = status(&fixture, "job")["holders"][0]["left_ms"].as_u64();
+    assert!(left > Some(400_000), "{left:?}");
+    std::fs::remove_file(fixture.path("started")).unwrap();
     let waiter = waiter.wait();
     assert_eq!(waiter.code, Some(0), "{waiter:?}");
-    let (before_start, _) = waiter.stderr.split_once("job held (token").unwrap();
-    // After a slow grant the library renews the lease itself, before it reports it as acquired.
-    let renewed = ["job: renewed, 5", "request to renew job: ok"];
-    assert!(renewed.iter().any(|message| before_start.contains(message)), "{waiter:?}");
+    let (_, after_start) = waiter.stderr.split_once("job held (token").unwrap();
+    assert!(!after_start.contains("renew"), "the TTL must not come from a later renewal: {waiter:?}");
 }
 
 #[test]
