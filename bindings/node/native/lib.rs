@@ -11,7 +11,7 @@ use leasehold_native::{
     call, client, election, idempotent, job, lease, log, parse, password, schedule, teardown,
 };
 use napi::Env;
-use napi::bindgen_prelude::{BufferSlice, Function};
+use napi::bindgen_prelude::{BufferSlice, Either, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
 use napi_derive::napi;
 
@@ -100,7 +100,8 @@ impl NativeWorker {
         Ok(Self { worker })
     }
 
-    /// Runs the operation with this index. Returns `null` for a call that has no result yet.
+    /// Runs the operation with this index. Writes the reply to `pool` at `offset` and returns its length, which is 0 for a
+    /// call that has no result yet. A new buffer costs more than most operations, so only a reply that does not fit gets one.
     #[napi]
     pub fn invoke<'env>(
         &self,
@@ -108,14 +109,24 @@ impl NativeWorker {
         index: u32,
         handle: i64,
         request: &[u8],
-    ) -> napi::Result<Option<BufferSlice<'env>>> {
+        mut pool: BufferSlice<'_>,
+        offset: u32,
+    ) -> napi::Result<Either<u32, BufferSlice<'env>>> {
         let Some((_, operation)) = OPERATIONS.get(index as usize) else {
             return Err(napi::Error::from_reason("there is no such operation; this is a bug in Leasehold"));
         };
         let reply = self.worker.enter(|| operation::run(*operation, handle, request, OWN_HOLDER_HINT));
-        if reply.bytes() == [Status::Pending as u8] {
-            return Ok(None);
+        let bytes = reply.bytes();
+        if bytes == [Status::Pending as u8] {
+            return Ok(Either::A(0));
         }
-        BufferSlice::copy_from(env, reply.bytes()).map(Some)
+        let room = pool.get_mut(offset as usize..).and_then(|free| free.get_mut(..bytes.len()));
+        match room.zip(u32::try_from(bytes.len()).ok()) {
+            Some((room, length)) => {
+                room.copy_from_slice(bytes);
+                Ok(Either::A(length))
+            }
+            None => BufferSlice::copy_from(env, bytes).map(Either::B),
+        }
     }
 }

@@ -4,8 +4,11 @@ import { readFileSync } from "node:fs";
 
 /** One thread's connection to the engine. `native/lib.rs` implements it. */
 export interface NativeWorker {
-  /** Runs the operation with this index. Returns nothing for a call that has no result yet. */
-  invoke(operation: number, handle: number, request: Uint8Array): Buffer | null;
+  /**
+   * Runs the operation with this index. Returns the length of the reply in `pool`, 0 for a call that has no result yet, or
+   * a reply that does not fit there.
+   */
+  invoke(operation: number, handle: number, request: Uint8Array, pool: Buffer, offset: number): number | Buffer;
 }
 
 export interface Addon {

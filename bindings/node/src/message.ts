@@ -60,14 +60,13 @@ export class Request {
 /** The result of an operation, or its error. Its values are read in order. */
 export class Reply {
   readonly #bytes: Buffer;
-  #at = 1;
+  readonly isError: boolean;
+  #at: number;
 
-  constructor(bytes: Buffer) {
+  constructor(bytes: Buffer, start: number) {
     this.#bytes = bytes;
-  }
-
-  get isError(): boolean {
-    return this.#bytes[0] !== DONE;
+    this.isError = bytes[start] !== DONE;
+    this.#at = start + 1;
   }
 
   number(): number {

@@ -49,6 +49,9 @@ export type Operation =
 
 export const NO_HANDLE = 0;
 const NO_BYTES = new Uint8Array();
+const POOL_BYTES = 65_536;
+/** Most replies fit into this much. */
+const MIN_FREE_BYTES = 1024;
 
 interface Engine {
   readonly worker: NativeWorker;
@@ -60,11 +63,14 @@ interface Engine {
 let engine: Engine | undefined;
 /** The number of calls that keep the event loop alive. */
 let awaited = 0;
+/** Replies are written here one after another. A full pool is replaced, because its replies may not have been read. */
+let pool = Buffer.alloc(0);
+let poolOffset = 0;
 
 /** What to do when a handle is woken. */
 export const listeners = new Map<number, () => void>();
 
-function start(): Engine {
+function startEngine(): Engine {
   const addon = loadAddon();
   const port = new MessageChannel().port1;
   port.unref();
@@ -79,9 +85,19 @@ function dispatch(): void {
 }
 
 function send(operation: Operation, handle: number, request?: Request): Reply | undefined {
-  engine ??= start();
-  const bytes = engine.worker.invoke(engine.indexes.get(operation) ?? -1, handle, request?.bytes ?? NO_BYTES);
-  return bytes === null ? undefined : new Reply(bytes);
+  engine ??= startEngine();
+  if (pool.length - poolOffset < MIN_FREE_BYTES) {
+    pool = Buffer.alloc(POOL_BYTES);
+    poolOffset = 0;
+  }
+  const index = engine.indexes.get(operation) ?? -1;
+  const start = poolOffset;
+  const written = engine.worker.invoke(index, handle, request?.bytes ?? NO_BYTES, pool, start);
+  if (typeof written !== "number") {
+    return new Reply(written, 0);
+  }
+  poolOffset += written;
+  return written === 0 ? undefined : new Reply(pool, start);
 }
 
 function succeeded(reply: Reply | undefined): Reply {

@@ -39,3 +39,10 @@ test("a result that cannot be stored still marks the work as done", async (t) =>
     await assert.rejects(client.idempotent(key).run(assert.fail), ResultUnavailableError);
   }
 });
+
+test("a large result is replayed whole", async (t) => {
+  const call = clientOf(t).idempotent("k");
+  const text = "é".repeat(30_000);
+  await call.run(() => text);
+  assert.equal(await call.run(assert.fail), text);
+});
