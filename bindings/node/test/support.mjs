@@ -83,8 +83,8 @@ function scriptArguments(source, flags = []) {
 }
 
 /** Runs a module to its end, and returns its output. It fails unless that exits by itself, with code 0. */
-export function runScript(source, { flags, env } = {}) {
-  const options = { cwd: PACKAGE, env: { ...process.env, ...env }, timeout: TIME_LIMIT };
+export function runScript(source, { flags, env, timeout = TIME_LIMIT } = {}) {
+  const options = { cwd: PACKAGE, env: { ...process.env, ...env }, timeout };
   return execute(process.execPath, scriptArguments(source, flags), options);
 }
 
