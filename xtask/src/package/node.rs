@@ -46,7 +46,8 @@ pub(super) fn build(packager: &Packager, targets: &[Target]) -> Result<Vec<PathB
 
 /// Compiles a copy of the sources, so that the checkout's `node_modules` and `dist` play no part.
 fn javascript(packager: &Packager) -> Result<PathBuf> {
-    let (build, dir) = (packager.staging_dir("node-build")?, packager.staging_dir("node")?);
+    let build = packager.staging_dir("node-build")?;
+    let dir = packager.staging_dir("node")?;
     let copy = "for name in package.json package-lock.json tsconfig.json src; do cp -R \"$1/$name\" .; done";
     sh(copy, &build, &[packager.root().join(SOURCES).as_ref()])?;
     let npm = |args: &str| {
@@ -71,7 +72,8 @@ fn javascript(packager: &Packager) -> Result<PathBuf> {
 
 fn native(packager: &Packager, target: Target) -> Result<PathBuf> {
     let built = compile::for_target(packager, target)?;
-    let (dir, name) = (packager.staging_dir("node")?, target.npm_package());
+    let dir = packager.staging_dir("node")?;
+    let name = target.npm_package();
     fs::copy(built.join(target.library(NODE)), dir.join(LIBRARY))?;
     fs::write(dir.join("package.json"), format!("{:#}\n", native_manifest(target, &packager.version)))?;
     let readme =

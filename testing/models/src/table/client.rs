@@ -121,7 +121,8 @@ impl Table {
         let id = (client, me.claims);
         me.phase = Phase::Claiming { id, answered: false };
         me.is_settled = self.uses_shortcuts(client);
-        let (claim, stage) = (me.claim(time, false), if me.is_settled { Stage::Fresh } else { Stage::Sent });
+        let claim = me.claim(time, false);
+        let stage = if me.is_settled { Stage::Fresh } else { Stage::Sent };
         world.send_as(id, claim, stage);
     }
 
