@@ -8,7 +8,7 @@ use crate::Result;
 use crate::sources::{self, Files, flatten};
 
 const PAGE: &str = "ARCHITECTURE.md";
-/// Starts the header of a layer table. The crates' folder names follow it.
+/// Starts the header of a layer table. The crates' paths under `crates/` follow it.
 const HEADER: &str = "| layer in ";
 /// A layer whose modules must not import each other.
 const INDEPENDENT: &str = "commands";

@@ -100,11 +100,11 @@ impl Setup {
 
 /// The ACL user from the docs, in config file syntax: its name and permissions.
 pub(crate) static MIN_PERMISSIONS: LazyLock<String> =
-    LazyLock::new(|| documented_user(include_str!("../../../../../docs/stores/redis.md")));
+    LazyLock::new(|| documented_user(include_str!("../../../../../../docs/stores/redis.md")));
 
 /// The same for Redisson's layout.
 pub(crate) static REDISSON_PERMISSIONS: LazyLock<String> =
-    LazyLock::new(|| documented_user(include_str!("../../../../../docs/stores/redisson.md")));
+    LazyLock::new(|| documented_user(include_str!("../../../../../../docs/stores/redisson.md")));
 
 fn documented_user(page: &str) -> String {
     let (_, after) = page.split_once("ACL SETUSER ").unwrap();
@@ -114,7 +114,7 @@ fn documented_user(page: &str) -> String {
 
 /// The additional permissions that a cluster needs.
 pub(crate) static CLUSTER_PERMISSIONS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../../docs/stores/redis.md");
+    let page = include_str!("../../../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("In a cluster also\n\n```\n").unwrap();
     after.split_once("\n```").unwrap().0.trim().to_owned()
 });
