@@ -8,7 +8,8 @@ use leasehold::{Leasehold, Result};
 async fn main() -> Result<()> {
     let client = Leasehold::memory();
     let config = client.rwlock("config");
-    let (one, two) = (config.read().acquire().await?, config.read().acquire().await?);
+    let one = config.read().acquire().await?;
+    let two = config.read().acquire().await?;
     println!("two readers with tokens {} and {}", one.token(), two.token());
     one.release().await?;
     two.release().await?;

@@ -9,7 +9,8 @@ use leasehold::{Leasehold, Result};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let client = Leasehold::memory();
-    let (active, peak) = (AtomicU32::new(0), AtomicU32::new(0));
+    let active = AtomicU32::new(0);
+    let peak = AtomicU32::new(0);
     let send = async |mail: u32| {
         let slot = client.semaphore("smtp", 2).acquire_within(Duration::from_secs(60)).await?;
         peak.fetch_max(active.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);

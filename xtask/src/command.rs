@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn timeout_kills_the_process_group() {
-        let (dir, log) = (std::env::temp_dir(), tempfile::tempfile().unwrap());
+        let dir = std::env::temp_dir();
+        let log = tempfile::tempfile().unwrap();
         let hanging =
             CommandLine::new("sh").args(["-c", "sleep 60 & wait"]).timeout(Duration::from_millis(50));
         let stopwatch = Stopwatch::start();

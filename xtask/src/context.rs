@@ -101,7 +101,9 @@ impl<'a> Session<'a> {
         std::fs::create_dir_all(&dir)?;
         let log_path = dir.join(format!("{part}.log"));
         let log = File::options().create(true).truncate(true).read(true).write(true).open(&log_path)?;
-        let (problems, notes, skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let problems = Vec::new();
+        let notes = Vec::new();
+        let skipped = Vec::new();
         Ok(Self {
             context,
             is_background: false,
@@ -171,7 +173,8 @@ impl<'a> Session<'a> {
         commands: &[CommandLine],
         parallelism: usize,
     ) -> Result<Vec<Outcome>> {
-        let (root, next) = (self.context.root().to_owned(), AtomicUsize::new(0));
+        let root = self.context.root().to_owned();
+        let next = AtomicUsize::new(0);
         let outcomes: Vec<OnceLock<Result<Outcome, String>>> =
             commands.iter().map(|_| OnceLock::new()).collect();
         std::thread::scope(|scope| {

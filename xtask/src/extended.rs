@@ -42,8 +42,10 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let workspace = Workspace::load(false)?;
-    let (root, target) = (&workspace.workspace_root, &workspace.target_directory);
-    let (parts, stores) = (or_all(&args.parts, &PARTS), or_all(&args.store, &STORES));
+    let root = &workspace.workspace_root;
+    let target = &workspace.target_directory;
+    let parts = or_all(&args.parts, &PARTS);
+    let stores = or_all(&args.store, &STORES);
 
     let tools = Tools::provide(root, target);
     if parts.contains(&"old-and-new") {

@@ -125,7 +125,8 @@ fn plan(kinds: &[Kind], targets: &[Target], host: Target) -> Result<Vec<Job>> {
         [] => &[host],
         named => named,
     };
-    let (mut jobs, each) = (Vec::new(), targets.iter().copied());
+    let mut jobs = Vec::new();
+    let each = targets.iter().copied();
     for kind in kinds {
         match kind {
             Kind::All => {

@@ -219,7 +219,8 @@ impl Job {
         lock.lock()?;
         let path = self.root().join(ledger::PAGE);
         let page = std::fs::read_to_string(&path)?;
-        let (summary, conditions) = (self.summary.join("; "), self.conditions.clone());
+        let summary = self.summary.join("; ");
+        let conditions = self.conditions.clone();
         let row = Row { name: name.to_owned(), summary, seconds: elapsed, conditions };
         let page = ledger::record(&page, &row, passed)
             .ok_or_else(|| format!("{} has no result tables", ledger::PAGE))?;

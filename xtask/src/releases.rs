@@ -34,7 +34,8 @@ pub(crate) fn build_optimized(workspace: &Workspace, commit: &str) -> Result<Pat
 }
 
 fn run_cargo(workspace: &Workspace, commit: &str, args: &str) -> Result<()> {
-    let (root, target) = (&workspace.workspace_root, &workspace.target_directory);
+    let root = &workspace.workspace_root;
+    let target = &workspace.target_directory;
     let source = target.join("releases").join(commit);
     extract(root, commit, &source)?;
     let cli = source.join("crates/cli/src");

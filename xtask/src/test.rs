@@ -110,9 +110,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         test_binaries: OnceLock::new(),
         programs_built: Mutex::new(false),
     };
-    let (mut report, stopwatch) = (Report::default(), Stopwatch::start());
+    let mut report = Report::default();
+    let stopwatch = Stopwatch::start();
     std::thread::scope(|scope| -> Result<()> {
-        let (context, mut background) = (&context, Vec::new());
+        let context = &context;
+        let mut background = Vec::new();
         // Servers download while the earlier parts compile.
         if parts.iter().any(|part| part.name == "servers") {
             scope.spawn(|| context.tools());

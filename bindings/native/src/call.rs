@@ -69,7 +69,8 @@ impl Call {
     fn poll(&self, is_blocking: bool) -> Option<Result<Reply>> {
         // Taken out, so that a panic drops it.
         let mut slot = lock(&self.future);
-        let (mut future, waker) = (slot.take()?, Waker::from(self.signal.clone()));
+        let mut future = slot.take()?;
+        let waker = Waker::from(self.signal.clone());
         let context = &mut Context::from_waker(&waker);
         let polled =
             if is_blocking { poll_blocking(future.as_mut(), context) } else { future.poll_unpin(context) };
@@ -114,7 +115,8 @@ pub fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
 /// Polls for a thread that does nothing else until the call ends. The first time, it also waits a little.
 pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
-    let (clock, mut until) = (Clock::system(), None);
+    let clock = Clock::system();
+    let mut until = None;
     loop {
         if let Some(result) = call.poll(true) {
             return result;

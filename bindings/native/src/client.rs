@@ -25,7 +25,9 @@ pub fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// The handle is that of a password source, or 0.
 pub fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (url, namespace, timeout) = (request.optional_text(), request.optional_text(), request.duration());
+    let url = request.optional_text();
+    let namespace = request.optional_text();
+    let timeout = request.duration();
     let builder = Leasehold::builder().program(request.text());
     let login = Login {
         user: request.optional_text(),
@@ -46,7 +48,8 @@ pub fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Repl
         } else {
             Box::pin(connect_configured(builder, namespace, timeout)).await?
         };
-        let (reply, handle) = (Reply::done().text(client.store()), CLIENTS.add(client));
+        let reply = Reply::done().text(client.store());
+        let handle = CLIENTS.add(client);
         if let Some(meter) = meter {
             meter.register(handle);
         }
@@ -114,13 +117,15 @@ pub fn shedlock_table_needs_utc(client: Handle, _: Request<'_>) -> Result<Reply>
 
 /// Starts a call that reads the holders, waiters and cooldown of a lock.
 pub fn inspect(client: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (client, name) = (get(client)?, request.text());
+    let client = get(client)?;
+    let name = request.text();
     call::start(async move { Ok(convert::snapshot(Reply::done(), &client.inspect(name).await?)) })
 }
 
 /// Starts a call that lists the locks in use.
 pub fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (client, prefix) = (get(client)?, request.text());
+    let client = get(client)?;
+    let prefix = request.text();
     call::start(async move {
         Ok(Reply::done().list(list_short_names(&client, &prefix).await?, |reply, name| reply.text(&name)))
     })
@@ -128,7 +133,9 @@ pub fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
 
 /// Starts a call that ends the lease with this token, and says whether there was one.
 pub fn break_lease(client: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (client, name, token) = (get(client)?, request.text(), Token::new(request.number().cast_unsigned()));
+    let client = get(client)?;
+    let name = request.text();
+    let token = Token::new(request.number().cast_unsigned());
     let Some(token) = token else { return Err(ConfigError::new("a token is never 0").into()) };
     call::start(async move { Ok(Reply::done().flag(client.break_lease(name, token).await?.is_some())) })
 }

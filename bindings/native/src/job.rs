@@ -66,7 +66,8 @@ pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, 
 
 /// The result says whether the job should run, and then describes its lease or the skip.
 pub fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (client, description) = (client::get(client)?, read_description(&mut request)?);
+    let client = client::get(client)?;
+    let description = read_description(&mut request)?;
     call::start(async move {
         let begun = description.begin(&client).await?;
         Ok(describe(Reply::done(), &description, begun).await)

@@ -60,7 +60,8 @@ fn views(lease: Handle) -> Result<Vec<Lease>, Lost> {
 
 fn read_description(request: &mut Request<'_>) -> Description {
     let names = (0..request.number()).map(|_| request.text()).collect();
-    let (kind, permits) = (request.text(), request.number());
+    let kind = request.text();
+    let permits = request.number();
     let kind = match kind.as_str() {
         "read" => Kind::Read,
         "write" => Kind::Write,
@@ -81,7 +82,8 @@ fn read_description(request: &mut Request<'_>) -> Description {
 
 /// The result says whether there is a lease, and then describes it.
 pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (client, description) = (client::get(client)?, read_description(&mut request));
+    let client = client::get(client)?;
+    let description = read_description(&mut request);
     let wait = match (request.text().as_str(), request.duration()) {
         ("TRY", _) => Wait::Try,
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
@@ -114,7 +116,8 @@ pub fn waive_at_least(lease: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Starts a call that renews each lease with less than the given time left.
 pub fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (held, validity) = (views(lease)?, request.duration().unwrap_or_default());
+    let held = views(lease)?;
+    let validity = request.duration().unwrap_or_default();
     call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })
 }
 
@@ -138,7 +141,8 @@ pub fn lost(lease: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Releases the leases. It does nothing a second time.
 pub fn release(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let (cooldown, held) = (request.duration().unwrap_or_default(), take(lease));
+    let cooldown = request.duration().unwrap_or_default();
+    let held = take(lease);
     call::start(async move {
         match held {
             Some(Held { owner: Some(Owner::Job(run)), .. }) => {

@@ -44,8 +44,10 @@ impl Call {
     /// Blocks until the result is ready, without the GIL. Raises `TimeoutError` after `timeout` seconds.
     #[pyo3(signature = (timeout=None))]
     fn wait(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
-        let (mut future, parker) = (self.take(py)?, Arc::new(Parker::default()));
-        let (waker, clock) = (Waker::from(parker.clone()), leasehold::Clock::system());
+        let mut future = self.take(py)?;
+        let parker = Arc::new(Parker::default());
+        let waker = Waker::from(parker.clone());
+        let clock = leasehold::Clock::system();
         let limit = timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
         let deadline = limit.map(|limit| clock.now().after(limit));
         loop {
@@ -70,7 +72,8 @@ impl Call {
 
     /// Returns the result, or `caller` itself if there is none yet. Its notifier then reports when to poll again.
     fn poll(&self, caller: &Bound<'_, Caller>) -> PyResult<Py<PyAny>> {
-        let (py, mut running) = (caller.py(), self.take(caller.py())?);
+        let py = caller.py();
+        let mut running = self.take(caller.py())?;
         if let Poll::Ready(output) = running.poll_unpin(&mut Context::from_waker(&caller.get().waker)) {
             return output(py);
         }

@@ -75,7 +75,8 @@ impl Client {
         program: String,
         circuit_breaker: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Self> {
-        let (timeout, circuit_breaker) = (optional_duration(timeout)?, optional_duration(circuit_breaker)?);
+        let timeout = optional_duration(timeout)?;
+        let circuit_breaker = optional_duration(circuit_breaker)?;
         let target = Target::new(url, namespace, timeout).map_err(|error| to_exception(py, &error))?;
         let settings = Arc::new(Settings { target: Some(target), circuit_breaker, program });
         Ok(Self { settings, client: PerProcess::new(OnceCell::new()) })

@@ -92,7 +92,8 @@ pub(crate) fn info<'py>(py: Python<'py>, class: &str, fields: impl PyCallArgs<'p
 impl ToPython for Holder {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let Self { host, user, pid, program, note, token, held, left, .. } = self;
-        let (held, left) = (held.as_secs_f64(), left.as_secs_f64());
+        let held = held.as_secs_f64();
+        let left = left.as_secs_f64();
         info(py, "Holder", (host, user, pid, program, note.text(), token.get(), held, left))
     }
 }
@@ -105,7 +106,8 @@ impl ToPython for Cooldown {
 
 impl ToPython for Busy {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let (holder, cooldown) = (self.holder.to_python(py)?, self.closed.to_python(py)?);
+        let holder = self.holder.to_python(py)?;
+        let cooldown = self.closed.to_python(py)?;
         info(py, "BusyInfo", (self.name.as_str(), holder, self.ahead, cooldown))
     }
 }
@@ -119,7 +121,9 @@ impl ToPython for Entry {
             LockMode::UPGRADEABLE => "upgradeable",
             _ => "permits",
         };
-        let (token, age, left) = (token.map(leasehold::Token::get), age.as_secs_f64(), left.as_secs_f64());
+        let token = token.map(leasehold::Token::get);
+        let age = age.as_secs_f64();
+        let left = left.as_secs_f64();
         info(
             py,
             "Entry",
@@ -134,7 +138,8 @@ impl ToPython for Snapshot {
             let entries: PyResult<Vec<_>> = entries.into_iter().map(|entry| entry.to_python(py)).collect();
             pyo3::types::PyTuple::new(py, entries?)?.into_py_any(py)
         };
-        let (holders, waiters) = (entries(self.holders)?, entries(self.waiters)?);
+        let holders = entries(self.holders)?;
+        let waiters = entries(self.waiters)?;
         info(py, "Snapshot", (self.name.as_str(), holders, waiters, self.closed.to_python(py)?))
     }
 }

@@ -36,7 +36,9 @@ impl Election {
     /// Waits for a term, through any outage of the store.
     fn campaign(&self, py: Python<'_>) -> Call {
         let connection = self.client.get().connection(py);
-        let (name, ttl, note) = (self.name.clone(), self.ttl, self.note.clone());
+        let name = self.name.clone();
+        let ttl = self.ttl;
+        let note = self.note.clone();
         Call::new(async move {
             let election = connection.client().await?.election(&name);
             let election = ttl.into_iter().fold(election, leasehold::Election::ttl);

@@ -91,7 +91,8 @@ pub(crate) struct Job {
 impl Job {
     #[new]
     fn new(client: Py<Client>, method: String, name: String, options: &Bound<'_, PyDict>) -> PyResult<Self> {
-        let (py, (rules, names)) = (options.py(), method_rules(&method));
+        let py = options.py();
+        let (rules, names) = method_rules(&method);
         check_name(py, &name)?;
         let options = read_options(options, rules, names)?;
         if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {
@@ -103,7 +104,8 @@ impl Job {
 
     /// The result is a `JobRun` if the caller should do the work, and otherwise the outcome.
     fn begin(&self, py: Python<'_>) -> Call {
-        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
         let is_once = method_rules(&self.method).0 == Rules::Once;
         Call::new(async move {
             Ok(match description.begin(connection.client().await?).await? {
@@ -135,7 +137,8 @@ impl Job {
     }
 
     fn forget(&self, py: Python<'_>) -> Call {
-        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
         Call::new(async move { description.job(connection.client().await?).forget().await })
     }
 }

@@ -118,7 +118,8 @@ impl Lease {
     }
 
     fn ensure(&self, py: Python<'_>, validity: &Bound<'_, PyAny>) -> PyResult<Call> {
-        let (validity, held) = (duration(validity)?, self.views(py));
+        let validity = duration(validity)?;
+        let held = self.views(py);
         Ok(Call::new(async move { leases::ensure(&held?, validity).await }))
     }
 

@@ -36,7 +36,8 @@ pub(crate) struct Lock {
 
 impl Lock {
     fn start(&self, py: Python<'_>, wait: Wait, fails_open: bool) -> Call {
-        let (connection, description) = (self.client.get().connection(py), self.description.clone());
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
         let scope = self.scope.as_ref().map(|scope| (scope.get().label.clone(), scope.get().identity(py)));
         Call::new(async move {
             let client = connection.client().await?;
@@ -79,7 +80,8 @@ impl Lock {
             Ok("all") => Kind::All,
             _ => Kind::Semaphore(kind.extract().map_err(|_| PyValueError::new_err("too many permits"))?),
         };
-        let (mut settings, mut wait) = (Vec::new(), None);
+        let mut settings = Vec::new();
+        let mut wait = None;
         for (option, value) in options {
             match option.extract::<&str>()? {
                 "ttl" | "wait" | "max_hold" | "at_least" | "note" | "fair" | "release_in_background"

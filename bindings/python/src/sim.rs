@@ -24,7 +24,8 @@ impl Sim {
     }
 
     fn advance(&self, time: &Bound<'_, PyAny>) -> PyResult<Call> {
-        let (sim, time) = (self.0.clone(), duration(time)?);
+        let sim = self.0.clone();
+        let time = duration(time)?;
         Ok(Call::new(async move {
             sim.advance(time).await;
             Ok(())
@@ -40,7 +41,8 @@ impl Sim {
     }
 
     fn heal(&self, host: &str) -> Call {
-        let (sim, host) = (self.0.clone(), self.0.host(host));
+        let sim = self.0.clone();
+        let host = self.0.host(host);
         Call::new(async move {
             sim.heal(&host).await;
             Ok(())
@@ -49,7 +51,8 @@ impl Sim {
 
     /// `host` must be the lease's holder.
     fn break_lease(&self, py: Python<'_>, host: &str, lease: &Lease) -> PyResult<Call> {
-        let (sim, leases) = (self.0.clone(), lease.views(py).unwrap_or_default());
+        let sim = self.0.clone();
+        let leases = lease.views(py).unwrap_or_default();
         let owner = sim.host(host).owner().id();
         if leases.iter().any(|lease| lease.owner_id() != owner) {
             return Err(PyValueError::new_err(format!("the host '{host}' does not hold this lease")));

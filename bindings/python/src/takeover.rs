@@ -25,7 +25,8 @@ impl Takeover {
     }
 
     fn acquire(&self, py: Python<'_>) -> Call {
-        let (connection, ticket) = (self.client.get().connection(py), self.ticket.clone());
+        let connection = self.client.get().connection(py);
+        let ticket = self.ticket.clone();
         Call::new(async move {
             let (name, lease) = export::take_over(connection.client().await?, ticket).await?;
             Ok(Lease::new(&[name], vec![lease], holder().await))

@@ -69,17 +69,21 @@ impl TimedLock {
         wait: Option<&Bound<'_, PyAny>>,
         label: Option<Vec<u8>>,
     ) -> PyResult<Call> {
-        let (timeout, wait) = (optional_duration(timeout)?, optional_duration(wait)?);
-        let (connection, lock) = (self.client.get().connection(py), self.lock.clone());
+        let timeout = optional_duration(timeout)?;
+        let wait = optional_duration(wait)?;
+        let connection = self.client.get().connection(py);
+        let lock = self.lock.clone();
         Ok(Call::new(async move {
-            let (client, wait) = (connection.client().await?, wait.map_or(Wait::Forever, Wait::Within));
+            let client = connection.client().await?;
+            let wait = wait.map_or(Wait::Forever, Wait::Within);
             lock.acquire(client, timeout, wait, label.as_deref()).await
         }))
     }
 
     /// The result is `None` unless the holder has this label.
     fn find(&self, py: Python<'_>, label: Vec<u8>) -> Call {
-        let (connection, lock) = (self.client.get().connection(py), self.lock.clone());
+        let connection = self.client.get().connection(py);
+        let lock = self.lock.clone();
         Call::new(async move { lock.find(connection.client().await?, &label).await })
     }
 
@@ -125,7 +129,9 @@ impl ToPython for timed::TimedLease {
     /// Fails if the lease has ended since its acquire: a blocking caller may have waited for the GIL for any time.
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         self.deliver().map_err(|error| to_exception(py, &error))?;
-        let (token, label, ticket) = (self.token().get(), self.default_label(), self.ticket().cloned());
+        let token = self.token().get();
+        let label = self.default_label();
+        let ticket = self.ticket().cloned();
         TimedLease { token, label, ticket, handle: PerProcess::new(Arc::new(self).into()) }.into_py_any(py)
     }
 }

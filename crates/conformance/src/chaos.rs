@@ -354,7 +354,8 @@ mod tests {
 
     #[tokio::test]
     async fn partition_fails_new_and_in_flight_calls() {
-        let (clock, store) = (Clock::frozen(), leasehold_core::MemoryStore::new());
+        let clock = Clock::frozen();
+        let store = leasehold_core::MemoryStore::new();
         let chaos = Arc::new(Chaos::calm(Arc::new(store), clock.clone()));
         let list = || {
             let chaos = Arc::clone(&chaos);

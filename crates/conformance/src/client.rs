@@ -187,7 +187,8 @@ impl Client {
     /// Checks that the lock has no holders or waiters.
     pub(crate) async fn is_free(&self, name: &LockName) -> Check<Snapshot> {
         let snapshot = self.inspect(name).await?;
-        let (holders, waiters) = (&snapshot.holders, &snapshot.waiters);
+        let holders = &snapshot.holders;
+        let waiters = &snapshot.waiters;
         ensure!(
             holders.is_empty() && waiters.is_empty(),
             "{name} should have no holders or waiters: {snapshot:?}"

@@ -101,7 +101,9 @@ impl Context {
         let watch = |inner| Client(Arc::new(TrackedStore { inner, calls: calls.clone() }) as Arc<dyn Store>);
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));
         let one = watch(store);
-        let (factory, calls, clock) = (factory.clone(), calls.clone(), clock.unwrap_or_default());
+        let factory = factory.clone();
+        let calls = calls.clone();
+        let clock = clock.unwrap_or_default();
         // Ids must not collide with those of another process that tests the same server.
         let salt = fastrand::u64(..);
         Ok(Self { one, two, features, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
@@ -232,7 +234,8 @@ impl Context {
     /// Returns the deadline, on the suite's clock, for something that should take `expected`. It is tight on
     /// a movable clock, which stands still while the store works, and generous in real time.
     pub(crate) fn limit(&self, expected: Duration) -> BootTime {
-        let (now, step) = (self.clock.now(), expected / STEPS);
+        let now = self.clock.now();
+        let step = expected / STEPS;
         if self.movable() { now.after(expected + 2 * step) } else { now.after(2 * expected + SLACK) }
     }
 

@@ -46,8 +46,10 @@ impl Suite {
     /// Creates the suite for the named store.
     #[must_use]
     pub fn new(name: &str, subject: impl Subject) -> Self {
-        let (name, factory) = (name.to_owned(), Factory::new(subject));
-        let (prefix, broken) = (String::new(), Vec::new());
+        let name = name.to_owned();
+        let factory = Factory::new(subject);
+        let prefix = String::new();
+        let broken = Vec::new();
         Self { name, prefix, factory, broken, only: None, missing: None, as_one: false }
     }
 
@@ -118,8 +120,10 @@ impl Suite {
     pub fn all(suites: impl IntoIterator<Item = Self>) -> ExitCode {
         let skipped_only = std::env::args().any(|argument| argument == "--skipped");
         let mut arguments = if skipped_only { Arguments::default() } else { Arguments::from_args() };
-        let (mut trials, mut tables) = (Vec::new(), String::new());
-        let (mut waits, mut quorum) = (false, false);
+        let mut trials = Vec::new();
+        let mut tables = String::new();
+        let mut waits = false;
+        let mut quorum = false;
         let process_per_test = std::env::var_os("NEXTEST").is_some();
         // Do not even probe a store that has no selected case, because nextest starts a process per case.
         for suite in suites.into_iter().filter(|suite| suite.has_selected_case(&arguments)) {

@@ -13,7 +13,8 @@ use crate::direct::{claim, end, granted};
 /// Returns a marker of the lock `job` that lasts an hour.
 #[must_use]
 pub fn marker(kind: MarkerKind, key: &str) -> Marker {
-    let (name, lasting) = (claim("job").name, Duration::from_secs(3600));
+    let name = claim("job").name;
+    let lasting = Duration::from_secs(3600);
     Marker { kind, name, key: key.into(), by: "me".into(), text: key.into(), lasting, age: Duration::ZERO }
 }
 
@@ -23,7 +24,8 @@ pub fn marker(kind: MarkerKind, key: &str) -> Marker {
 ///
 /// Panics on an unexpected response.
 pub async fn count_stage_requests(store: &dyn Store, requests: impl Fn() -> u64) -> Vec<u64> {
-    let (ledger, held) = (store.ledger().unwrap(), Claim { anchored: true, ..claim("job") });
+    let ledger = store.ledger().unwrap();
+    let held = Claim { anchored: true, ..claim("job") };
     let keys = async |kind| -> Vec<_> {
         ledger.marks(kind, &held.name).await.unwrap().into_iter().map(|marker| marker.key).collect()
     };
@@ -37,7 +39,8 @@ pub async fn count_stage_requests(store: &dyn Store, requests: impl Fn() -> u64)
     totals.push(requests());
     join3(keys(MarkerKind::Pause), keys(MarkerKind::Once), keys(MarkerKind::Job)).await;
     totals.push(requests());
-    let (once, started) = (mark(MarkerKind::Once, "today"), mark(MarkerKind::Job, "started"));
+    let once = mark(MarkerKind::Once, "today");
+    let started = mark(MarkerKind::Job, "started");
     let outcomes = join3(once, started, unmark("absent")).await;
     assert_eq!(outcomes, (MarkerOutcome::Made, MarkerOutcome::Made, false));
     totals.push(requests());

@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn ids_are_unique_and_redacted() {
-        let (one, two) = (ClaimId::random().unwrap(), ClaimId::random().unwrap());
+        let one = ClaimId::random().unwrap();
+        let two = ClaimId::random().unwrap();
         assert_ne!(one, two);
         assert_eq!(ClaimId::from_bytes(one.to_bytes()), one);
         assert!(format!("{one:?}").len() < 20, "a debug print must not carry the whole id");

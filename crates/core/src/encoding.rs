@@ -92,7 +92,8 @@ impl Cooldown {
     pub fn to_words(&self) -> Vec<u8> {
         let Self { left, by, note } = self;
         let Owner { host, user, pid, program, tag } = by;
-        let (millis, pid) = (left.as_millis().to_string(), pid.to_string());
+        let millis = left.as_millis().to_string();
+        let pid = pid.to_string();
         write(&[&millis, host, user, &pid, program, tag, note.text().unwrap_or("")])
     }
 
@@ -137,8 +138,11 @@ mod tests {
 
     #[test]
     fn markers_records_and_cooldowns_round_trip() {
-        let (kind, by, text) = (MarkerKind::Once, "h 1/7/ab".to_owned(), "{\"a\": 1}".to_owned());
-        let (lasting, age) = (Duration::from_millis(1500), Duration::from_secs(3));
+        let kind = MarkerKind::Once;
+        let by = "h 1/7/ab".to_owned();
+        let text = "{\"a\": 1}".to_owned();
+        let lasting = Duration::from_millis(1500);
+        let age = Duration::from_secs(3);
         let mark = Marker { kind, name: name(), key: "2025 06".to_owned(), by, text, lasting, age };
         let line = mark.to_words();
         assert_eq!(line, b"lh1 2025%2006 h%201/7/ab 1500 {\"a\":%201}");

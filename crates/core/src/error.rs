@@ -231,7 +231,8 @@ impl StoreError {
             StoreErrorKind::Unexpected => Code::BUG,
         };
         let store = store.to_string();
-        let (message, effect) = (String::new(), Effect::None);
+        let message = String::new();
+        let effect = Effect::None;
         Self { kind, op, store, name: None, effect, message, code, help: None, detail: None, source: None }
     }
 

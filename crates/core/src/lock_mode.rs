@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn upgradeable_excludes_itself_but_not_readers() {
-        let (upgradeable, reader) = (LockMode::UPGRADEABLE, LockMode::SHARED);
+        let upgradeable = LockMode::UPGRADEABLE;
+        let reader = LockMode::SHARED;
         assert!(upgradeable.excludes(upgradeable));
         assert!(upgradeable.excludes(LockMode::EXCLUSIVE) && !upgradeable.excludes(reader));
         let readers = FULL - upgradeable.take();
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn only_different_permit_limits_disagree() {
-        let (three, five) = (LockMode::permits(1, 3).unwrap(), LockMode::permits(1, 5).unwrap());
+        let three = LockMode::permits(1, 3).unwrap();
+        let five = LockMode::permits(1, 5).unwrap();
         assert!(three.disagrees(five));
         assert!(!three.disagrees(LockMode::EXCLUSIVE));
         assert!(!LockMode::SHARED.disagrees(five));

@@ -94,7 +94,8 @@ impl MemoryStore {
             let granted = |entry: &QueueEntry| entry.held.as_ref().map_or(entry.since, |held| held.since);
             queue.members.retain(|entry| !everything && granted(entry) < from);
             if everything {
-                (queue.shut, queue.tombstones) = (None, Tombstones::default());
+                queue.shut = None;
+                queue.tombstones = Tombstones::default();
             }
             queue.version += 1;
             slot.changed.notify_waiters();
@@ -393,7 +394,8 @@ impl Ledger for MemoryStore {
 #[async_trait]
 impl Sweeper for MemoryStore {
     async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
-        let (now, inner) = (self.0.clock.now(), self.lock());
+        let now = self.0.clock.now();
+        let inner = self.lock();
         let later = inner.records.range(RecordId(from.parse().unwrap_or(0))..);
         let mut old = later.take_while(|(_, (_, created))| now.since(*created) >= age);
         let names = old.by_ref().take(PRUNE_PAGE).map(|(_, (record, _))| record.name.clone()).collect();
@@ -401,7 +403,8 @@ impl Sweeper for MemoryStore {
     }
 
     async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
-        let (now, mut count) = (self.0.clock.now(), 0);
+        let now = self.0.clock.now();
+        let mut count = 0;
         self.lock().records.retain(|_, (record, created)| {
             let is_old = locks.iter().any(|(name, age)| *name == record.name && now.since(*created) >= *age);
             count += u64::from(is_old);

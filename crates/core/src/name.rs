@@ -160,7 +160,8 @@ impl NameError {
             let text: String = self.name.chars().map(plain).collect();
             text.trim_matches(|c: char| !c.is_ascii_alphanumeric()).to_owned()
         };
-        let (dash, mut colon) = (with('-'), with(':'));
+        let dash = with('-');
+        let mut colon = with(':');
         // The noun goes first.
         if let Some((when, what)) = colon.split_once(':').filter(|(first, _)| PERIODS.contains(first)) {
             colon = format!("{what}:{when}");

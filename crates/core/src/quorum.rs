@@ -103,14 +103,16 @@ impl Tally {
             Vote::Above(counter) => Some(*counter),
             _ => None,
         });
-        let (refusals, highest) = (above.clone().count(), above.max());
+        let refusals = above.clone().count();
+        let highest = above.max();
         if let Some(highest) = highest.filter(|_| remaining.len() + refusals + open >= needed) {
             return Verdict::Higher(highest);
         }
         // The smallest number of nodes that can block a majority.
         let blocking_minority = self.nodes + 1 - needed;
         let of = |kinds: [Vote; 2]| self.votes.iter().filter(|vote| kinds.contains(vote)).count();
-        let (silent, taken) = (of([Vote::Silent, Vote::Mute]), of([Vote::Taken, Vote::Spent]));
+        let silent = of([Vote::Silent, Vote::Mute]);
+        let taken = of([Vote::Taken, Vote::Spent]);
         if silent >= blocking_minority {
             Verdict::Unanswered
         } else if taken >= blocking_minority || open == 0 {

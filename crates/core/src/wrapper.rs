@@ -326,8 +326,8 @@ mod tests {
     #[test]
     fn a_refused_batch_fails_each_request() {
         let store: &dyn Store = &Refusing(MemoryStore::new());
-        let (lease, results) =
-            ((LockName::parse("a").unwrap(), ClaimId::from_bytes([1; 16])), Mutex::new(Vec::new()));
+        let lease = (LockName::parse("a").unwrap(), ClaimId::from_bytes([1; 16]));
+        let results = Mutex::new(Vec::new());
         let report = |index, result: Result<Release>| results.lock().unwrap().push((index, result.is_err()));
         store.release_settled(&[lease.clone(), lease], &report).now_or_never().unwrap();
         assert_eq!(results.into_inner().unwrap(), [(0, true), (1, true)]);

@@ -132,7 +132,8 @@ fn check_exclusion(granted: &[&Timeline], report: &mut Report) {
     let mut limits: BTreeMap<u32, usize> = BTreeMap::new();
     let mut taken: u64 = 0;
     for (_, edge, index) in edges {
-        let (take, of) = (u64::from(granted[index].share.take()), granted[index].share.of());
+        let take = u64::from(granted[index].share.take());
+        let of = granted[index].share.of();
         match edge {
             Edge::Request => report.contended += u64::from(!holders.is_empty()),
             Edge::End => {

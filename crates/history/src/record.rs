@@ -189,7 +189,8 @@ impl FromStr for Record {
 
     fn from_str(line: &str) -> Result<Self, RecordError> {
         let mut fields = Fields(line.split(' '));
-        let (at, process) = (fields.time("time")?, fields.number("process")?);
+        let at = fields.time("time")?;
+        let process = fields.number("process")?;
         let claim = fields.number("claim")?;
         let what = match fields.field("kind")? {
             "asked" => fields.asked()?,
@@ -221,7 +222,8 @@ mod tests {
     #[test]
     fn every_record_round_trips() {
         let name = LockName::parse("daily report 100%").unwrap();
-        let (turn, share) = (QueuePolicy::Fifo, LockMode::permits(2, 5).unwrap());
+        let turn = QueuePolicy::Fifo;
+        let share = LockMode::permits(2, 5).unwrap();
         let valid_until = BootTime::from_nanos(999);
         let all = [
             EventKind::Asked { name, attempt: 2, turn, share },

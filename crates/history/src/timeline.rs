@@ -109,7 +109,8 @@ impl Timeline {
     }
 
     fn apply(&mut self, record: &Record) -> Result<(), Violation> {
-        let (key, at) = (self.key, record.at);
+        let key = self.key;
+        let at = record.at;
         let impossible = |why| Err(Violation::Impossible { key, why });
         match &record.what {
             EventKind::Asked { name, attempt: _, turn, share } => {

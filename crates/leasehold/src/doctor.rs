@@ -114,12 +114,14 @@ impl Leasehold {
         let names: Result<Vec<_>> = (0..concurrency)
             .map(|at| Ok(LockName::parse(&format!("{prefix}{at}"))?.within(&self.namespace)?))
             .collect();
-        let (names, clock) = (names?, self.clock().clone());
+        let names = names?;
+        let clock = self.clock().clone();
         let work = move |store: Arc<dyn Store>| {
             async move {
                 let until = clock.now().after(duration);
                 let each = names.iter().map(|name| {
-                    let (store, clock) = (&store, &clock);
+                    let store = &store;
+                    let clock = &clock;
                     async move {
                         let mut took = Vec::new();
                         let mut what = None;
@@ -217,7 +219,8 @@ async fn greet(store: Arc<dyn Store>) -> Result<String> {
 }
 
 async fn ping(store: Arc<dyn Store>, clock: Clock) -> Result<Sample> {
-    let (sent, before) = (clock.now(), clock.wall_micros());
+    let sent = clock.now();
+    let before = clock.wall_micros();
     let time: Option<ServerTime> = match store.doctor() {
         Some(doctor) => doctor.ping().await?,
         None => store.inspect(&LockName::parse(PROBE_NAME)?).await?.server_time,

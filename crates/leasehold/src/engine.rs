@@ -49,7 +49,8 @@ mod tests {
     #[tokio::test]
     async fn a_queue_and_a_timer_exist_only_while_a_task_waits() {
         let client = Leasehold::memory();
-        let (lock, queues) = (client.lock("x"), &client.client.shared.queues);
+        let lock = client.lock("x");
+        let queues = &client.client.shared.queues;
         let first = lock.acquire().await.unwrap();
         assert_eq!(queues.sizes(), [0, 1, 0]);
         let mut second = std::pin::pin!(lock.acquire_within(Duration::from_secs(60)));

@@ -53,7 +53,8 @@ impl Retention {
     ) -> Result<Swept> {
         let Some(shortest) = self.shortest() else { return Ok(Swept::default()) };
         let (mut names, next) = sweeper.old_records(shortest, from).await?;
-        let (examined, mut removed) = (names.len() as u64, 0);
+        let examined = names.len() as u64;
+        let mut removed = 0;
         names.retain(|name| seen.insert(name.clone()));
         for batch in names.chunks(LOCKS_AT_ONCE) {
             let age = |name| self.age_to_remove(ledger, name).map(unless_unreadable);

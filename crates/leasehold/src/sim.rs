@@ -170,7 +170,8 @@ impl Sim {
         // arrive before the delay has passed on the host.
         let wire = FaultStore::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
         wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
-        let (wire, idle) = (Arc::new(wire), IdleCounter::default());
+        let wire = Arc::new(wire);
+        let idle = IdleCounter::default();
         let number = u32::try_from(hosts.len()).unwrap_or(0);
         let owner = Owner {
             host: name.to_owned(),

@@ -64,7 +64,9 @@ impl Advice {
     /// Formats the suggestion for `status`.
     pub fn text(&self) -> String {
         let Self { runs, p99, ttl, at_most } = self;
-        let (took, ttl, at_most) = (humanize(*p99), exact(*ttl), exact(*at_most));
+        let took = humanize(*p99);
+        let ttl = exact(*ttl);
+        let at_most = exact(*at_most);
         format!("99% of {runs} successful runs took at most {took}: use --ttl {ttl} --at-most {at_most}")
     }
 

@@ -74,8 +74,9 @@ impl Published {
         at: BootTime,
     ) {
         for name in names.filter_map(|name| full_name(client, name).ok()) {
-            let (kind, by, lasting) =
-                (MarkerKind::Deadline, client.owner().id(), at.since(client.clock().now()));
+            let kind = MarkerKind::Deadline;
+            let by = client.owner().id();
+            let lasting = at.since(client.clock().now());
             if lasting < PUBLISH_AFTER {
                 return;
             }

@@ -81,7 +81,8 @@ pub struct Event {
 
 impl Event {
     pub fn new(at: u64, name: &str, kind: EventKind, by: &str) -> Self {
-        let (name, by) = (name.to_owned(), by.to_owned());
+        let name = name.to_owned();
+        let by = by.to_owned();
         Self {
             at,
             name,
@@ -156,7 +157,9 @@ impl From<Event> for WatchEvent {
     fn from(event: Event) -> Self {
         let Event { at, name, kind, by, token, duration, outcome, exit_code, note, waiting_for } = event;
         let reserved = waiting_for.is_some();
-        let (at, token, ms) = (Time::from_micros(at), token.map(FencingToken), duration.map(millis));
+        let at = Time::from_micros(at);
+        let token = token.map(FencingToken);
+        let ms = duration.map(millis);
         Self { v: V1, at, name, event: kind, by, token, ms, outcome, exit_code, note, reserved }
     }
 }
@@ -248,7 +251,9 @@ impl EventTracker {
                 if self.primed {
                     event.duration = self.freed.remove(name).map(|freed| span(freed, since));
                 } else {
-                    (event.kind, event.at, event.duration) = (EventKind::Held, now, Some(entry.age));
+                    event.kind = EventKind::Held;
+                    event.at = now;
+                    event.duration = Some(entry.age);
                 }
                 self.pending.push(event);
                 lease
@@ -315,8 +320,8 @@ impl EventTracker {
                 let first =
                     self.pending.iter_mut().find(|event| event.name == name && event.token == Some(token));
                 if let Some(event) = first {
-                    (event.waiting_for, event.note) =
-                        (Some(other.to_owned()), Some(format!("waiting for {other}")));
+                    event.waiting_for = Some(other.to_owned());
+                    event.note = Some(format!("waiting for {other}"));
                 }
             }
             (true, None) => {
@@ -341,7 +346,8 @@ impl EventTracker {
                 self.pending.push(Event { outcome: reason, note, ..event });
             }
             _ if text.is_event("broken") => {
-                let (by, holder) = (breaks::who(&text), text.holder.as_deref().unwrap_or("?"));
+                let by = breaks::who(&text);
+                let holder = text.holder.as_deref().unwrap_or("?");
                 match text.token {
                     Some(token) if text.cooldown_ms.is_none() => self.broken(name, token, holder, &by, at),
                     token => {
@@ -367,7 +373,9 @@ impl EventTracker {
             // The lease was taken away earlier, and its holder has now noticed.
             Some(ReportedEnd { has_outcome: false, .. }) if run.outcome == RunOutcome::Lost => {
                 let event = Event::new(at, name, EventKind::Lost, &record.by);
-                let (token, duration, outcome) = (run.token, run.took, Some(run.outcome.to_string()));
+                let token = run.token;
+                let duration = run.took;
+                let outcome = Some(run.outcome.to_string());
                 self.pending.push(Event { token, duration, outcome, ..event });
                 return;
             }

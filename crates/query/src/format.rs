@@ -24,7 +24,9 @@ pub fn humanize(duration: Duration) -> String {
 /// Formats a duration in clock style: `0:14`, `3:12`, `2:10:00`.
 pub fn hms(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let (hours, minutes, seconds) = (seconds / 3600, seconds % 3600 / 60, seconds % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds % 3600 / 60;
+    let seconds = seconds % 60;
     if hours == 0 { format!("{minutes}:{seconds:02}") } else { format!("{hours}:{minutes:02}:{seconds:02}") }
 }
 

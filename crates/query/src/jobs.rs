@@ -254,7 +254,8 @@ pub fn describe_failure(run: &EndedRun) -> &str {
 
 /// Says when a job with a limit is or was overdue: `in 3h05m (limit 26h)`.
 pub fn describe_overdue(job: &JobStatus) -> Option<String> {
-    let (due, limit) = (job.overdue_at?, exact(job.overdue_limit?));
+    let due = job.overdue_at?;
+    let limit = exact(job.overdue_limit?);
     let distance = humanize(Duration::from_micros(due.abs_diff(job.at)));
     Some(if job.is_overdue() {
         format!("for {distance} (limit {limit})")

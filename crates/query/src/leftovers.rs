@@ -46,6 +46,7 @@ pub async fn explain(client: &Leasehold, busy: &Busy) -> Option<String> {
     let holder = busy.holder.as_ref().filter(|holder| holder.held >= PUBLISH_AFTER)?;
     let markers = client.with_ledger(ListMarkers { kind: MarkerKind::Deadline, name: busy.name.clone() });
     let markers = tokio::time::timeout(LOOKUP_TIMEOUT, markers).await.ok()?.ok()?;
-    let (name, left) = (crate::view::short_name(client, busy.name.as_str()), of(&markers, &holder.id)?);
+    let name = crate::view::short_name(client, busy.name.as_str());
+    let left = of(&markers, &holder.id)?;
     Some(sanitize(&format!("{name} is still held by {holder}, whose {left}")))
 }

@@ -180,7 +180,8 @@ impl LockKind {
 
 impl HolderStatus {
     fn new(entry: &Entry, ledger_state: &LedgerState, now: Now) -> Self {
-        let (expires, ours) = (!entry.never_ends(), !view::is_foreign(entry));
+        let expires = !entry.never_ends();
+        let ours = !view::is_foreign(entry);
         let owner = &entry.owner;
         let expires_at = if entry.has_expired() {
             now.minus(entry.renewed.saturating_sub(entry.ttl))
@@ -210,7 +211,8 @@ impl HolderStatus {
 
 impl WaiterStatus {
     fn new(entry: &Entry, position: usize, ledger_state: &LedgerState, now: Now) -> Self {
-        let (id, host) = (entry.owner.id(), entry.owner.host.clone());
+        let id = entry.owner.id();
+        let host = entry.owner.host.clone();
         let gives_up_at = Deadline::Wait.left(&ledger_state.deadlines, entry).and_then(|left| now.plus(left));
         Self { id, host, since: now.minus(entry.age), position, gives_up_at }
     }

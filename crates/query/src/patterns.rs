@@ -4,7 +4,8 @@ use leasehold::config::Pattern;
 
 /// Whether some name matches both patterns.
 pub fn overlap(a: &str, b: &str) -> bool {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
+    let a: Vec<char> = a.chars().collect();
+    let b: Vec<char> = b.chars().collect();
     // `rest[i][j]`: whether `a[i..]` and `b[j..]` overlap.
     let mut rest = vec![vec![false; b.len() + 2]; a.len() + 2];
     for i in (0..=a.len()).rev() {

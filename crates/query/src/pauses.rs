@@ -59,7 +59,8 @@ async fn replace_marker(
     let uncertain = |error| WriteFailed::new(error, "it may or may not be paused; run this again");
     let text = json!({"v": 1, "by": format!("{}@{}", by.user, by.host), "note": note.text()}).to_string();
     let name = name(client).map_err(|error| uncertain(error.into()))?;
-    let (kind, key) = (MarkerKind::Pause, pattern.as_str().to_owned());
+    let kind = MarkerKind::Pause;
+    let key = pattern.as_str().to_owned();
     let delete = DeleteMarker { kind, name: name.clone(), key: key.clone() };
     let marker = Marker { kind, name, key, by: by.id(), text, lasting: duration, age: Duration::ZERO };
     if client.with_ledger(WriteMarker(marker.clone())).await.map_err(uncertain)? == MarkerOutcome::Made {

@@ -170,7 +170,8 @@ impl Run {
     fn seen(record: &Record, text: &RecordText, now: u64) -> Option<Self> {
         let SeenRun { host, token, started_at, ms } = text.held_by.clone()?;
         let seen = RecordText { host, token, started_at, ms, ..RecordText::default() };
-        let (took, outcome) = (None, RunOutcome::Unknown);
+        let took = None;
+        let outcome = RunOutcome::Unknown;
         Some(Self { took, outcome, ..Self::from_record(RecordId(0), record, &seen, now) })
     }
 
@@ -243,8 +244,12 @@ pub async fn read(
 /// Returns the runs found in a lock's records and current holders, oldest first. `now` is the wall clock in
 /// microseconds.
 pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<Run> {
-    let (mut runs, mut skips, mut seen) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut known, mut broken, mut recorded) = (HashSet::new(), HashMap::new(), HashSet::new());
+    let mut runs = Vec::new();
+    let mut skips = Vec::new();
+    let mut seen = Vec::new();
+    let mut known = HashSet::new();
+    let mut broken = HashMap::new();
+    let mut recorded = HashSet::new();
     for (id, record) in records {
         // A record in an unknown format still counts, with fewer details.
         let text = RecordText::of(record);

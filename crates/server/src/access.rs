@@ -53,7 +53,8 @@ impl Access {
     pub(crate) async fn reload(&self, log: &dyn Log) {
         // A pipe can be read only once.
         let Some(file) = self.file.as_ref().filter(|file| file.is_file()) else { return };
-        let (mut last_error, mut last_read) = (None, None);
+        let mut last_error = None;
+        let mut last_read = None;
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             // A file that is being saved may be empty or cut short, so a change counts once two reads agree.

@@ -72,7 +72,8 @@ impl Notifier {
 
     /// Campaigns forever, and sends while this server is elected.
     async fn campaign(&self, monitor: &Monitor) -> Infallible {
-        let (mut failures, mut last_warning) = (Failures::default(), None);
+        let mut failures = Failures::default();
+        let mut last_warning = None;
         loop {
             let term = Box::pin(self.lead(monitor, &mut failures)).await;
             let delay = if term.is_ok() { MAX_DELAY } else { STORE_RETRY_DELAY };

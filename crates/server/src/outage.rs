@@ -54,7 +54,8 @@ impl OutageLog {
     }
 
     pub(crate) fn failed(&self, what: Use, error: &str) {
-        let (now, mut current) = (self.clock.now(), self.current());
+        let now = self.clock.now();
+        let mut current = self.current();
         current.take_if(|outage| now.since(outage.last_failure) > FORGET_AFTER);
         let outage = current.get_or_insert_with(|| {
             self.log.warn(&format!("the store is failing: {error}"));

@@ -141,7 +141,8 @@ impl Problem {
         busy.holder.iter_mut().for_each(|holder| holder.is_you = false);
         let mut problem = Self::refused(reason, has_waited, busy.to_string());
         problem.0.holder = busy.holder.map(|Holder { id, host, user, note, token, held, left, .. }| {
-            let (note, token) = (note.text().map(str::to_owned), token.into());
+            let note = note.text().map(str::to_owned);
+            let token = token.into();
             HolderDetails { id, host, user, note, token, held_ms: millis(held), left_ms: millis(left) }
         });
         problem
@@ -200,7 +201,8 @@ impl From<Error> for Problem {
             _ => StatusCode::BAD_REQUEST,
         };
         let mut problem = Self::new(status, error.code(), error.to_string());
-        (problem.0.hint, problem.0.retryable) = (error.help(), error.is_retryable());
+        problem.0.hint = error.help();
+        problem.0.retryable = error.is_retryable();
         problem.0.is_store_failure = status == StatusCode::SERVICE_UNAVAILABLE;
         problem
     }

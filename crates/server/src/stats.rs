@@ -88,7 +88,8 @@ pub(crate) struct Stats {
 
 impl Stats {
     pub(crate) fn new(scheme: Scheme, clock: Clock, log: Arc<dyn Log>) -> Self {
-        let (metrics, scheme) = (Metrics::new(scheme), scheme.as_str());
+        let metrics = Metrics::new(scheme);
+        let scheme = scheme.as_str();
         for (name, label, values) in KNOWN_SERIES {
             for value in *values {
                 metrics::counter!(*name, "store" => scheme, *label => *value).increment(0);
@@ -157,7 +158,8 @@ impl Stats {
 
     /// `result` has the time that was left before a successful renewal.
     pub(crate) fn renewed(&self, name: &LockName, token: Token, result: Result<Duration, &Error>) {
-        let (name, zero) = (name.clone(), Duration::ZERO);
+        let name = name.clone();
+        let zero = Duration::ZERO;
         self.metrics.on(&match result {
             Ok(left) => Event::Renewed { name, token, left, remaining: zero },
             Err(Error::Lost(_)) => return self.lost(name, token, UNKNOWN_END),
@@ -203,7 +205,8 @@ impl Stats {
     }
 
     pub(crate) fn broke(&self, name: &LockName, token: Token, holder: &str, by: &Owner) {
-        let (holder, by) = (holder.to_owned(), format!("{}@{}", by.user, by.host));
+        let holder = holder.to_owned();
+        let by = format!("{}@{}", by.user, by.host);
         self.record_change(Change::Broken { name: name.clone(), token, holder, by });
         metrics::counter!("leasehold_break_total", "store" => self.scheme).increment(1);
     }

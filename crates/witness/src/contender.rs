@@ -69,7 +69,8 @@ impl FileRecorder {
     }
 
     fn granted(&self, delivery: &Delivery) {
-        let (mut held, now) = (self.held(), self.clock.now());
+        let mut held = self.held();
+        let now = self.clock.now();
         let (token, valid_until) = *held.insert((delivery.lease.token(), delivery.valid_until(now)));
         self.write_at(now, EventKind::Granted { token, valid_until });
     }
@@ -93,7 +94,8 @@ impl Observer for FileRecorder {
     fn on(&self, event: &Event) {
         match event {
             Event::Renewed { token, left, remaining, .. } => {
-                let (now, mut held) = (self.clock.now(), self.held());
+                let now = self.clock.now();
+                let mut held = self.held();
                 // In a starved process, the engine may renew a lease that its holder has begun to release. Do
                 // not record that, or it would look like a revived lease.
                 let Some((_, until)) = held.as_mut().filter(|(held, _)| held == token) else { return };
@@ -143,7 +145,8 @@ impl ContenderArgs {
         open: impl AsyncFn(Arc<FileRecorder>) -> Result<Leasehold, BoxError>,
     ) -> Result<(), BoxError> {
         fastrand::seed(self.seed);
-        let (clock, until) = (Clock::system(), BootTime::from_nanos(self.until_ns));
+        let clock = Clock::system();
+        let until = BootTime::from_nanos(self.until_ns);
         let recorder = Arc::new(self.open_recorder(&clock)?);
         let client = loop {
             match open(recorder.clone()).await {
@@ -205,7 +208,8 @@ impl ContenderArgs {
         until: BootTime,
     ) -> Result<(), Error> {
         recorder.claim.fetch_add(1, Ordering::SeqCst);
-        let (name, share) = (LockName::parse(&self.name)?, LockMode::EXCLUSIVE);
+        let name = LockName::parse(&self.name)?;
+        let share = LockMode::EXCLUSIVE;
         let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
         recorder.write(EventKind::Asked { name, attempt: 1, turn, share });
         let blocking = self.process % 3 == 2;
@@ -271,7 +275,9 @@ mod tests {
             held: Mutex::default(),
         };
         let lease = Leasehold::memory().lock("x").acquire().await.unwrap();
-        let (name, token, left) = (lease.name().clone(), lease.token(), lease.remaining());
+        let name = lease.name().clone();
+        let token = lease.token();
+        let left = lease.remaining();
         let renewed = Event::Renewed { name, token, left, remaining: left };
         let delivery = Delivery { lease, was_lost: false };
         recorder.granted(&delivery);

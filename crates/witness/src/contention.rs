@@ -324,7 +324,8 @@ impl Supervisor<'_> {
 
     fn freeze(&mut self, pid: u32) -> Result<(), BoxError> {
         let Some(contender) = self.contenders.get(&pid) else { return Ok(()) };
-        let (process, number) = (contender.pid, contender.number);
+        let process = contender.pid;
+        let number = contender.number;
         let before = self.clock.now();
         kill_process(process, Signal::STOP)?;
         self.freezes += 1;
@@ -339,7 +340,8 @@ impl Supervisor<'_> {
         }
         self.frozen = None;
         let Some(contender) = self.contenders.get(&pid) else { return Ok(()) };
-        let (process, number) = (contender.pid, contender.number);
+        let process = contender.pid;
+        let number = contender.number;
         let before = self.clock.now();
         kill_process(process, Signal::CONT)?;
         self.record_fault(before, number, FaultKind::Continued)

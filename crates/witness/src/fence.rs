@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn duplicate_token_loses_a_write() {
         let fence = Fence::new(1);
-        let (one, two) = (fence.read(0, token(1)), fence.read(0, token(1)));
+        let one = fence.read(0, token(1));
+        let two = fence.read(0, token(1));
         fence.write(0, token(1), one, 10);
         fence.write(0, token(1), two, 20);
         assert_eq!(fence.books(), WriteTotals { accepted: 2, refused: 0, lost: 1, lost_open: 1 });

@@ -34,7 +34,8 @@ pub fn handovers(history: &[Record]) -> Vec<Duration> {
 pub fn takeovers(history: &[Record]) -> Vec<Duration> {
     let mut history: Vec<&Record> = history.iter().collect();
     history.sort_by_key(|record| record.at);
-    let (mut holder, mut death): (Option<u32>, Option<BootTime>) = (None, None);
+    let mut holder: Option<u32> = None;
+    let mut death: Option<BootTime> = None;
     let mut times = Vec::new();
     for record in history {
         match &record.what {

@@ -59,7 +59,8 @@ impl MemoryRecorder {
     pub fn asks(&self, name: &LockName) {
         let mut inner = self.lock();
         inner.claim += 1;
-        let (name, share) = (name.clone(), LockMode::EXCLUSIVE);
+        let name = name.clone();
+        let share = LockMode::EXCLUSIVE;
         inner.write(
             self.clock.now(),
             self.process,

@@ -117,7 +117,8 @@ pub async fn run(test: &StallTest, open: impl AsyncFn(Builder) -> Result<Leaseho
         Err(error) = Box::pin(run.repeat(Position::BehindNeighbours)) => return Err(error),
         () = run.ended() => {}
     }
-    let (paths, untested) = (paths::counts(&run.client), run.untested());
+    let paths = paths::counts(&run.client);
+    let untested = run.untested();
     // The store may be down.
     drop(tokio::join!(run.client.close(), run.rival.close()));
     Ok(StallResult { history: run.history.take(), stalls: run.stalls.get(), paths, untested })
@@ -219,12 +220,15 @@ impl Run<'_> {
     async fn enter(&self, client: &Leasehold, name: &LockName, blocking: bool) -> Result<Option<Block>> {
         let claim = self.claims.get() + 1;
         self.claims.set(claim);
-        let (turn, share) = (QueuePolicy::Any, LockMode::EXCLUSIVE);
+        let turn = QueuePolicy::Any;
+        let share = LockMode::EXCLUSIVE;
         self.record(self.now(), claim, EventKind::Asked { name: name.clone(), attempt: 1, turn, share });
         let lock = client.lock(name.as_str()).ttl(self.test.ttl);
         let acquired = tolerate_faults(receive(client.clock(), blocking, lock.acquire()).await)?;
         Ok(acquired.map(|delivery| {
-            let (now, token, grant) = (self.now(), delivery.lease.token(), self.history.borrow().len());
+            let now = self.now();
+            let token = delivery.lease.token();
+            let grant = self.history.borrow().len();
             self.record(now, claim, EventKind::Granted { token, valid_until: delivery.valid_until(now) });
             Block { lease: delivery.lease, claim, grant, blocking }
         }))

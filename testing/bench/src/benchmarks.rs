@@ -100,7 +100,8 @@ fn select(only: &[String]) -> Result<Vec<(&'static str, Measure)>, BoxError> {
 ///
 /// Returns an error if a name is unknown.
 pub fn measure(budget: Budget, only: &[String], about: &str) -> Result<Vec<Outcome>, BoxError> {
-    let (mut outcomes, clock) = (Vec::new(), Clock::system());
+    let mut outcomes = Vec::new();
+    let clock = Clock::system();
     let source = format!("{about}; {} rounds of {} ms", budget.rounds, budget.millis);
     for (part, measure) in select(only)? {
         println!("== {part}");

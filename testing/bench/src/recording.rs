@@ -46,7 +46,8 @@ pub struct Commands {
 impl Template {
     /// Creates a template from arguments that contain `id`.
     fn new(args: &[impl AsRef<[u8]>], id: &[u8]) -> Self {
-        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
         for arg in args {
             bytes.extend_from_slice(arg.as_ref());
             ends.push(bytes.len());
@@ -58,11 +59,13 @@ impl Template {
     /// Builds the command for a lock and claim, as cheaply as hand-written code would.
     #[must_use]
     pub fn command(&self, name: &str, claim: u64) -> Cmd {
-        let (mut bytes, id) = (self.bytes.clone(), format!("{claim:032x}"));
+        let mut bytes = self.bytes.clone();
+        let id = format!("{claim:032x}");
         for (places, part) in [(&self.names, name), (&self.ids, &id)] {
             places.iter().for_each(|at| bytes[*at..][..part.len()].copy_from_slice(part.as_bytes()));
         }
-        let (mut command, mut begins) = (Cmd::with_capacity(self.ends.len(), bytes.len()), 0);
+        let mut command = Cmd::with_capacity(self.ends.len(), bytes.len());
+        let mut begins = 0;
         for end in &self.ends {
             command.arg(&bytes[std::mem::replace(&mut begins, *end)..*end]);
         }
@@ -98,7 +101,8 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
     let acquire = take();
     lease.release().await?;
     let release = take();
-    let (id, now) = (claim_id(&acquire, &release, &earlier)?, Clock::system().wall_micros());
+    let id = claim_id(&acquire, &release, &earlier)?;
+    let now = Clock::system().wall_micros();
     let templates = |sent: &[u8]| {
         let template = |args: Vec<Vec<u8>>| {
             Template::new(&args.into_iter().map(|arg| postpone_deadlines(arg, now)).collect::<Vec<_>>(), id)
@@ -109,7 +113,8 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
 
     // A replay that the server refuses would look small.
     let mut connection = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
-    let (lock, claim) = (name(1), u64::from(std::process::id()) << 32);
+    let lock = name(1);
+    let claim = u64::from(std::process::id()) << 32;
     send(&mut connection, &commands.acquire, &lock, claim).await?;
     if client.lock(&lock).try_acquire().await?.is_some() {
         return Err("the replayed commands do not acquire the lock".into());

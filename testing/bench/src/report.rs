@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_lower_rate_and_a_higher_latency_are_losses() {
-        let (low, high) = (side(100.0), side(200.0));
+        let low = side(100.0);
+        let high = side(200.0);
         let rows = [Row::rate("", &low, &high), Row::latency("", &high, &low), Row::latency("", &low, &high)];
         let shown = rows.each_ref().map(|row| (row.cells[4].as_str(), row.speedup.unwrap()));
         assert_eq!(shown, [("**0.50**", 0.5), ("**2.00**", 0.5), ("0.50", 2.0)]);

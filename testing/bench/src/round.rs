@@ -47,7 +47,8 @@ pub(crate) async fn run_round<L: LockClient>(
 ) -> Result<RoundResult, BoxError> {
     let baton =
         request.baton.as_ref().map(|path| File::options().read(true).write(true).open(path)).transpose()?;
-    let (baton, clock) = (baton.map(Arc::new), Clock::system());
+    let baton = baton.map(Arc::new);
+    let clock = Clock::system();
     let started = clock.now();
     let until = started.after(Duration::from_millis(request.millis));
     // After the end, a contender that backs off may sleep while the lock is free. That must not lower its rate.
@@ -56,12 +57,15 @@ pub(crate) async fn run_round<L: LockClient>(
     let before = heap::totals();
     let mut tasks = JoinSet::new();
     for task in 0..request.tasks {
-        let (client, clock, baton) = (client.clone(), clock.clone(), baton.clone());
+        let client = client.clone();
+        let clock = clock.clone();
+        let baton = baton.clone();
         let name = request.name.clone().unwrap_or_else(|| recording::name(task));
         tasks.spawn(async move {
             let mut lock = client.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;
-            let (mut latencies, mut changes) = (Vec::with_capacity(1 << 12), 0);
+            let mut latencies = Vec::with_capacity(1 << 12);
+            let mut changes = 0;
             loop {
                 let begun = clock.now();
                 if begun >= until {
@@ -86,13 +90,15 @@ pub(crate) async fn run_round<L: LockClient>(
             }
         });
     }
-    let (mut all, mut result) = (Vec::new(), RoundResult { least: u64::MAX, ..RoundResult::default() });
+    let mut all = Vec::new();
+    let mut result = RoundResult { least: u64::MAX, ..RoundResult::default() };
     while let Some(done) = tasks.join_next().await {
         let (latencies, changes) = done??;
         let pairs = latencies.len() as u64;
         result.pairs += pairs;
         result.changes += changes;
-        (result.least, result.most) = (result.least.min(pairs), result.most.max(pairs));
+        result.least = result.least.min(pairs);
+        result.most = result.most.max(pairs);
         all.extend(latencies);
     }
     result.spent_us = if ends_on_time { until } else { clock.now() }.since(started).as_micros() as u64;
@@ -119,7 +125,8 @@ impl RoundResult {
             let last = nanos.len().saturating_sub(1) as f64;
             nanos.get((last * share).round() as usize).map_or(0.0, |nanos| *nanos as f64 / 1000.0)
         };
-        (self.p50_us, self.p99_us) = (at(0.5), at(0.99));
+        self.p50_us = at(0.5);
+        self.p99_us = at(0.99);
         self
     }
 }

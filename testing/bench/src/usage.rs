@@ -44,7 +44,8 @@ impl Usage {
 /// Returns a process's CPU time in microseconds, and how often its threads were scheduled.
 /// See <https://docs.kernel.org/scheduler/sched-stats.html>.
 pub(crate) fn scheduled(pid: u32) -> io::Result<(f64, f64)> {
-    let (mut micros, mut wake_ups) = (0.0, 0.0);
+    let mut micros = 0.0;
+    let mut wake_ups = 0.0;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
         let output = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
         let numbers: Vec<f64> = output.split_whitespace().flat_map(str::parse).collect();

@@ -131,7 +131,8 @@ impl fmt::Display for RunResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { client, version, third_party_count, library, run, verdict } = self;
         let run = run.map_or_else(|| "-".to_owned(), |run| run.acquired.to_string());
-        let (library, overlaps) = (library.acquired, verdict.overlaps.len());
+        let library = library.acquired;
+        let overlaps = verdict.overlaps.len();
         write!(f, "{client:<20} {version:<16} {third_party_count:>8} {run:>8} {library:>8} {overlaps:>9}")
     }
 }
@@ -151,7 +152,8 @@ impl Testbed {
     }
 
     fn command(&self) -> Cli<'_> {
-        let (program, harness) = (self.leasehold.clone(), self.harness.clone());
+        let program = self.leasehold.clone();
+        let harness = self.harness.clone();
         Cli { program, harness, url: &self.url, folder: self.folder.path() }
     }
 

@@ -21,7 +21,8 @@ impl Starvation {
     pub fn watch() -> Self {
         let (stop, stopped) = channel();
         let thread = std::thread::spawn(move || {
-            let (clock, mut worst) = (Clock::system(), Duration::ZERO);
+            let clock = Clock::system();
+            let mut worst = Duration::ZERO;
             let mut due = clock.now().after(TICK);
             while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 worst = worst.max(clock.now().since(due));

@@ -75,7 +75,8 @@ fn with_fake_clock() -> Check<Fixture> {
         None => Nodes::start(NODES, &Redis { clock: Some(clock::library()?), ..Redis::default() })?,
     };
     let nodes = Arc::new(Borrowed(Some(nodes)));
-    let (clock, in_flight) = (Clock::frozen(), InFlight::default());
+    let clock = Clock::frozen();
+    let in_flight = InFlight::default();
     for server in &nodes.get().servers {
         FakeClock::of(server)?.set(clock.wall_micros())?;
         query(server, &["FLUSHALL"])?;

@@ -261,7 +261,8 @@ impl Adapter {
 
     /// Returns the document that a client writes, and its phase after the reply.
     fn decide(self, world: &mut World, client: usize) -> Option<(Document, Phase)> {
-        let (me, now) = (world.clients[client], world.now);
+        let me = world.clients[client];
+        let now = world.now;
         let mut next = Document { written: now, ..me.copy.unwrap_or_default() };
         let expired = next.holder.take_if(|holder| self.has_expired(world, client, *holder));
         expired.into_iter().for_each(|holder| next.is_spent[holder.client] = true);
@@ -281,7 +282,8 @@ impl Adapter {
             (Phase::Claiming, Some(_)) if is_mine && self.is(Mutant::RepeatWithoutRenewal) => holding,
             (Phase::Claiming | Phase::Holding { .. }, Some(holder)) if is_mine => {
                 world.reached.extend((me.phase == Phase::Claiming).then_some(FOUND_BY_REPEAT));
-                (holder.renewals, holder.until) = (holder.renewals + 1, now + TTL);
+                holder.renewals = holder.renewals + 1;
+                holder.until = now + TTL;
                 holding
             }
             (Phase::Claiming, None) if next.is_spent[client] || awaits_orphan => return None,
@@ -413,14 +415,18 @@ impl Model for Adapter {
                     me.phase = then;
                     return Some(world);
                 }
-                (me.writes, me.is_awaiting_reply) = (me.writes + 1, true);
+                me.writes = me.writes + 1;
+                me.is_awaiting_reply = true;
                 let previous = me.copy.map(|copy| copy.version);
                 world.in_flight.insert(Write { client, number: me.writes, previous, document, then });
             }
             Event::Apply(write) => self.apply(&mut world, write),
             Event::GiveUp(client) => world.clients[client].is_awaiting_reply = false,
             Event::Abandon(client) => world.clients[client].phase = Phase::Releasing,
-            Event::Delete => (world.document, world.was_deleted) = (None, true),
+            Event::Delete => {
+                world.document = None;
+                world.was_deleted = true;
+            }
             Event::Remove => {
                 world.document = None;
                 world.was_removed = true;

@@ -270,7 +270,8 @@ impl Etcd {
             }
             Event::Expire(id) => world.delete_lease(id),
             Event::WrongRevoke(id) => {
-                (world.budget.wrong_revokes, world.wrongly_revoked) = (world.budget.wrong_revokes - 1, true);
+                world.budget.wrong_revokes = world.budget.wrong_revokes - 1;
+                world.wrongly_revoked = true;
                 world.delete_lease(id);
             }
             Event::Compact => {

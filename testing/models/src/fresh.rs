@@ -260,13 +260,15 @@ impl Model for Fresh {
                     let phase = self.execute(&mut world, request, claim);
                     let state = &mut world.claims[claim];
                     if state.phase == Phase::Awaiting(request) {
-                        (state.phase, state.in_unanswered_batch) = (phase, false);
+                        state.phase = phase;
+                        state.in_unanswered_batch = false;
                     }
                 }
             }
             Event::GiveUp(claim) => world.claims[claim].phase = Phase::Unknown,
             Event::StopBatch(claim) => {
-                (world.batch_tombstone, world.claims[claim].in_unanswered_batch) = (true, false);
+                world.batch_tombstone = true;
+                world.claims[claim].in_unanswered_batch = false;
             }
             Event::Persist(claim) => {
                 let state = &mut world.claims[claim];
@@ -275,7 +277,8 @@ impl Model for Fresh {
             }
             Event::Release(claim) => self.release(&mut world, claim),
             Event::Expire(claim) => {
-                (world.holders[lock_of(claim)], world.claims[claim].has_expired) = (None, true);
+                world.holders[lock_of(claim)] = None;
+                world.claims[claim].has_expired = true;
             }
         }
         Some(world)

@@ -120,7 +120,8 @@ impl Model for GuardModel {
     }
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
-        let (run, guard) = (self.is_run_due(world), self.is_guard_due(world));
+        let run = self.is_run_due(world);
+        let guard = self.is_guard_due(world);
         events.extend(run.then_some(Event::Run));
         events.extend(guard.then_some(Event::Guard));
         if !run && !guard && world.time < self.horizon && self.next_due(world).is_some() {

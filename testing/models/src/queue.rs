@@ -216,7 +216,8 @@ impl QueueModel {
                 self.allow_idle_for_silence(world, client);
                 let paused_until = world.time + config::PAUSE;
                 let client = &mut world.clients[usize::from(client)];
-                (client.paused_until, client.next) = (paused_until, paused_until);
+                client.paused_until = paused_until;
+                client.next = paused_until;
             }
         }
         // Reset counters that the model does not use, since they would multiply the states.
@@ -227,7 +228,8 @@ impl QueueModel {
     }
 
     fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
-        let (client, budget) = (&world.clients[usize::from(number)], &world.budget);
+        let client = &world.clients[usize::from(number)];
+        let budget = &world.budget;
         if !client.is_running(world.time) {
             return;
         }

@@ -400,7 +400,8 @@ impl Model for Quorum {
                 *node = Node { clock_offset: node.clock_offset, data_lost_at: Some(time), ..Node::default() };
             }
             Event::Jump(node) => {
-                (world.jumps, world.jumped) = (world.jumps - 1, true);
+                world.jumps = world.jumps - 1;
+                world.jumped = true;
                 world.nodes[usize::from(node)].clock_offset += self.ttl;
             }
         }

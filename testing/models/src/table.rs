@@ -265,7 +265,8 @@ impl Table {
     }
 
     fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
-        let (client, budget) = (&world.clients[usize::from(number)], &world.budget);
+        let client = &world.clients[usize::from(number)];
+        let budget = &world.budget;
         if budget.deaths > 0 && client.phase != Phase::Idle {
             events.push(Event::Die(number));
         }

@@ -223,7 +223,8 @@ impl World {
 
     fn reaped_between(&self) -> bool {
         let between = |zxid: u8| {
-            let (first, last) = (self.granted.iter().min(), self.granted.iter().max());
+            let first = self.granted.iter().min();
+            let last = self.granted.iter().max();
             first.is_some_and(|first| first.0 < zxid) && last.is_some_and(|last| zxid < last.0)
         };
         self.log.iter().zip(1..).any(|(txn, zxid)| *txn == Txn::Reaped && between(zxid))

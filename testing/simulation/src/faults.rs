@@ -140,7 +140,8 @@ impl Fault {
         let key = format!("lock:{name}");
         match self {
             Self::Partitioned => link.change(|conditions| {
-                (conditions.blocked_to_server, conditions.blocked_to_host) = (true, true)
+                conditions.blocked_to_server = true;
+                conditions.blocked_to_host = true;
             }),
             Self::RequestsBlocked => link.change(|conditions| conditions.blocked_to_server = true),
             Self::RepliesBlocked | Self::LateRepliesThenBlocked => {
@@ -177,7 +178,8 @@ impl Fault {
             | Self::RepliesBlocked
             | Self::LateRepliesThenBlocked => {
                 link.change(|conditions| {
-                    (conditions.blocked_to_server, conditions.blocked_to_host) = (false, false)
+                    conditions.blocked_to_server = false;
+                    conditions.blocked_to_host = false;
                 });
             }
             Self::Slow => link.change(|conditions| conditions.jitter -= *ttl / 5),

@@ -173,7 +173,8 @@ fn run_all<S: DeserializeOwned + Send>(
     until: &Until,
     flags: &[String],
 ) -> Vec<Result<S, (u64, String)>> {
-    let (next, summaries) = (AtomicU64::new(0), Mutex::new(Vec::new()));
+    let next = AtomicU64::new(0);
+    let summaries = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
@@ -203,7 +204,11 @@ fn run_in_child<S: DeserializeOwned>(seed: u64, flags: &[String]) -> Result<S, (
 
 fn report(summaries: &[Result<Summary, (u64, String)>]) -> ExitCode {
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
-    let (mut seconds, mut grants, mut contended, mut renewals, mut refused) = (0.0, 0, 0, 0, 0);
+    let mut seconds = 0.0;
+    let mut grants = 0;
+    let mut contended = 0;
+    let mut renewals = 0;
+    let mut refused = 0;
     let mut bad = 0;
     for scenario in summaries {
         let (seed, violations) = match scenario {

@@ -168,7 +168,8 @@ impl Link {
             }
         };
         // Deliver pending data before closing: `writing` finishes once `sent` is dropped and drained.
-        let (mut reading, mut writing) = (pin!(reading), pin!(writing));
+        let mut reading = pin!(reading);
+        let mut writing = pin!(writing);
         tokio::select! {
             biased;
             () = &mut writing => return,
@@ -183,7 +184,8 @@ impl Dial for Link {
     async fn dial(&self, _host: &str, _port: u16) -> io::Result<Box<dyn Wire>> {
         let made = *self.conditions.borrow();
         self.travel(Direction::ToServer, self.arrival(), made.silences).await;
-        let ((ours, near), (far, wire)) = (duplex(BUFFER), duplex(BUFFER));
+        let (ours, near) = duplex(BUFFER);
+        let (far, wire) = duplex(BUFFER);
         let (answer, accepted) = oneshot::channel();
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
         self.listener.send(Arrival { wire, answer }).map_err(|_| refused())?;

@@ -155,7 +155,8 @@ impl Server {
         let connection = self.next.get();
         self.next.set(connection + 1);
         let (sender, mut pushed) = mpsc::unbounded_channel::<Reply>();
-        let (mut read, mut out) = (Vec::new(), Vec::new());
+        let mut read = Vec::new();
+        let mut out = Vec::new();
         loop {
             tokio::select! {
                 biased;

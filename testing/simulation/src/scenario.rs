@@ -75,7 +75,8 @@ impl Scenario {
     pub fn of(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let ttl = Duration::from_millis([300, 1000, 5000, 30_000][rng.usize(..4)]);
-        let (hosts, names) = (rng.usize(2..=5), rng.usize(1..=NAMES.len()));
+        let hosts = rng.usize(2..=5);
+        let names = rng.usize(1..=NAMES.len());
         // Keep round trips within a twentieth of the TTL, the warning threshold of `doctor`. Anything slower
         // is a fault.
         let latency = (ttl / 80).min(Duration::from_millis(20)).mul_f64(rng.f64());
@@ -140,7 +141,8 @@ impl Scenario {
             self.start_process(number, machine, &workload, &time, &errors);
         }
         let windows = self.inject(&server, &machines, &workload, &time, &errors).await;
-        let (healed, fired) = (time.now(), self.points.end());
+        let healed = time.now();
+        let fired = self.points.end();
         for machine in &machines {
             machine.workers.borrow().iter().for_each(|worker| worker.set_stalling(false));
         }
@@ -198,11 +200,16 @@ impl Scenario {
         }
         let delay = if self.has_restart_delay { self.ttl } else { Duration::ZERO };
         let url = format!("redis://server?restart_delay={}ms", delay.as_millis());
-        let (clock, link, ttl, errors) =
-            (machine.clock.clone(), machine.link.clone(), self.ttl, errors.clone());
-        let (points, taken) = (self.points.clone(), machine.paths.clone());
+        let clock = machine.clock.clone();
+        let link = machine.link.clone();
+        let ttl = self.ttl;
+        let errors = errors.clone();
+        let points = self.points.clone();
+        let taken = machine.paths.clone();
         // The real identity would reach the network, where the length of a message changes its timing.
-        let (host, user, pid) = (format!("host-{number}"), "user".to_owned(), 1);
+        let host = format!("host-{number}");
+        let user = "user".to_owned();
+        let pid = 1;
         let tag = format!("p{}", machine.processes.borrow().len());
         let owner = Owner { host, user, pid, program: "simulation".to_owned(), tag };
         let program = async move {
@@ -248,7 +255,8 @@ impl Scenario {
                 sleep_until(begins).await;
                 let machine = &machines[scheduled.host];
                 let host = machine.handle.borrow().clone();
-                let (name, ttl) = (NAMES[scheduled.name], self.ttl);
+                let name = NAMES[scheduled.name];
+                let ttl = self.ttl;
                 let target = Target { server, link: &machine.link, host: &host, name, ttl };
                 let from = time.now();
                 let key = format!("lock:{name}");
@@ -331,7 +339,8 @@ impl Machine {
 /// Returns a server clock that advances a microsecond per read, because virtual time has millisecond
 /// resolution.
 fn busy_clock(start: Instant) -> Clock {
-    let (tick, reads) = (AtomicU64::new(0), AtomicU64::new(0));
+    let tick = AtomicU64::new(0);
+    let reads = AtomicU64::new(0);
     Clock::kept(move || {
         let now = start.elapsed();
         let millis = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);

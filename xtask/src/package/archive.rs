@@ -18,8 +18,8 @@ pub(super) fn build(packager: &Packager, target: Target) -> Result<PathBuf> {
     if headers.contains("INTERP") || headers.contains("NEEDED") {
         return Err(format!("{} is not static:\n{headers}", program.display()).into());
     }
-    let (dir, name) =
-        (packager.staging_dir("static")?, format!("leasehold-{}-{}", packager.version, target.triple));
+    let dir = packager.staging_dir("static")?;
+    let name = format!("leasehold-{}-{}", packager.version, target.triple);
     let tree = Tree::new(packager, &dir.join(&name), Layout::Local, &program, target)?;
     tree.copy("LICENSE-APACHE", "share/doc/leasehold/LICENSE-APACHE")?;
     tree.copy("CHANGELOG.md", "share/doc/leasehold/CHANGELOG.md")?;

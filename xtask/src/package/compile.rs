@@ -83,7 +83,8 @@ fn zigbuild(packager: &Packager) -> Result<Command> {
 
 /// Returns a script that adds rustc flags to single artifacts, which Cargo has no stable option for.
 fn link_flags(packager: &Packager, target: Target) -> Result<String> {
-    let (command, library) = ("--crate-name leasehold */main.rs ", "--crate-type cdylib ");
+    let command = "--crate-name leasehold */main.rs ";
+    let library = "--crate-type cdylib ";
     let flags = match target.system {
         System::Glibc => vec![(command, "-C strip=symbols".to_owned())],
         // Zig has the start files, which a standard library built from source lacks.

@@ -59,7 +59,8 @@ fn declared<'a>(source: &'a str, prefixes: &[&str]) -> BTreeSet<&'a str> {
 
 fn stub(name: &str, symbols: &BTreeSet<&str>) -> String {
     let symbols: Vec<_> = symbols.iter().map(|symbol| format!("_{symbol}")).collect();
-    let (symbols, targets) = (symbols.join(", "), "targets: [ x86_64-macos, arm64-macos ]");
+    let symbols = symbols.join(", ");
+    let targets = "targets: [ x86_64-macos, arm64-macos ]";
     format!(
         "--- !tapi-tbd\ntbd-version: 4\n{targets}\n\
          install-name: '/System/Library/Frameworks/{name}.framework/Versions/A/{name}'\n\

@@ -16,9 +16,11 @@ pub(super) const TOOLS: [Requirement; 2] = [
 
 pub(super) fn build(packager: &Packager, targets: &[Target]) -> Result<PathBuf> {
     let dir = packager.staging_dir("jar")?;
-    let (libraries, out) = (dir.join("native"), dir.join("build"));
+    let libraries = dir.join("native");
+    let out = dir.join("build");
     for &target in targets {
-        let (folder, library) = (libraries.join(target.jar_folder()), target.library(JAVA));
+        let folder = libraries.join(target.jar_folder());
+        let library = target.library(JAVA);
         fs::create_dir_all(&folder)?;
         fs::copy(compile::for_target(packager, target)?.join(&library), folder.join(&library))?;
     }

@@ -20,7 +20,8 @@ const DATA: &str = "target/wheel-data";
 
 pub(super) fn wheel(packager: &Packager, target: Target) -> Result<PathBuf> {
     let built = compile::for_target(packager, target)?;
-    let (dir, name) = (packager.staging_dir("wheel")?, format!("leasehold-{}", packager.version));
+    let dir = packager.staging_dir("wheel")?;
+    let name = format!("leasehold-{}", packager.version);
     let copy = "cp -R \"$1\" .; find . -name __pycache__ -prune -exec rm -r {} +";
     sh(copy, &dir, &[packager.root().join(SOURCES).as_ref()])?;
     let module = if target.system == System::Windows { "_native.pyd" } else { "_native.abi3.so" };
@@ -32,7 +33,8 @@ pub(super) fn wheel(packager: &Packager, target: Target) -> Result<PathBuf> {
     }
 
     output(tool(packager, "maturin")?.args(["pep517", "write-dist-info", "--metadata-directory"]).arg(&dir))?;
-    let (info, platforms) = (dir.join(format!("{name}.dist-info")), target.wheel_platforms());
+    let info = dir.join(format!("{name}.dist-info"));
+    let platforms = target.wheel_platforms();
     let tags: String = platforms.iter().map(|platform| format!("Tag: {ABI}-{platform}\n")).collect();
     fs::write(
         info.join("WHEEL"),

@@ -30,7 +30,8 @@ pub(super) fn linkers(target: Target) -> impl Iterator<Item = &'static Requireme
 pub(super) fn from_pypi(target_dir: &Path) -> Result<PathBuf> {
     let environment = target_dir.join("tools");
     // Written last. It includes the path because an environment cannot be moved.
-    let (marker, wanted) = (environment.join("complete"), format!("{} {PYPI:?}", environment.display()));
+    let marker = environment.join("complete");
+    let wanted = format!("{} {PYPI:?}", environment.display());
     if !fs::read_to_string(&marker).is_ok_and(|found| found == wanted) {
         output(Command::new(PYTHON.tool).args(["-m", "venv", "--clear"]).arg(&environment))?;
         let install = ["install", "--quiet", "--disable-pip-version-check", "--only-binary=:all:"];

@@ -36,7 +36,8 @@ pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
             CommandLine::new("npm").args(args.split(' ')).prepend_path(session.context.tools().bin_dir());
         command.current_dir(&session.context.root().join(DASHBOARD))
     };
-    let (install, lint) = (npm("ci --no-audit --no-fund --ignore-scripts"), npm("run lint"));
+    let install = npm("ci --no-audit --no-fund --ignore-scripts");
+    let lint = npm("run lint");
     if session.run_checked(&install)? {
         session.run_checked(&lint)?;
     }

@@ -67,7 +67,8 @@ pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
 
 /// Returns whether the project had a test to run. With a filter, it may have none.
 fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool> {
-    let (root, target) = (session.context.root(), session.context.target());
+    let root = session.context.root();
+    let target = session.context.target();
     let filter = session.context.filter.first().map(|filter| format!("-Dtest={filter}"));
     let may_be_empty = filter.is_some();
     let is_short = session.context.tier != Tier::Full && filter.is_none();
@@ -107,7 +108,8 @@ fn tally(output: &str) -> Tally {
         let digits = summary.split_once(label).and_then(|(_, rest)| rest.split(',').next());
         digits.and_then(|digits| digits.trim().parse().ok()).unwrap_or(0)
     };
-    let (failed, skipped) = (count("Failures:") + count("Errors:"), count("Skipped:"));
+    let failed = count("Failures:") + count("Errors:");
+    let skipped = count("Skipped:");
     Tally { passed: count("run:") - failed - skipped, failed, skipped }
 }
 

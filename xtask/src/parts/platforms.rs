@@ -68,7 +68,8 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
         session.skipped.push("the emulated systems need x86-64 Linux with glibc".to_owned());
         return Ok(());
     }
-    let (filter, mut selected) = (&session.context.filter, checks());
+    let filter = &session.context.filter;
+    let mut selected = checks();
     selected.retain(|check| filter.is_empty() || filter.iter().any(|text| check.name.contains(text)));
     if selected.is_empty() {
         let names: Vec<_> = checks().iter().map(|check| check.name).collect();

@@ -22,8 +22,10 @@ pub(super) struct Staged {
 impl Staged {
     /// Returns `None` if a step failed or Python is missing.
     pub(super) fn new(session: &mut Session<'_>) -> Result<Option<Self>> {
-        let (root, target) = (session.context.root(), session.context.target());
-        let (environment, site) = (target.join("python/venv"), target.join("python/site"));
+        let root = session.context.root();
+        let target = session.context.target();
+        let environment = target.join("python/venv");
+        let site = target.join("python/site");
         if !prepare(session, &environment, REQUIREMENTS)? {
             return Ok(None);
         }

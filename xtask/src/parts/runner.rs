@@ -37,7 +37,8 @@ pub(super) fn servers(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn tests(session: &mut Session<'_>) -> Result<()> {
-    let (context, plan) = (session.context, Plan::load(session.context.root())?);
+    let context = session.context;
+    let plan = Plan::load(session.context.root())?;
     let all = list(session, &plan)?;
     // Only a complete list can show that a pattern is stale.
     let is_complete = context.store.is_none() && context.filter.is_empty() && context.tier != Tier::Quick;
@@ -57,7 +58,8 @@ pub(super) fn tests(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
-    let (context, plan) = (session.context, Plan::load(session.context.root())?);
+    let context = session.context;
+    let plan = Plan::load(session.context.root())?;
     let all = list(session, &plan)?;
     let wanted = |store: &str| context.store.as_deref().is_none_or(|wanted| wanted == store);
     let mut tests = Vec::new();

@@ -27,7 +27,8 @@ const CACHE_VARS: &[&str] = &[
 
 pub(super) fn run(job: &mut Job) -> Result<bool> {
     let dir = tempfile::tempdir()?;
-    let (clone, cargo_home) = (dir.path().join("leasehold"), dir.path().join("cargo"));
+    let clone = dir.path().join("leasehold");
+    let cargo_home = dir.path().join("cargo");
     let stopwatch = Stopwatch::start();
     let mut git = Command::new("git");
     git.args(["clone", "--quiet", "--no-hardlinks"]).arg(job.root()).arg(&clone);

@@ -50,7 +50,8 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
             let stat = |name: &str| {
                 text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or("?").trim().to_owned()
             };
-            let (inputs, new) = (stat("stat::number_of_executed_units:"), stat("stat::new_units_added:"));
+            let inputs = stat("stat::number_of_executed_units:");
+            let new = stat("stat::new_units_added:");
             total += inputs.parse::<u64>().unwrap_or_default();
             let verdict = if output.status.success() { "passed" } else { "FAILED" };
             job.log(&format!("{name:10} {verdict}   {inputs} inputs, {new} with new coverage"))?;

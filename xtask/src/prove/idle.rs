@@ -159,8 +159,8 @@ fn switches(pid: u32) -> Result<Switches> {
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let status = fs::read_to_string(thread?.path().join("status"))?;
         let read = |name| machine::field(&status, name).parse::<u64>();
-        let (voluntary, involuntary) =
-            (read("voluntary_ctxt_switches")?, read("nonvoluntary_ctxt_switches")?);
+        let voluntary = read("voluntary_ctxt_switches")?;
+        let involuntary = read("nonvoluntary_ctxt_switches")?;
         sum = sum + Switches { voluntary, involuntary };
     }
     Ok(sum)

@@ -31,7 +31,9 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
     }
     let copy = "redis.call('SET', 'lock:job:' .. i, redis.call('GET', 'lock:job:1'), 'EX', 3600)";
     repeat(server.port(), LOCKS, copy)?;
-    let (mut before, mut after, mut megabytes) = (Samples::default(), Samples::default(), 0.0_f64);
+    let mut before = Samples::default();
+    let mut after = Samples::default();
+    let mut megabytes = 0.0_f64;
     for _ in 0..RUNS {
         before.add(list(&old)?.0);
         let (time, memory) = list(&new)?;
@@ -44,8 +46,8 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
     repeat(server.port(), OTHER_KEYS, "redis.call('SET', 'other:' .. i, 1)")?;
     let (crowded, memory) = list(&new)?;
     server.stop()?;
-    let (speedup, megabytes) =
-        (before.median().as_secs_f64() / after.median().as_secs_f64(), megabytes.max(memory));
+    let speedup = before.median().as_secs_f64() / after.median().as_secs_f64();
+    let megabytes = megabytes.max(memory);
     job.log(&format!(
         "in all: {LOCKS} locks {speedup:.1} times as fast (at least {MIN_SPEEDUP}), in {megabytes:.1} MB (under \
          {MAX_MEGABYTES}), and in {crowded:.1?} among {OTHER_KEYS} other keys"

@@ -162,7 +162,8 @@ fn measure(job: &mut Job, bench: &Bench, limit: Duration) -> Result<bool> {
         time_wrapped()?;
         time_baseline()?;
     }
-    let (mut wrapped, mut unwrapped) = (Samples::default(), Samples::default());
+    let mut wrapped = Samples::default();
+    let mut unwrapped = Samples::default();
     let stopwatch = Stopwatch::start();
     let needs_more = |runs: usize| match job.seconds {
         Some(seconds) => stopwatch.elapsed() < Duration::from_secs(seconds),

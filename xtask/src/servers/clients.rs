@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn reinstalls_only_when_the_pins_change() {
-        let (root, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let target = tempfile::tempdir().unwrap();
         let source = root.path().join(SOURCES).join("language");
         std::fs::create_dir_all(&source).unwrap();
         let clients = clients(&["cp", "pins", "copy"]);
@@ -149,7 +150,8 @@ mod tests {
 
     #[test]
     fn failed_install_is_reported_and_leaves_no_files() {
-        let (root, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let target = tempfile::tempdir().unwrap();
         let source = root.path().join(SOURCES).join("language");
         std::fs::create_dir_all(&source).unwrap();
         std::fs::write(source.join("pins"), "1").unwrap();

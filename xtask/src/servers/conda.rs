@@ -21,7 +21,8 @@ pub(super) fn environment(servers: &Path, platform: Option<&str>, packages: &[&s
     let name = packages.first().ok_or("no package")?.replace('=', "-");
     let prefix = servers.join("conda").join(platform.unwrap_or_default()).join(name);
     // Written last. It includes the path because an environment cannot be moved.
-    let (marker, wanted) = (prefix.join("complete"), format!("{} {packages:?}", prefix.display()));
+    let marker = prefix.join("complete");
+    let wanted = format!("{} {packages:?}", prefix.display());
     if fs::read_to_string(&marker).is_ok_and(|found| found == wanted) {
         return Ok(prefix);
     }

@@ -129,7 +129,8 @@ Acquire::IndexTargets::deb::DEP-11::DefaultEnabled "false";
         let root = self.root();
         for entry in fs::read_dir(self.directory.join("archives"))? {
             let entry = entry?;
-            let (file, marker) = (entry.path(), self.directory.join("unpacked").join(entry.file_name()));
+            let file = entry.path();
+            let marker = self.directory.join("unpacked").join(entry.file_name());
             // The C library must match the machine's dynamic loader.
             let is_libc = entry.file_name().to_string_lossy().starts_with("libc6_");
             if file.extension().is_some_and(|extension| extension == "deb") && !is_libc && !marker.exists() {

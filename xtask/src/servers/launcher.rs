@@ -18,7 +18,8 @@ pub(super) fn debian(root: &Path, name: &str) -> Result<String> {
     let mut programs =
         DIRECTORIES.iter().map(|directory| root.join(directory)).chain(java).map(|bin| bin.join(name));
     let program = programs.find(|program| program.is_file()).ok_or("its package does not contain it")?;
-    let (program, usr) = (quote(&program), quote(&root.join("usr")));
+    let program = quote(&program);
+    let usr = quote(&root.join("usr"));
     let command = match name {
         // Last, because `--defaults-file` and `--no-defaults` must come first.
         "mariadbd" | "mariadb-install-db" => format!("exec {program} \"$@\" --basedir={usr}"),

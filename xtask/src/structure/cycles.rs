@@ -9,7 +9,8 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 
 pub(super) fn check(files: &Files) -> Result<Vec<String>> {
-    let (engine, mut paths) = (format!("{LIBRARY}engine"), BTreeMap::new());
+    let engine = format!("{LIBRARY}engine");
+    let mut paths = BTreeMap::new();
     for (path, text) in sources::rust(files, &engine) {
         let module: Vec<&str> = path[LIBRARY.len()..].trim_end_matches(".rs").split('/').collect();
         paths.insert(module.join("/"), imports(&sources::tokens(path, text)?, &module));

@@ -8,7 +8,8 @@ const CRATES_IO: &str = "source = \"registry+https://github.com/rust-lang/crates
 pub(super) fn check(files: &Files) -> Vec<String> {
     let mut problems = Vec::new();
     for (path, text) in files {
-        let (is_rust, lines) = (path.ends_with(".rs"), text.lines().count());
+        let is_rust = path.ends_with(".rs");
+        let lines = text.lines().count();
         if is_rust && lines > MAX_LINES {
             problems.push(format!("{path}: {lines} lines, the limit is {MAX_LINES}"));
         }

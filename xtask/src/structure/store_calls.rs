@@ -25,7 +25,8 @@ const OPEN: &str = "store/open.rs";
 pub(super) fn check(files: &Files, stores: &[String]) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for (path, text) in sources::rust(files, LIBRARY) {
-        let (file, tokens) = (&path[LIBRARY.len()..], sources::tokens(path, text)?);
+        let file = &path[LIBRARY.len()..];
+        let tokens = sources::tokens(path, text)?;
         for store in stores.iter().filter(|store| file != OPEN && tokens.contains(store)) {
             problems.push(format!("{path}: names the store crate {store}; only {OPEN} may"));
         }

@@ -45,7 +45,9 @@ fn code(page: &str) -> String {
 
 /// Splits a line into shell words. Returns `None` for an unclosed quote.
 fn words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match (letter, quote) {
@@ -112,7 +114,8 @@ fn check(words: &[String]) -> Result<(), Failure> {
 
 #[test]
 fn recipe_command_lines_are_valid() {
-    let (directory, mut paths) = (recipes_directory(), Vec::new());
+    let directory = recipes_directory();
+    let mut paths = Vec::new();
     files(&directory, Path::new(""), &mut paths);
     let mut without_commands = BTreeSet::new();
     for path in paths {
@@ -165,7 +168,8 @@ fn recipe_jobs_are_monitored() {
 
 #[test]
 fn recipe_config_files_are_valid() {
-    let (directory, mut paths) = (recipes_directory(), Vec::new());
+    let directory = recipes_directory();
+    let mut paths = Vec::new();
     files(&directory, Path::new(""), &mut paths);
     let scratch = tempfile::tempdir().unwrap();
     let mut count = 0;

@@ -88,7 +88,8 @@ fn flatten_enum(schema: &mut Schema) {
         }
         let mut description = schema.get("description").and_then(Value::as_str).unwrap_or("").to_owned();
         for variant in &variants {
-            let (name, comment) = (variant["const"].as_str(), variant["description"].as_str());
+            let name = variant["const"].as_str();
+            let comment = variant["description"].as_str();
             description.push_str(&format!(" `{}`: {}", name.unwrap(), comment.unwrap()));
         }
         schema.remove(keyword);

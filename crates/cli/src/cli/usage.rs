@@ -323,7 +323,8 @@ mod tests {
             "check",
             "check --left 30s -q",
         ] {
-            let (fast, full) = (parse_fast(&argv(line)), parse_full(&argv(line)));
+            let fast = parse_fast(&argv(line));
+            let full = parse_full(&argv(line));
             assert!(fast.is_some(), "{line}");
             assert_eq!(format!("{fast:?}"), format!("{full:?}"), "{line}");
         }

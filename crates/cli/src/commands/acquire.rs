@@ -233,7 +233,8 @@ impl Acquisition {
             Ok(()) => "the lease was released",
             Err(Error::Lost(_)) => "no lease is held",
             Err(error) => {
-                let (name, left) = (&plan.name, format::humanize(left));
+                let name = &plan.name;
+                let left = format::humanize(left);
                 printer.warn(format_args!(
                     "{name}: the lease could not be released and may remain for {left}: {error}"
                 ));
@@ -255,7 +256,9 @@ impl Acquisition {
         observer: &Arc<ClientObserver>,
         printer: Printer,
     ) -> Result<Result<Lease, i32>, Failure> {
-        let (plan, start, clock) = (&self.plan, self.start, Clock::system());
+        let plan = &self.plan;
+        let start = self.start;
+        let clock = Clock::system();
         let deadline = match plan.wait {
             Some(Wait::For(timeout)) => Some(start.after(timeout)),
             Some(Wait::Forever) | None => None,
@@ -332,10 +335,12 @@ impl Acquisition {
         printer: Printer,
     ) -> Result<(), Failure> {
         let failed = |error: &Error| connect::failure(error, NOT_ACQUIRED, false);
-        let (requested, ttl) =
-            (self.plan.ttl, self.granted_ttl(client, lease).await.map_err(|error| failed(&error))?);
+        let requested = self.plan.ttl;
+        let ttl = self.granted_ttl(client, lease).await.map_err(|error| failed(&error))?;
         if ttl < requested {
-            let (name, requested_text, granted) = (&self.plan.name, exact(requested), exact(ttl));
+            let name = &self.plan.name;
+            let requested_text = exact(requested);
+            let granted = exact(ttl);
             let message = format!("{name}: the TTL is {granted}, not {requested_text}: {}", view::TTL_CAP);
             // The script would schedule its renewals for a longer TTL than it has.
             if watched.is_none() && ttl < requested / 4 * 3 {
@@ -374,7 +379,8 @@ impl Acquisition {
 
     fn print(&self, lease: &Lease, ttl: Duration, global: &Global) -> io::Result<()> {
         let Plan { name, store, .. } = &self.plan;
-        let (token, holder) = (lease.token(), lease.owner_id());
+        let token = lease.token();
+        let holder = lease.owner_id();
         let text = if self.common.print == Some(PrintFormat::Sh) {
             Exported::new(name, token, holder, store, &self.config.namespace().value).shell_line()
         } else if global.json {

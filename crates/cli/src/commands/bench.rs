@@ -143,8 +143,9 @@ async fn measure_locks(
     let until = started.after(slice);
     let mut tasks = JoinSet::new();
     for index in 0..row.clients {
-        let (lock, clock, stop) =
-            (client.lock(format!("{prefix}{index}")).ttl(TTL), clock.clone(), stop.clone());
+        let lock = client.lock(format!("{prefix}{index}")).ttl(TTL);
+        let clock = clock.clone();
+        let stop = stop.clone();
         tasks.spawn(async move {
             let mut latencies = Vec::new();
             while clock.now() < until && stop.load(Ordering::Relaxed) == 0 {

@@ -240,7 +240,8 @@ impl Breaker<'_> {
         let name = &self.name;
         let Entry { owner, age, renewed, left, ttl, .. } = entry;
         let Owner { host, user, pid, program, .. } = owner;
-        let (ago, left) = (humanize(*renewed), humanize(*left));
+        let ago = humanize(*renewed);
+        let left = humanize(*left);
         // Only a process of this host can be checked.
         let state = (*host == self.client.owner().host).then(|| processes::find(*pid).map(|it| it.state));
         let liveness = match state {

@@ -61,7 +61,8 @@ pub(crate) async fn check(args: CheckArgs, global: &Global, printer: Printer) ->
     };
     let left = result?;
     if printer.json {
-        let (name, token) = (script_lease.name.as_str(), script_lease.token.into());
+        let name = script_lease.name.as_str();
+        let token = script_lease.token.into();
         print(&json::line(&CheckOutput { v: V1, name, token, left_ms: millis(left) }));
     }
     printer.debug(format_args!("{}: held, {} left", script_lease.name, humanize(left)));
@@ -76,7 +77,8 @@ async fn ask_store(
 ) -> Result<Duration, Failure> {
     let (client, timeout) = script_lease.open(global, printer).await?;
     let result = async {
-        let (clock, requested) = (client.clock(), client.clock().now());
+        let clock = client.clock();
+        let requested = client.clock().now();
         let snapshot =
             client.inspect(&script_lease.name).await.map_err(|error| script_lease.failure(&error))?;
         let entry = snapshot.holders.iter().find(|entry| entry.token == Some(script_lease.token));

@@ -57,7 +57,8 @@ pub(crate) fn config(args: ConfigArgs, global: &Global, printer: Printer) -> Res
     let rows = rows(&config, name.as_ref().map(leasehold::LockName::as_str))?;
     let width =
         |column: fn(&Row) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
-    let (keys, values) = (width(|row| row.key), width(|row| &row.value));
+    let keys = width(|row| row.key);
+    let values = width(|row| &row.value);
     for Row { key, value, origin: from } in &rows {
         let line = if printer.json {
             json::to_string(&SettingOutput { v: V1, key, value, origin: from.to_string() })

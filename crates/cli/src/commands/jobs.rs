@@ -76,7 +76,8 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     let texts = if patterns.is_empty() { vec!["*".to_owned()] } else { patterns };
     let patterns = texts.iter().map(|text| Pattern::parse(text)).collect::<Result<Vec<_>, _>>()?;
     let config = settings::config(global)?;
-    let (mut jobs, mut failures) = (Vec::new(), Vec::new());
+    let mut jobs = Vec::new();
+    let mut failures = Vec::new();
     for store in stores(&config, &patterns) {
         match read(&config, store, &patterns, check, printer).await {
             Ok(found) => jobs.extend(found),
@@ -141,7 +142,8 @@ async fn read(
 }
 
 fn table(jobs: &[(JobStatus, String)]) -> String {
-    let (clock, has_several) = (Clock::system(), jobs.windows(2).any(|pair| pair[0].1 != pair[1].1));
+    let clock = Clock::system();
+    let has_several = jobs.windows(2).any(|pair| pair[0].1 != pair[1].1);
     let row = |(job, store): &(JobStatus, String)| {
         let mut row = jobs::row(job, &clock);
         if let (true, [.., note]) = (has_several, &mut row) {

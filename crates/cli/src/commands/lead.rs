@@ -46,7 +46,8 @@ pub(crate) async fn lead(
 ) -> Result<u8, Failure> {
     let mut signals = run::catch_signals(true)?;
     let config = settings::config(global)?;
-    let (restart, backoff) = (args.restart.unwrap_or_default(), args.backoff.unwrap_or_default());
+    let restart = args.restart.unwrap_or_default();
+    let backoff = args.backoff.unwrap_or_default();
     let hooks = args.hooks();
     Log::global().set_lock(&args.name, &config)?;
     let descendants = args.descendants;

@@ -83,7 +83,8 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
     let pattern = Pattern::parse(&pattern)?;
     let note = Note::parse(note.as_deref().unwrap_or_default())
         .map_err(|error| Failure::usage(leasehold::Code::VALUE, format!("--note: {error}")))?;
-    let (clock, shown) = (Clock::system(), pattern.as_str());
+    let clock = Clock::system();
+    let shown = pattern.as_str();
     let ends = clock.now().after(duration);
     let pause_in =
         async |client: &Leasehold, config: &Config, store: &StoreChoice| -> Result<Paused, Failure> {

@@ -64,7 +64,8 @@ pub(crate) struct PruneOutput {
 pub(crate) async fn prune(args: PruneArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let PruneArgs { older_than, dry_run } = args;
     let config = settings::config(global)?;
-    let (store, mut pruned) = (config.store(None)?, Pruned::default());
+    let store = config.store(None)?;
+    let mut pruned = Pruned::default();
     if let Some(path) = missing_file::path(&store) {
         printer.warn(format_args!("there is no store at {}, so there is nothing to prune", path.display()));
     } else {
@@ -72,7 +73,8 @@ pub(crate) async fn prune(args: PruneArgs, global: &Global, printer: Printer) ->
         let customize = |builder| older_than.into_iter().fold(builder, Builder::history_keep);
         let client = connect::open_with(&config, &store, &observer, printer, customize).await;
         let client = client.map_err(|error| connect::failure(&error, NOTHING_DONE, false))?;
-        let (clock, mut shown) = (Clock::system(), Clock::system().now());
+        let clock = Clock::system();
+        let mut shown = Clock::system().now();
         let on_progress = |so_far: Pruned| {
             if clock.now().since(shown) >= PROGRESS_INTERVAL {
                 shown = clock.now();

@@ -41,7 +41,8 @@ pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) 
     let pattern = Pattern::parse(&args.pattern)?;
     let shown = pattern.as_str();
     let resume_in = async |client: &Leasehold, _: &_, _: &_| -> Result<(bool, Vec<Marker>), Failure> {
-        let (kind, name) = (MarkerKind::Pause, pauses::name(client)?);
+        let kind = MarkerKind::Pause;
+        let name = pauses::name(client)?;
         let existed = pauses::resume(client, &pattern)
             .await
             .map_err(|error| write_failure(&error, "the pause may or may not have ended; run this again"))?;

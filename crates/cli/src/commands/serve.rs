@@ -139,7 +139,8 @@ pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) ->
 
 /// SIGHUP reloads the certificate, unless it means that the server's terminal has closed.
 fn stop_signal(printer: Printer, reload: impl Fn()) -> std::io::Result<impl Future> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
         loop {

@@ -120,7 +120,8 @@ fn details(
             pid => format!(" · {} · pid {pid}", owner.user),
         };
         rows.push(("holder", format!("{}{process} · {}{note}", owner.host, owner.program)));
-        let (renewed, left) = (humanize(entry.renewed), humanize(entry.left));
+        let renewed = humanize(entry.renewed);
+        let left = humanize(entry.left);
         let times = if entry.renewals == 1 { "time" } else { "times" };
         let renewed = match entry.renewals {
             // Not every store counts renewals. The first one is due after a third of the TTL.
@@ -143,7 +144,8 @@ fn details(
         rows.push(("waiting", format!("{}     {}", waiters.len(), waiters.join("   "))));
     }
     rows.extend(extra_rows);
-    let (store, scope) = (format::store(&source.store), view::scope(source.reach));
+    let store = format::store(&source.store);
+    let scope = view::scope(source.reach);
     let millis = took.as_secs_f64() * 1000.0;
     rows.push(("store", format!("{store} · {scope}-wide · responded in {millis:.1} ms")));
     let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();

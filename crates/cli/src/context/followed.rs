@@ -29,7 +29,8 @@ impl<'a> FollowedStore<'a> {
     ) -> Result<Self, Failure> {
         let name = connect::select_store(config, patterns, printer)?;
         let (first, source) = connect::open_read_only(config, name, printer).await?;
-        let (choice, is_stand_in) = (config.store(name)?, first.store() != source.store);
+        let choice = config.store(name)?;
+        let is_stand_in = first.store() != source.store;
         Ok(Self { config, choice, source, first, is_stand_in, appeared: OnceCell::new(), printer })
     }
 

@@ -24,7 +24,9 @@ pub(crate) async fn for_each_store<T>(
     work: impl AsyncFn(&Leasehold, &Config, &StoreChoice) -> Result<T, Failure>,
 ) -> Result<(Vec<String>, Vec<T>), Failure> {
     let config = settings::config(global)?;
-    let (mut stores, mut results, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut stores = Vec::new();
+    let mut results = Vec::new();
+    let mut failures = Vec::new();
     let choices = choices(&config, pattern);
     let several = choices.len() > 1;
     for choice in choices {

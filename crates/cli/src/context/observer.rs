@@ -67,7 +67,8 @@ impl Observer for ClientObserver {
                 if view::is_hidden(name.as_str()) => {}
             Event::Waiting { ahead, name } => {
                 let mut state = self.lock();
-                (state.ahead, state.was_admitted) = (*ahead, true);
+                state.ahead = *ahead;
+                state.was_admitted = true;
                 drop(state);
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
                 printer.trace(format_args!("{name}: waiting, {ahead} ahead"));
@@ -84,14 +85,18 @@ impl Observer for ClientObserver {
             }
             Event::Renewed { name, remaining, .. } => {
                 let mut state = self.lock();
-                (state.renewal_error, state.unreachable, state.table_locked) = (None, false, false);
+                state.renewal_error = None;
+                state.unreachable = false;
+                state.table_locked = false;
                 drop(state);
                 printer.trace(format_args!("{name}: renewed, {} left", humanize(*remaining)));
             }
             Event::RenewalFailed { name, error, remaining, .. } => {
-                let (unreachable, message) = (connect::is_down(error), describe_error(error));
+                let unreachable = connect::is_down(error);
+                let message = describe_error(error);
                 let mut state = self.lock();
-                (state.renewal_error, state.unreachable) = (Some(message), unreachable);
+                state.renewal_error = Some(message);
+                state.unreachable = unreachable;
                 state.table_locked = error.detail() == Some(&ErrorDetail::TableLock);
                 drop(state);
                 printer.trace(format_args!("{name}: renewal failed, {} left: {error}", humanize(*remaining)));

@@ -82,7 +82,8 @@ impl From<&Check> for CheckResult {
             Health::Failed => CheckVerdict::Failed,
             _ => CheckVerdict::Unknown,
         };
-        let (says, fix) = (check.says.clone(), check.fix.clone());
+        let says = check.says.clone();
+        let fix = check.fix.clone();
         Self { name: check.name, verdict, says, fix, code: check.code.map(ErrorCode::from) }
     }
 }

@@ -134,7 +134,8 @@ impl Log {
 
     /// Tags later messages with these lock names and, if there is a lease, its token and holder.
     pub(crate) fn set_lease(&self, names: String, token: Option<Token>, holder: Option<&str>) {
-        let (token, holder) = (token.map(|token| token.to_string()), holder.map(str::to_owned));
+        let token = token.map(|token| token.to_string());
+        let holder = holder.map(str::to_owned);
         *lock(&self.lease) = LeaseFields { name: Some(names), token, holder };
     }
 
@@ -175,7 +176,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Destination {
     fn write(&self, message: Message<'_>, lease: LeaseFields, may_wait: bool) -> io::Result<()> {
-        let (pid, wall) = (std::process::id(), Clock::system().wall_micros());
+        let pid = std::process::id();
+        let wall = Clock::system().wall_micros();
         match &self.to {
             LogTo::Journal => {
                 let LeaseFields { name, token, holder } = lease;

@@ -331,7 +331,9 @@ impl Child {
     pub(crate) async fn transfer_lease(&mut self, request: &GuardRequest) -> bool {
         self.send(request);
         let Some(guard) = &mut self.guard else { return false };
-        let (pending, sigchld, placement) = (&mut self.pending, &mut self.sigchld, self.placement);
+        let pending = &mut self.pending;
+        let sigchld = &mut self.sigchld;
+        let placement = self.placement;
         let response = async {
             while let Some(event) = next_message(guard, sigchld, placement).await {
                 match event {

@@ -284,7 +284,8 @@ impl<'a> Bookkeeper<'a> {
     }
 
     async fn release_or_cool_down(&self, lease: Leases, code: u8) -> Result<()> {
-        let (job, started) = (self.attempt.settings(), self.info.borrow().started);
+        let job = self.attempt.settings();
+        let started = self.info.borrow().started;
         let ran = started.map_or(Duration::MAX, |(start, _)| self.clock.now().since(start));
         let left = job.cooldown(ran, code == exit::OK);
         self.info.borrow_mut().cooldown = Some(left).filter(|left| !left.is_zero());

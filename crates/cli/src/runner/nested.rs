@@ -71,7 +71,8 @@ pub(crate) async fn find_outer_run(plan: &Plan, config: &Config) -> Option<Outer
     let store = store_identity(&plan.store);
     let mut partial = None;
     for Link { token, path } in parse(&text).into_iter().rev() {
-        let (mut held, mut missing) = (Vec::new(), None);
+        let mut held = Vec::new();
+        let mut missing = None;
         for name in plan.names() {
             let full = name.clone().within(&namespace).ok()?;
             let body = json!({"name": full.as_str(), "store": store, "token": token});
@@ -109,7 +110,8 @@ impl OuterRun {
             // Acquiring it separately could deadlock with a holder that waits for the outer lock.
             return Some(format!("this run also needs {missing}, and both must be acquired together"));
         }
-        let (theirs, ours) = (self.response()["share"].as_str().unwrap_or("?"), plan.mode.to_string());
+        let theirs = self.response()["share"].as_str().unwrap_or("?");
+        let ours = plan.mode.to_string();
         (theirs != ours)
             .then(|| sanitize(&format!("its lock mode is {theirs}, but this run requests {ours}")))
     }

@@ -40,7 +40,8 @@ fn text(
             .map_or_else(String::new, |usual| format!(", usual {}", humanize(usual)));
         let start = clock.wall_micros().saturating_sub(u64::try_from(holder.held.as_micros()).unwrap_or(0));
         let start = utc_seconds(start).unwrap_or_default();
-        let (host, program) = (&holder.host, &holder.program);
+        let host = &holder.host;
+        let program = &holder.program;
         let pid = if holder.pid == 0 { String::new() } else { format!(", pid {}", holder.pid) };
         rows.push((
             "holder",
@@ -48,15 +49,18 @@ fn text(
         ));
     }
     if history.skips > 0 {
-        let (times, hosts) = (history.skips, history.hosts.len());
-        let (time, host) =
-            (if times == 1 { "time" } else { "times" }, if hosts == 1 { "host" } else { "hosts" });
+        let times = history.skips;
+        let hosts = history.hosts.len();
+        let time = if times == 1 { "time" } else { "times" };
+        let host = if hosts == 1 { "host" } else { "hosts" };
         rows.push(("skipped", format!("{times} {time} since then on {hosts} {host}")));
     }
     let failed = history.recent.first().filter(|run| !run.ok());
     match (holder, failed) {
         (Some(holder), _) => {
-            let (host, pid, token) = (&holder.host, holder.pid, holder.token);
+            let host = &holder.host;
+            let pid = holder.pid;
+            let token = holder.token;
             rows.push((
                 "cause",
                 format!("the job on {host} is probably hung: its lease is still being renewed"),

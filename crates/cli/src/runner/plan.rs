@@ -83,9 +83,16 @@ impl Plan {
     /// Builds the plan for a term of `lead`. Ignores config settings that only apply to finite jobs.
     pub(crate) fn for_leader(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
         let plan = Self::build(args, global, config, |mut rules| {
-            (rules.wait, rules.busy, rules.store_down, rules.shared) = (None, None, None, None);
-            (rules.at_least, rules.at_most, rules.once) = (None, None, None);
-            (rules.overdue, rules.only_errors, rules.on_interrupt) = (None, None, None);
+            rules.wait = None;
+            rules.busy = None;
+            rules.store_down = None;
+            rules.shared = None;
+            rules.at_least = None;
+            rules.at_most = None;
+            rules.once = None;
+            rules.overdue = None;
+            rules.only_errors = None;
+            rules.on_interrupt = None;
             rules
         })?;
         Ok(Self { wait: Some(Wait::Forever), is_leader: true, ..plan })

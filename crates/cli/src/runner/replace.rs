@@ -46,7 +46,8 @@ pub(crate) async fn break_conflicting(
     printer: Printer,
 ) -> Result<Vec<Stopping>> {
     loop {
-        let (mut all, mut missed) = (Vec::new(), false);
+        let mut all = Vec::new();
+        let mut missed = false;
         let snapshots = stable_snapshots(client, plan).await?;
         if let Some((attempt, snapshot)) = scheduled.zip(snapshots.first()) {
             let busy = Busy::from_snapshot(snapshot, None, client.owner());

@@ -105,7 +105,8 @@ impl SeenHolder {
     /// Returns the holder of a busy lock, unless it is this client.
     pub(crate) fn of(busy: &Busy, clock: &Clock) -> Option<Self> {
         let holder = busy.holder.as_ref().filter(|holder| !holder.is_you)?;
-        let (host, token) = (holder.host.clone(), holder.token.get());
+        let host = holder.host.clone();
+        let token = holder.token.get();
         let wall = clock.wall_micros().saturating_sub(micros(holder.held));
         Some(Self { host, token, since: (clock.now().before(holder.held), wall) })
     }

@@ -195,7 +195,8 @@ impl Run<'_> {
         client: &Leasehold,
         signals: &mut Signals,
     ) -> Option<Result<u8, Failure>> {
-        let (plan, printer) = (self.plan, self.printer);
+        let plan = self.plan;
+        let printer = self.printer;
         // Clear the token of an earlier term of `lead`.
         Log::global().set_lease(plan.title(), None, None);
         let may_acquire = retry_while_full(self.start, plan.wait, || self.bookkeeper.may_acquire(client));
@@ -269,7 +270,8 @@ impl Run<'_> {
 
     /// Handles a store error, applying `--store-down` if it is an outage.
     pub(crate) async fn on_store_error(&self, error: &Error, signals: &mut Signals) -> Result<u8, Failure> {
-        let (plan, printer) = (self.plan, self.printer);
+        let plan = self.plan;
+        let printer = self.printer;
         match plan.store_down {
             StoreDown::Skip if connect::is_down(error) => {
                 self.note_failure(error);

@@ -205,7 +205,8 @@ impl Progress<'_> {
         }
         if let Some(holder) = self.busy.as_ref().and_then(|busy| busy.holder.as_ref()) {
             let note = holder.note.text().unwrap_or(&holder.program);
-            let (held, left) = (humanize(holder.held), hms(holder.left));
+            let held = humanize(holder.held);
+            let left = hms(holder.left);
             text.push_str(&format!(" · held by {} ({note}) for {held}, {left} left on lease", holder.host));
         }
         if let Some(closed) = self.busy.as_ref().and_then(|busy| busy.closed.as_ref()) {
@@ -235,7 +236,8 @@ pub(crate) fn holder_rows(busy: &Busy) -> Vec<(&'static str, String)> {
     if let Some(holder) = &busy.holder {
         let leasehold::Holder { host, user, pid, program, note, held, left, .. } = holder;
         let note = note.text().map_or_else(String::new, |note| format!(" · {note:?}"));
-        let (held, left) = (humanize(*held), humanize(*left));
+        let held = humanize(*held);
+        let left = humanize(*left);
         let text =
             format!("{host} · {user} · pid {pid} · {program}{note} · held {held}, {left} left on its lease");
         rows.push(("holder", sanitize(&text)));
@@ -275,7 +277,8 @@ pub(crate) async fn timeout_failure(
     };
     let Holder { host, user, pid, program, note, token, held, .. } = &holder;
     let what = note.text().map_or_else(|| program.clone(), |note| format!("{note:?}"));
-    let (renewed, left) = (humanize(entry.renewed), humanize(entry.left));
+    let renewed = humanize(entry.renewed);
+    let left = humanize(entry.left);
     let renewal = if entry.never_ends() {
         "no expiry".to_owned()
     } else if entry.renewed < entry.age {

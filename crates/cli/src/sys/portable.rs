@@ -129,7 +129,8 @@ pub(crate) fn kill_on_event(_: BorrowedFd<'_>, target: KillTarget) -> io::Result
 pub(crate) fn tcp_idle_time() -> Option<Duration> {
     /// The count of each descriptor, and when it was first seen.
     static SEEN: Mutex<BTreeMap<i32, (u64, BootTime)>> = Mutex::new(BTreeMap::new());
-    let (mut seen, now) = (SEEN.lock().unwrap_or_else(PoisonError::into_inner), Clock::system().now());
+    let mut seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let now = Clock::system().now();
     let look = |number: i32| {
         let count = ffi::tcp_counter(number, kernel::RECEIVED_BYTES).filter(|count| *count > 0)?;
         let unchanged = seen.get(&number).copied().filter(|(before, _)| *before == count);
@@ -226,8 +227,8 @@ mod tests {
     #[test]
     fn a_keyboard_signal_from_the_terminal_program_counts_as_typed() {
         let process = |pid| Sender::Process(Pid::from_raw(pid).unwrap());
-        let (at_terminal, detached) =
-            (Senders { terminal_programs: Some(vec![7]) }, Senders { terminal_programs: None });
+        let at_terminal = Senders { terminal_programs: Some(vec![7]) };
+        let detached = Senders { terminal_programs: None };
         for (senders, signal, code, pid, expected) in [
             (&at_terminal, libc::SIGINT, 0, 7, Sender::Kernel),
             (&at_terminal, libc::SIGQUIT, libc::CLD_EXITED, 9, Sender::Kernel),

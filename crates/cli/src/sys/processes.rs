@@ -106,7 +106,8 @@ mod tests {
     #[test]
     fn only_children_and_their_children_are_descendants() {
         let mut child = Command::new("sleep").arg("60").process_group(0).spawn().unwrap();
-        let (me, pid) = (std::process::id(), child.id().cast_signed());
+        let me = std::process::id();
+        let pid = child.id().cast_signed();
         assert!(is_descendant(child.id(), me) && is_descendant(child.id(), parent(me).unwrap()));
         assert!(!is_descendant(me, child.id()) && !is_descendant(me, me));
         assert!(children(me.cast_signed()).contains(&pid));

@@ -134,7 +134,8 @@ mod tests {
     fn a_zombie_with_other_threads_is_alive() {
         let mut stat = stat(std::process::id().cast_signed()).unwrap();
         for (letter, threads, exited) in [('S', 1, false), ('Z', 1, true), ('Z', 4, false)] {
-            (stat.state, stat.num_threads) = (letter, threads);
+            stat.state = letter;
+            stat.num_threads = threads;
             assert_eq!(state(&stat) == State::Zombie, exited, "{letter} {threads}");
         }
     }

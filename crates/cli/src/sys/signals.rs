@@ -55,7 +55,8 @@ impl ReceivedSignal {
             Sender::Unknown => 0,
             Sender::Process(pid) => pid.as_raw_nonzero().get(),
         };
-        let ([a, b, c, d], [e, f, g, h]) = (self.number.to_ne_bytes(), sender.to_ne_bytes());
+        let [a, b, c, d] = self.number.to_ne_bytes();
+        let [e, f, g, h] = sender.to_ne_bytes();
         [a, b, c, d, e, f, g, h]
     }
 

@@ -45,7 +45,8 @@ mod tests {
     fn fires_on_time_and_can_be_reset() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let (clock, timer) = (Clock::system(), Timer::new());
+            let clock = Clock::system();
+            let timer = Timer::new();
             let start = clock.now();
             for millis in [30, 10] {
                 let until = clock.now().after(Duration::from_millis(millis));

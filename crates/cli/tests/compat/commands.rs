@@ -9,7 +9,8 @@ use crate::fixture::{Fixture, Kind, Process};
 #[test]
 fn released_command_lines_keep_their_exit_codes() {
     let text = std::fs::read_to_string(data("commands.txt")).unwrap();
-    let (mut failures, mut count) = (Vec::new(), 0);
+    let mut failures = Vec::new();
+    let mut count = 0;
     for section in text.split("\n\n") {
         let fixture = Fixture::sqlite();
         for line in section.lines().filter(|line| !line.starts_with('#')) {

@@ -27,7 +27,8 @@ fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 fn openapi() -> Facts {
     let fixture = Fixture::sqlite();
     let root = serve(&fixture).request("GET /openapi.json", &[], "").json(200);
-    let (mut facts, mut inputs) = (Facts::new(), Facts::new());
+    let mut facts = Facts::new();
+    let mut inputs = Facts::new();
     for (path, methods) in entries(&root["paths"]) {
         for (method, operation) in entries(methods) {
             let route = format!("{} {path}", method.to_uppercase());
@@ -62,7 +63,8 @@ fn openapi() -> Facts {
 
 #[test]
 fn released_routes_keep_their_schemas() {
-    let (released, mut current) = (facts::released("http.txt"), openapi());
+    let released = facts::released("http.txt");
+    let mut current = openapi();
     for fact in current.difference(&released).filter(|fact| fact.ends_with(REQUIRED)) {
         let route: String = fact.split_inclusive(' ').take(2).collect();
         assert!(!released.iter().any(|old| old.starts_with(&route)), "new: {fact}");

@@ -213,7 +213,8 @@ fn second(sandbox: &Sandbox, feature: Feature) {
             assert_eq!(sandbox.logged("end second"), 1);
         }
         Watch => {
-            let (watcher, mut until) = (spawn_watcher(sandbox), sandbox.spawn("watch NAME --until free"));
+            let watcher = spawn_watcher(sandbox);
+            let mut until = sandbox.spawn("watch NAME --until free");
             assert!(until.process.is_running());
             sandbox.stop("first");
             scenario.first().exits(0);

@@ -99,7 +99,8 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
     let fatal = plan.is_fatal(sandbox);
     let mut run = start_run(sandbox, if fatal { WAIT } else { Duration::from_secs(40) });
     let elapsed = stopwatch();
-    let (mut fault_at, mut released) = (None, Duration::ZERO);
+    let mut fault_at = None;
+    let mut released = Duration::ZERO;
     wait_until("the run ends", || {
         for (proxy, since) in pending.iter_mut().filter(|(proxy, _)| !proxy.has_pending_fault()) {
             let since = *since.get_or_insert_with(&elapsed);
@@ -114,7 +115,8 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
         }
         !run.process.is_running()
     });
-    let (took, finished) = (elapsed(), run.wait());
+    let took = elapsed();
+    let finished = run.wait();
     drop(holder);
     // What a frozen link held back arrives now.
     sandbox.set_links(Mode::Pass);
@@ -158,7 +160,8 @@ fn block_sqlite(sandbox: &Sandbox, stage: &str, lasting: bool) {
         _ => {}
     }
     let run = sandbox.outage(|| {
-        let (mut run, elapsed) = (early.unwrap_or_else(start), stopwatch());
+        let mut run = early.unwrap_or_else(start);
+        let elapsed = stopwatch();
         sandbox.stop("all");
         wait_until("the outage ends", || {
             !run.process.is_running() || (!lasting && elapsed() > Duration::from_secs(1))
@@ -176,7 +179,8 @@ fn block_sqlite(sandbox: &Sandbox, stage: &str, lasting: bool) {
 }
 
 fn check(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
-    let (starts, ends) = (sandbox.logged("start"), sandbox.logged("end"));
+    let starts = sandbox.logged("start");
+    let ends = sandbox.logged("end");
     match finished.code {
         Some(0) => assert_eq!((starts, ends), (1, 1), "exit 0 needs one complete run"),
         Some(69) if fatal => assert_eq!(starts, 0, "exit 69 says that the command was not run"),

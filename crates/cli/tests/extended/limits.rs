@@ -115,7 +115,8 @@ fn check(sandbox: &Sandbox, line: &str, held: bool, expected: &str) {
     let mut waited = false;
     if expected.contains("waited") {
         // A watcher and a Redlock client do not queue, so they get two seconds in which to end wrongly.
-        let (queues, elapsed) = (sandbox.store != Store::Redlock && !line.starts_with("watch"), stopwatch());
+        let queues = sandbox.store != Store::Redlock && !line.starts_with("watch");
+        let elapsed = stopwatch();
         wait_until("the command waits or exits", || {
             waited = if queues { !sandbox.inspect().waiters.is_empty() } else { elapsed().as_secs() >= 2 };
             waited || !run.process.is_running()

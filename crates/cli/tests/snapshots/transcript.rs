@@ -124,7 +124,8 @@ impl<'a> Transcript<'a> {
     pub(crate) fn assert_snapshot(&self, name: &str) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
         let home = self.env.path("");
-        let (home, host) = (home.to_str().unwrap(), host.trim());
+        let home = home.to_str().unwrap();
+        let host = host.trim();
         let text =
             table::aligned(&self.text, |part| normalize(&part.replace(home, "~/").replace(host, "[HOST]")));
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/shown/{name}.txt"));

@@ -130,7 +130,8 @@ async fn c16_an_existing_queue_entry_is_kept(ctx: &Context) -> Check {
 
 async fn c16_a_batch_overtakes_no_waiter(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
-    let (holder, waiter) = (ctx.claim(&claims[1].name), ctx.fifo(&claims[1].name));
+    let holder = ctx.claim(&claims[1].name);
+    let waiter = ctx.fifo(&claims[1].name);
     ctx.one.granted(&holder).await?;
     ctx.two.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;
@@ -270,7 +271,9 @@ async fn c16_readers_of_several_names_hold_together(ctx: &Context) -> Check {
         let claims = batch(ctx, &["a", "b"])?.into_iter();
         Ok(claims.map(|claim| Claim { share: LockMode::SHARED, ..claim }).collect())
     };
-    let (first, second, writers) = (readers()?, readers()?, batch(ctx, &["b", "a"])?);
+    let first = readers()?;
+    let second = readers()?;
+    let writers = batch(ctx, &["b", "a"])?;
     ctx.one.all(&first).await?;
     ctx.two.all(&second).await?;
     expect_blocked_at(ctx, &writers, 0).await?;
@@ -282,7 +285,8 @@ async fn c16_readers_of_several_names_hold_together(ctx: &Context) -> Check {
 /// If locks were taken one at a time, each batch would sometimes get one, and both would have to back out.
 async fn c16_opposite_orders_never_get_a_partial_grant(ctx: &Context) -> Check {
     for round in 0..50 * crate::seed::scale() {
-        let (first, second) = (batch(ctx, &["a", "m", "b"])?, batch(ctx, &["b", "m", "a"])?);
+        let first = batch(ctx, &["a", "m", "b"])?;
+        let second = batch(ctx, &["b", "m", "a"])?;
         let (one, two) = tokio::join!(ctx.one.claim_all(&first), ctx.two.claim_all(&second));
         let all = |response| matches!(response, leasehold_core::BatchResult::All(_));
         let (winner, loser) = match (all(one?), all(two?)) {

@@ -85,7 +85,8 @@ async fn c11_a_waiter_dropped_at_any_poll_leaves_nothing(ctx: &Context) -> Check
 
 async fn c11_a_wait_dropped_at_any_poll_keeps_its_position(ctx: &Context) -> Check {
     let name = name("drop")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.two.granted(&holder).await?;
     for polls in 0..6 {
         let cursor = ctx.one.waits(&waiter).await?;

@@ -40,7 +40,8 @@ async fn c10_two_clients_see_the_same_time_left(ctx: &Context) -> Check {
     ctx.one.granted(&claim).await?;
     for _ in 0..3 {
         let asked = ctx.clock().now();
-        let (one, two) = (ctx.one.inspect(&claim.name).await?, ctx.two.inspect(&claim.name).await?);
+        let one = ctx.one.inspect(&claim.name).await?;
+        let two = ctx.two.inspect(&claim.name).await?;
         let took = ctx.since(asked);
         let (Some(one), Some(two)) = (one.holders.first(), two.holders.first()) else {
             return Err(crate::Failure::new("both clients must see the lease"));

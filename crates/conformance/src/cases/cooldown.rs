@@ -85,7 +85,8 @@ async fn c13_a_waiter_is_woken_when_a_cooldown_ends(ctx: &Context) -> Check {
 
 async fn c13_a_cooldown_keeps_the_queue_order(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
-    let (first, second) = (ctx.fifo(&released.name), ctx.fifo(&released.name));
+    let first = ctx.fifo(&released.name);
+    let second = ctx.fifo(&released.name);
     ctx.one.in_cooldown(&first).await?;
     ctx.one.in_cooldown(&second).await?;
     let await_cooldown_end = || async {
@@ -145,7 +146,8 @@ async fn c13_a_zero_cooldown_has_no_effect(ctx: &Context) -> Check {
 async fn c13_a_shorter_cooldown_does_not_end_a_longer_one(ctx: &Context) -> Check {
     let name = name("shut")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
-    let (long, short) = (reader(), reader());
+    let long = reader();
+    let short = reader();
     ctx.one.granted(&long).await?;
     ctx.one.granted(&short).await?;
     ctx.one.release_with_cooldown(&long, ctx.long(), "long").await?;
@@ -172,7 +174,8 @@ async fn refused(ctx: &Context, claim: &Claim) -> Check {
 }
 
 async fn c14_a_different_limit_is_refused(ctx: &Context) -> Check {
-    let (three, five) = (permits(ctx, "size", 1, 3)?, permits(ctx, "size", 1, 5)?);
+    let three = permits(ctx, "size", 1, 3)?;
+    let five = permits(ctx, "size", 1, 5)?;
     ctx.one.granted(&three).await?;
     refused(ctx, &five).await?;
     let snapshot = ctx.one.inspect(&three.name).await?;

@@ -51,7 +51,8 @@ async fn c03_names_do_not_exclude_each_other(ctx: &Context) -> Check {
 async fn c03_readers_together_writers_alone(ctx: &Context) -> Check {
     let name = name("rw")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
-    let (first, second) = (reader(), reader());
+    let first = reader();
+    let second = reader();
     ctx.one.granted(&first).await?;
     ctx.two.granted(&second).await?;
     ctx.one.waits(&ctx.attempt(&name)).await?;
@@ -70,7 +71,8 @@ async fn c03_permits_up_to_their_number(ctx: &Context) -> Check {
     let name = name("permits")?;
     let take =
         |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 5)?, ..ctx.attempt(&name) });
-    let (two, three) = (take(2)?, take(3)?);
+    let two = take(2)?;
+    let three = take(3)?;
     ctx.one.granted(&two).await?;
     ctx.two.waits(&take(4)?).await?;
     ctx.two.granted(&three).await?;
@@ -101,7 +103,9 @@ async fn c03_permits_and_readers_exclude_a_writer(ctx: &Context) -> Check {
 async fn c03_no_reader_passes_a_waiting_writer(ctx: &Context) -> Check {
     let name = name("rw")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
-    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    let first = reader();
+    let writer = ctx.fifo(&name);
+    let second = reader();
     ctx.one.granted(&first).await?;
     ctx.one.waits(&writer).await?;
     ctx.two.waits(&second).await?;
@@ -120,7 +124,9 @@ async fn c03_a_waiter_for_many_permits_is_not_overtaken(ctx: &Context) -> Check 
     let name = name("permits")?;
     let take =
         |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
-    let (small, all, late) = (take(1)?, take(3)?, take(1)?);
+    let small = take(1)?;
+    let all = take(3)?;
+    let late = take(1)?;
     ctx.one.granted(&small).await?;
     ctx.one.waits(&all).await?;
     ctx.two.waits(&late).await?;
@@ -157,12 +163,14 @@ async fn c03_the_queue_is_served_in_arrival_order(ctx: &Context) -> Check {
 
 async fn c03_no_new_claim_overtakes_a_fair_queue(ctx: &Context) -> Check {
     let name = name("line")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;
     ctx.two.waits(&ctx.attempt(&name)).await?;
-    let (any, fifo) = (ctx.claim(&name), ctx.fifo(&name));
+    let any = ctx.claim(&name);
+    let fifo = ctx.fifo(&name);
     ctx.two.waits(&any).await?;
     ctx.two.waits(&fifo).await?;
     ctx.one.granted(&waiter).await?;
@@ -171,7 +179,8 @@ async fn c03_no_new_claim_overtakes_a_fair_queue(ctx: &Context) -> Check {
 
 async fn c03_no_new_claim_overtakes_a_long_waiter(ctx: &Context) -> Check {
     let name = name("line")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.claim(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     ctx.advance_refreshing(2 * LONG_WAIT, &ctx.one, &[&waiter]).await?;
@@ -185,7 +194,9 @@ async fn c03_no_new_claim_overtakes_a_long_waiter(ctx: &Context) -> Check {
 async fn c03_a_reader_behind_a_writer_goes_when_the_writer_withdraws(ctx: &Context) -> Check {
     let name = name("rw")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
-    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    let first = reader();
+    let writer = ctx.fifo(&name);
+    let second = reader();
     ctx.one.granted(&first).await?;
     ctx.one.waits(&writer).await?;
     ctx.two.waits(&second).await?;

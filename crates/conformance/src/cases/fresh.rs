@@ -81,7 +81,12 @@ async fn c20_a_batch_of_free_names_is_granted_renewed_and_released(ctx: &Context
 async fn c20_each_claim_of_a_batch_gets_its_own_result(ctx: &Context) -> Check {
     let [free, held, held_fresh, twice, cooling, late] =
         ["free", "held", "held:fresh", "twice", "cooling", "late"].map(name);
-    let (free, held, held_fresh, twice, cooling, late) = (free?, held?, held_fresh?, twice?, cooling?, late?);
+    let free = free?;
+    let held = held?;
+    let held_fresh = held_fresh?;
+    let twice = twice?;
+    let cooling = cooling?;
+    let late = late?;
     ctx.two.granted(&ctx.claim(&held)).await?;
     ctx.two.granted_fresh(&ctx.claim(&held_fresh)).await?;
     let cools = ctx.features.capabilities.closing;
@@ -126,9 +131,12 @@ async fn c20_each_claim_of_a_batch_gets_its_own_result(ctx: &Context) -> Check {
 }
 
 async fn c20_a_batch_respects_lock_modes(ctx: &Context) -> Check {
-    let (read, joined, permits) = (name("read")?, name("joined")?, name("permits")?);
+    let read = name("read")?;
+    let joined = name("joined")?;
+    let permits = name("permits")?;
     let claim = |name, share| Claim { share, ..ctx.attempt(name) };
-    let (reader, permit) = (LockMode::SHARED, LockMode::permits(1, 2)?);
+    let reader = LockMode::SHARED;
+    let permit = LockMode::permits(1, 2)?;
     ctx.two.granted(&claim(&joined, reader)).await?;
     let readers = [claim(&read, reader), claim(&read, reader), claim(&joined, reader)];
     let grants = ctx.one.all_fresh(&readers).await?;
@@ -181,7 +189,8 @@ async fn c20_tokens_rise_across_fresh_and_ordinary_claims(ctx: &Context) -> Chec
 
 async fn c20_a_fresh_claim_queues_and_overtakes_no_fair_waiter(ctx: &Context) -> Check {
     let name = name("line")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted_fresh(&holder).await?;
     let status = ctx.two.one_fresh(&waiter).await?;
     ensure!(matches!(status.state, State::Waiting { .. }), "a held name must be busy: {status:?}");
@@ -248,9 +257,11 @@ async fn c20_leases_of_one_batch_expire_separately(ctx: &Context) -> Check {
 }
 
 async fn c20_an_expired_fresh_lease_starts_its_lock_delay(ctx: &Context) -> Check {
-    let (ttl, aftermath) = (ctx.short(), LockDelay { delay: ctx.long(), ..LockDelay::NONE });
+    let ttl = ctx.short();
+    let aftermath = LockDelay { delay: ctx.long(), ..LockDelay::NONE };
     let claim = |text| Ok::<_, Failure>(Claim { ttl, aftermath, ..ctx.claim(&name(text)?) });
-    let (expires, released) = (claim("expires")?, claim("released")?);
+    let expires = claim("expires")?;
+    let released = claim("released")?;
     ctx.one.all_fresh(&[expires.clone(), released.clone()]).await?;
     ctx.one.release_fresh(&released).await?;
     let delayed = || async {

@@ -85,7 +85,9 @@ async fn c01_a_retry_repeats_its_token_range(ctx: &Context) -> Check {
 
 async fn c01_a_retried_waiter_keeps_its_position(ctx: &Context) -> Check {
     let name = name("line")?;
-    let (holder, early, late) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let early = ctx.fifo(&name);
+    let late = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&early).await?;
     ctx.two.waits(&late).await?;
@@ -103,7 +105,9 @@ async fn c01_a_retried_waiter_keeps_its_position(ctx: &Context) -> Check {
 
 async fn c01_an_expired_waiter_rejoins_at_the_end(ctx: &Context) -> Check {
     let name = name("line")?;
-    let (holder, early, late) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let early = ctx.fifo(&name);
+    let late = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&early).await?;
     ctx.one.waits(&late).await?;
@@ -138,7 +142,8 @@ async fn c01_a_released_id_is_spent(ctx: &Context) -> Check {
 
 async fn c01_a_withdrawn_id_is_spent(ctx: &Context) -> Check {
     let name = name("spent")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     let ended = ctx.one.end(&waiter).await?;
@@ -165,7 +170,8 @@ async fn c01_an_expired_id_is_spent(ctx: &Context) -> Check {
 
 async fn c01_an_id_whose_short_grant_expired_is_spent(ctx: &Context) -> Check {
     let name = name("spent")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;

@@ -40,7 +40,8 @@ async fn c15_inspecting_changes_nothing(ctx: &Context) -> Check {
 
 async fn c15_inspecting_refreshes_no_waiter(ctx: &Context) -> Check {
     let name = name("places")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };

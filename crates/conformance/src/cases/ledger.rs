@@ -123,8 +123,8 @@ async fn ledger_a_removed_marker_is_reported(ctx: &Context) -> Check {
         Ok::<_, Failure>(taken)
     };
     let (made, taken) = tokio::join!(makes, takes);
-    let (made, taken) =
-        (made?, taken? + u32::from(one.unmark(wanted.kind, &wanted.name, &wanted.key).await?));
+    let made = made?;
+    let taken = taken? + u32::from(one.unmark(wanted.kind, &wanted.name, &wanted.key).await?);
     ensure!(made == taken, "{made} markers were created and {taken} removed");
     Ok(())
 }
@@ -201,7 +201,8 @@ fn record(name: &LockName, text: String) -> Record {
 
 async fn ledger_records_are_read_in_their_order(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
-    let (a, b) = (name("a")?, name("b")?);
+    let a = name("a")?;
+    let b = name("b")?;
     let mut ids = Vec::new();
     for number in 0..6 {
         let (name, writer) = if number % 2 == 0 { (&a, one) } else { (&b, two) };
@@ -239,7 +240,8 @@ async fn ledger_the_newest_records_of_a_page(ctx: &Context) -> Check {
 
 async fn ledger_the_last_thousand_records_are_kept(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
-    let (busy, quiet) = (name("busy")?, name("quiet")?);
+    let busy = name("busy")?;
+    let quiet = name("quiet")?;
     one.record(&record(&quiet, "kept".to_owned())).await?;
     for number in 0..1010 {
         // The newest records are kept even if they are the only skips.

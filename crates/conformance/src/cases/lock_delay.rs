@@ -211,7 +211,8 @@ async fn c19_a_lock_delay_is_shown_before_any_new_claim(ctx: &Context) -> Check 
 
 async fn c19_a_waiter_is_granted_when_the_delay_ends(ctx: &Context) -> Check {
     let (claim, asked) = abandoned_lease(ctx, "line", delayed(ctx.cooldown())).await?;
-    let (first, second) = (ctx.fifo(&claim.name), ctx.fifo(&claim.name));
+    let first = ctx.fifo(&claim.name);
+    let second = ctx.fifo(&claim.name);
     ctx.two.waits(&first).await?;
     ctx.two.waits(&second).await?;
     let all = claim.ttl + ctx.cooldown();

@@ -88,7 +88,8 @@ async fn shrink(ctx: &Context, seed: u64, mut steps: Vec<Step>, mut last: Disagr
         runs += 1;
         if let Err(disagreement) = run(ctx, &shorter).await? {
             shorter.truncate(disagreement.at + 1);
-            (steps, last) = (shorter, disagreement);
+            steps = shorter;
+            last = disagreement;
             at = at.min(steps.len());
         }
     }
@@ -135,7 +136,8 @@ struct Pair<'a> {
 impl<'a> Pair<'a> {
     fn new(ctx: &'a Context) -> Self {
         let model = MemoryStore::with_clock(ctx.clock().clone());
-        let (slots, queued) = (HashMap::new(), HashMap::new());
+        let slots = HashMap::new();
+        let queued = HashMap::new();
         Self {
             ctx,
             model,
@@ -225,7 +227,8 @@ impl<'a> Pair<'a> {
     async fn transfer(&mut self, slot: usize, params: &ClaimParams, same_mode: bool, at: usize) -> Check {
         let Some(Submitted { claim: old, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let share = if same_mode { old.share } else { params.share };
-        let (succeeds, name) = (Some(old.id), old.name.clone());
+        let succeeds = Some(old.id);
+        let name = old.name.clone();
         let claim = Claim { name, share, succeeds, ..self.new_claim(params, 8 * at)? };
         self.put(slot, claim);
         self.count("succeeded");
@@ -365,7 +368,8 @@ impl<'a> Pair<'a> {
     }
 
     async fn renew(&mut self, slots: &[usize], at: usize) -> Check {
-        let (mut one, mut model) = (Vec::new(), Vec::new());
+        let mut one = Vec::new();
+        let mut model = Vec::new();
         for slot in slots {
             let Some(Submitted { claim, tokens, .. }) = self.slots.get(slot) else { continue };
             let Some(some) = Token::new(1) else { continue };
@@ -394,7 +398,8 @@ impl<'a> Pair<'a> {
 
     async fn release(&mut self, slot: usize, cooldown: Option<Duration>) -> Check {
         let Some(Submitted { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
-        let (name, id) = (claim.name.clone(), claim.id);
+        let name = claim.name.clone();
+        let id = claim.id;
         let mode = || match cooldown {
             Some(lasting) => ReleaseMode::Closed { lasting, note: Note::NONE },
             None => ReleaseMode::Open,

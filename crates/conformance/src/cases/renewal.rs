@@ -138,7 +138,8 @@ async fn c08_renewing_a_replaced_lease_reports_a_loss(ctx: &Context) -> Check {
 
 async fn c08_renewing_a_waiter_reports_a_loss_and_keeps_its_position(ctx: &Context) -> Check {
     let name = name("waiter")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     let token = ctx.one.granted(&holder).await?.token;
     ctx.one.waits(&waiter).await?;
     let renewed = ctx.one.renew_one(&waiter, token).await?;
@@ -245,7 +246,8 @@ async fn c12_releasing_an_expired_lease_does_not_end_the_next(ctx: &Context) -> 
 }
 
 async fn c12_a_release_names_its_own_lock_only(ctx: &Context) -> Check {
-    let (one, other) = (ctx.claim(&name("one")?), ctx.claim(&name("other")?));
+    let one = ctx.claim(&name("one")?);
+    let other = ctx.claim(&name("other")?);
     ctx.one.granted(&one).await?;
     ctx.one.granted(&other).await?;
     ctx.one.release_held(&one).await?;

@@ -20,10 +20,12 @@ fn sweeper(ctx: &Context) -> Option<(&dyn Ledger, &dyn Sweeper)> {
 }
 
 async fn sweep(sweeper: &dyn Sweeper, dry_run: bool) -> Check<u64> {
-    let (mut position, mut removed) = (Some("a position of another store".to_owned()), 0);
+    let mut position = Some("a position of another store".to_owned());
+    let mut removed = 0;
     while let Some(from) = position {
         let step = sweeper.sweep(&from, dry_run).await?;
-        (position, removed) = (step.next, removed + step.removed);
+        position = step.next;
+        removed = removed + step.removed;
     }
     Ok(removed)
 }
@@ -32,7 +34,9 @@ async fn ledger_a_sweep_removes_only_expired_markers(ctx: &Context) -> Check {
     let Some((ledger, sweeper)) = sweeper(ctx).filter(|(_, sweeper)| sweeper.needs_sweeping()) else {
         return Ok(());
     };
-    let (by, text, age) = (String::new(), String::new(), Duration::ZERO);
+    let by = String::new();
+    let text = String::new();
+    let age = Duration::ZERO;
     let live = Marker {
         kind: MarkerKind::Once,
         name: name("a")?,
@@ -57,7 +61,8 @@ async fn ledger_a_sweep_removes_only_expired_markers(ctx: &Context) -> Check {
 }
 
 async fn old_locks(sweeper: &dyn Sweeper, age: Duration) -> Check<Vec<LockName>> {
-    let (mut position, mut names) = (Some(String::new()), Vec::new());
+    let mut position = Some(String::new());
+    let mut names = Vec::new();
     while let Some(from) = position {
         let (page, next) = sweeper.old_records(age, &from).await?;
         names.extend(page);
@@ -71,7 +76,9 @@ async fn old_locks(sweeper: &dyn Sweeper, age: Duration) -> Check<Vec<LockName>>
 async fn ledger_pruning_removes_only_old_records(ctx: &Context) -> Check {
     let Some((ledger, sweeper)) = sweeper(ctx) else { return Ok(()) };
     let write = async |name: &LockName| {
-        let (by, text, age) = ("bench/1/c1".to_owned(), "{}".to_owned(), Duration::ZERO);
+        let by = "bench/1/c1".to_owned();
+        let text = "{}".to_owned();
+        let age = Duration::ZERO;
         ledger.record(&Record { kind: RecordKind::Run, name: name.clone(), by, text, age }).await
     };
     let names = [name("a")?, name("b/c")?];

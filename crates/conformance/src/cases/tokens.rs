@@ -52,7 +52,8 @@ async fn c04_tokens_rise_across_expiry(ctx: &Context) -> Check {
 
 async fn c04_tokens_rise_across_an_emptied_queue(ctx: &Context) -> Check {
     let name = name("tokens")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     let first = ctx.one.granted(&holder).await?.token;
     ctx.two.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;

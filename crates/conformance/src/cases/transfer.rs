@@ -126,7 +126,8 @@ async fn c18_only_a_held_lease_can_be_transferred(ctx: &Context) -> Check {
 /// Otherwise a delayed duplicate of the request would take over a lease that no client renews.
 async fn c18_a_spent_id_cannot_take_over_later(ctx: &Context) -> Check {
     let name = name("heir")?;
-    let (holder, old) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let old = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&old).await?;
     let new = successor(ctx, &old);
@@ -139,7 +140,9 @@ async fn c18_a_spent_id_cannot_take_over_later(ctx: &Context) -> Check {
 
 async fn c18_a_waiting_successor_leaves_the_queue(ctx: &Context) -> Check {
     let name = name("heir")?;
-    let (old, waiter, last) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
+    let old = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
+    let last = ctx.fifo(&name);
     ctx.one.granted(&old).await?;
     ctx.two.waits(&waiter).await?;
     ctx.one.waits(&last).await?;
@@ -161,7 +164,8 @@ async fn c18_a_successor_can_transfer_again(ctx: &Context) -> Check {
         let new = successor(ctx, &holder);
         let grant = client.granted(&new).await?;
         ensure!(grant.token > token, "{grant:?} after {token:?}");
-        (holder, token) = (new, grant.token);
+        holder = new;
+        token = grant.token;
     }
     ctx.one.release_held(&holder).await?;
     ctx.one.is_free(&holder.name).await.map(drop)

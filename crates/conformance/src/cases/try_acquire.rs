@@ -38,7 +38,9 @@ async fn c02_a_failed_try_leaves_no_queue_entry(ctx: &Context) -> Check {
 
 async fn c02_a_failed_try_blocks_no_other_claim(ctx: &Context) -> Check {
     let name = name("taken")?;
-    let (holder, attempt, next) = (ctx.claim(&name), ctx.attempt(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let attempt = ctx.attempt(&name);
+    let next = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.two.waits(&attempt).await?;
     let (_, ahead) = ctx.one.waits_behind(&next).await?;
@@ -50,7 +52,8 @@ async fn c02_a_failed_try_blocks_no_other_claim(ctx: &Context) -> Check {
 
 async fn c02_a_try_may_be_tried_again(ctx: &Context) -> Check {
     let name = name("taken")?;
-    let (holder, attempt) = (ctx.claim(&name), ctx.attempt(&name));
+    let holder = ctx.claim(&name);
+    let attempt = ctx.attempt(&name);
     ctx.one.granted(&holder).await?;
     ctx.two.waits(&attempt).await?;
     ctx.one.release_held(&holder).await?;

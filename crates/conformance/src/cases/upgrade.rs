@@ -167,7 +167,8 @@ async fn c17_a_new_claim_yields_to_a_pending_upgrade(ctx: &Context) -> Check {
 /// Queued waiters may be waiting for this very lease, so the upgrade must not wait for them.
 async fn c17_a_pending_upgrade_precedes_the_queue(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
-    let (first, second) = (ctx.fifo(&plain.name), Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) });
+    let first = ctx.fifo(&plain.name);
+    let second = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
     ctx.one.waits(&first).await?;
     ctx.one.waits(&second).await?;
     ctx.two.waits(&writer).await?;

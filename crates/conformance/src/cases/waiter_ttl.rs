@@ -22,7 +22,8 @@ super::cases! {
 
 async fn c09_an_unrefreshed_waiter_expires(ctx: &Context) -> Check {
     let name = name("places")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let asked = ctx.clock().now();
     ctx.one.waits(&waiter).await?;
@@ -37,7 +38,8 @@ async fn c09_an_unrefreshed_waiter_expires(ctx: &Context) -> Check {
 
 async fn c09_a_refreshed_waiter_stays(ctx: &Context) -> Check {
     let name = name("places")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let late = ctx.fifo(&name);
     ctx.one.waits(&waiter).await?;
@@ -62,7 +64,9 @@ async fn expect_granted_within(ctx: &Context, next: &Claim, expected: Duration) 
 
 async fn c09_a_dead_waiter_costs_two_seconds(ctx: &Context) -> Check {
     let name = name("places")?;
-    let (holder, dead, next) = (ctx.claim(&name), ctx.fifo(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let dead = ctx.fifo(&name);
+    let next = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&dead).await?;
     ctx.two.waits(&next).await?;
@@ -72,7 +76,8 @@ async fn c09_a_dead_waiter_costs_two_seconds(ctx: &Context) -> Check {
 
 async fn c09_many_dead_waiters_cost_no_more_than_one(ctx: &Context) -> Check {
     let name = name("places")?;
-    let (holder, next) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let next = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     for _ in 0..10 {
         ctx.one.waits(&ctx.fifo(&name)).await?;
@@ -85,7 +90,8 @@ async fn c09_many_dead_waiters_cost_no_more_than_one(ctx: &Context) -> Check {
 /// Returns a waiter that has just been granted the lock.
 async fn served(ctx: &Context, ttl: Duration) -> Check<(Claim, leasehold_core::Grant)> {
     let name = name("served")?;
-    let (holder, waiter) = (ctx.claim(&name), Claim { ttl, ..ctx.fifo(&name) });
+    let holder = ctx.claim(&name);
+    let waiter = Claim { ttl, ..ctx.fifo(&name) };
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;

@@ -31,7 +31,8 @@ super::cases! {
 
 async fn c05_a_release_before_the_wait_ends_it(ctx: &Context) -> Check {
     let name = name("gap")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;
@@ -42,7 +43,8 @@ async fn c05_a_release_before_the_wait_ends_it(ctx: &Context) -> Check {
 
 async fn c05_a_release_during_the_wait_ends_it(ctx: &Context) -> Check {
     let name = name("wake")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     wakes(ctx, &waiter, &cursor, async { ctx.one.release_held(&holder).await }).await?;
@@ -73,7 +75,9 @@ pub(super) async fn wakes(
 async fn c05_a_withdrawal_ahead_ends_the_wait(ctx: &Context) -> Check {
     let name = name("wake")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
-    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    let first = reader();
+    let writer = ctx.fifo(&name);
+    let second = reader();
     ctx.one.granted(&first).await?;
     ctx.one.waits(&writer).await?;
     let cursor = ctx.two.waits(&second).await?;
@@ -101,7 +105,8 @@ async fn c05_each_release_of_a_shared_lock_may_end_the_wait(ctx: &Context) -> Ch
 
 async fn c05_a_try_may_wait_for_a_change(ctx: &Context) -> Check {
     let name = name("try")?;
-    let (holder, attempt) = (ctx.claim(&name), ctx.attempt(&name));
+    let holder = ctx.claim(&name);
+    let attempt = ctx.attempt(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&attempt).await?;
     wakes(ctx, &attempt, &cursor, async { ctx.one.release_held(&holder).await }).await?;
@@ -119,7 +124,8 @@ async fn c05_a_holder_is_woken_when_its_claim_is_gone(ctx: &Context) -> Check {
 
 async fn c05_a_waiter_is_woken_when_its_claim_is_gone(ctx: &Context) -> Check {
     let name = name("wait")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     let withdraws = async { ctx.one.end(&waiter).await.map(drop) };
@@ -167,7 +173,8 @@ async fn c05_the_cursor_of_a_forgotten_lock_is_stale(ctx: &Context) -> Check {
 
 async fn c05_a_dropped_wait_misses_nothing(ctx: &Context) -> Check {
     let name = name("dropped")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     for polls in 0..4 {
@@ -296,7 +303,9 @@ async fn c06_a_try_is_woken_when_the_lease_expires(ctx: &Context) -> Check {
 async fn c06_a_wait_ends_when_the_waiter_ahead_expires(ctx: &Context) -> Check {
     let name = name("places")?;
     let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
-    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    let first = reader();
+    let writer = ctx.fifo(&name);
+    let second = reader();
     ctx.one.granted(&first).await?;
     ctx.one.waits(&writer).await?;
     ctx.advance(WAITER_TTL / 2).await;
@@ -340,7 +349,8 @@ async fn c06_a_watcher_is_woken_by_an_expiry(ctx: &Context) -> Check {
 
 async fn c06_a_wait_ends_when_its_own_entry_expires(ctx: &Context) -> Check {
     let name = name("own")?;
-    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     let wait = ctx.two.changed(&name, &cursor);

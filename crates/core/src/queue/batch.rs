@@ -89,7 +89,9 @@ impl Savepoint {
 
     fn restore(self, queue: &mut Queue) {
         let Self { members, cooldown, version, tombstones } = self;
-        (queue.members, queue.shut, queue.version) = (members, cooldown, version);
+        queue.members = members;
+        queue.shut = cooldown;
+        queue.version = version;
         for (id, until) in tombstones {
             queue.tombstones.restore(id, until);
         }

@@ -167,7 +167,8 @@ impl Queue {
             if !raised && proposed != held.token {
                 return State::Refused { counter: counter.token().unwrap_or(held.token) };
             }
-            (held.token, held.first) = (proposed, proposed);
+            held.token = proposed;
+            held.first = proposed;
             entry.until = at.boot.after(claim.ttl);
         }
         if crate::fault!("repeat_prolongs") {

@@ -79,9 +79,13 @@ impl Queue {
             Allocation::Refused(state) => return Ok(state),
         };
         let entry = &mut self.members[index];
-        (entry.share, entry.wanted, entry.reshape) = (claim.share, None, claim.reshape);
+        entry.share = claim.share;
+        entry.wanted = None;
+        entry.reshape = claim.reshape;
         if let Some(held) = &mut entry.held {
-            (held.token, held.first, held.run) = (token, token, 1);
+            held.token = token;
+            held.first = token;
+            held.run = 1;
         }
         self.version += 1;
         let ttl = self.members[index].until.since(at.boot);

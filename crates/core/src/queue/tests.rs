@@ -75,7 +75,9 @@ impl Scenario {
     fn new() -> Self {
         let claims = [0, 1, 2].map(|number| claim(1 + number as u128, number));
         let now = BootTime::from_nanos(1_000_000_000);
-        let (queue, counter, highest) = (Queue::default(), Counter::default(), None);
+        let queue = Queue::default();
+        let counter = Counter::default();
+        let highest = None;
         Self { queue, counter, now, claims, ids: 10, highest, trace: Vec::new() }
     }
 
@@ -141,7 +143,8 @@ impl Scenario {
     }
 
     fn submit(&mut self, claim: &Claim) {
-        let (before, held) = (self.queue.clone(), self.held(claim));
+        let before = self.queue.clone();
+        let held = self.held(claim);
         let at = self.at();
         let response = self.queue.claim(at, claim, &mut self.counter, None);
         let trace = &self.trace;
@@ -187,7 +190,8 @@ impl Scenario {
             }
         }
         // Repeating the request changes nothing and gets the same response.
-        let (queue, counter) = (self.queue.clone(), self.counter);
+        let queue = self.queue.clone();
+        let counter = self.counter;
         let again = self.queue.claim(at, claim, &mut self.counter, None);
         assert_eq!((self.counter, &again), (counter, &response), "{trace:?}");
         assert_eq!(self.queue, queue, "{trace:?}");
@@ -195,7 +199,8 @@ impl Scenario {
 
     /// Asserts the invariants of a swept queue.
     fn check(&self) {
-        let (queue, trace) = (&self.queue, &self.trace);
+        let queue = &self.queue;
+        let trace = &self.trace;
         let holders: Vec<_> = queue.members.iter().filter(|entry| entry.held.is_some()).collect();
         let taken: u64 = holders.iter().map(|entry| u64::from(entry.share.take())).sum();
         assert!(

@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn latest_expiry_wins() {
-        let (id, at) = (ClaimId::random().unwrap(), BootTime::from_nanos);
+        let id = ClaimId::random().unwrap();
+        let at = BootTime::from_nanos;
         let mut tombstones = Tombstones::default();
         tombstones.insert(id, at(10));
         tombstones.insert(id, at(20));

@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn only_the_next_page_resumes_a_listing_and_only_once() {
         let [first, last] = ["a1", "a2"].map(|name| LockName::parse(name).unwrap());
-        let (listings, now) = (Listings::default(), BootTime::from_nanos(0));
+        let listings = Listings::default();
+        let now = BootTime::from_nanos(0);
         let page = [first.clone(), last.clone()];
         listings.pause("a", &page, 7, now);
         for (prefix, after) in [("a", None), ("a", Some(&first)), ("", Some(&last))] {

@@ -23,7 +23,8 @@ pub(crate) fn on_fork(_handler: extern "C" fn()) -> bool {
 
 /// Returns the nanoseconds since boot. The performance counter includes standby and hibernation.
 pub(crate) fn boot_nanos() -> u64 {
-    let (mut ticks, mut per_second) = (0, 0);
+    let mut ticks = 0;
+    let mut per_second = 0;
     // SAFETY: both pointers are valid for a write. Neither call can fail since Windows XP.
     unsafe {
         QueryPerformanceFrequency(&raw mut per_second);

@@ -172,8 +172,11 @@ impl Clock {
     }
 
     fn new(source: Source) -> Self {
-        let (ahead, stepped) = (AtomicI64::new(0), AtomicI64::new(0));
-        let (advanced, timers, next_timer_id) = (watch::Sender::new(()), Mutex::default(), AtomicU64::new(0));
+        let ahead = AtomicI64::new(0);
+        let stepped = AtomicI64::new(0);
+        let advanced = watch::Sender::new(());
+        let timers = Mutex::default();
+        let next_timer_id = AtomicU64::new(0);
         Self(Arc::new(Inner { source, ahead, stepped, advanced, timers, next_timer_id }))
     }
 
@@ -327,7 +330,8 @@ mod tests {
     #[test]
     fn frozen_clock_moves_only_when_advanced() {
         let clock = Clock::frozen();
-        let (start, wall) = (clock.now(), clock.wall_micros());
+        let start = clock.now();
+        let wall = clock.wall_micros();
         assert_eq!(clock.now(), start);
         clock.advance(Duration::from_secs(31));
         assert_eq!(clock.now().since(start), Duration::from_secs(31));
@@ -343,7 +347,8 @@ mod tests {
     #[test]
     fn system_clock_runs() {
         let clock = Clock::system();
-        let (start, wall) = (clock.now(), clock.wall_micros());
+        let start = clock.now();
+        let wall = clock.wall_micros();
         while clock.now() == start || clock.wall_micros() == wall {}
         assert!(clock.now() > start);
     }
@@ -373,8 +378,8 @@ mod tests {
     async fn frozen_clock_tracks_pending_deadlines() {
         let clock = Clock::frozen();
         assert_eq!(clock.next_alarm(), None);
-        let (soon, late) =
-            (clock.now().after(Duration::from_secs(1)), clock.now().after(Duration::from_secs(9)));
+        let soon = clock.now().after(Duration::from_secs(1));
+        let late = clock.now().after(Duration::from_secs(9));
         let mut waits = Box::pin(clock.sleep_until(soon));
         let answer = clock.within(Duration::from_secs(9), std::future::pending::<()>());
         tokio::pin!(answer);

@@ -60,7 +60,9 @@ impl Drop for MemoryFile {
 ///
 /// Fails if the file cannot be read, or is too large.
 pub fn read_file(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
-    let (mut bytes, shown, max) = (Vec::new(), path.display(), MAX_FILE_MIB << 20);
+    let mut bytes = Vec::new();
+    let shown = path.display();
+    let max = MAX_FILE_MIB << 20;
     let read = std::fs::File::open(path).and_then(|file| file.take(max as u64 + 1).read_to_end(&mut bytes));
     match read {
         Ok(size) if size <= max => Ok(bytes),
@@ -102,8 +104,8 @@ impl RotatedFile {
             Some(contents) => (None, contents),
             None => (std::path::absolute(path).ok(), read_file(option, path)?),
         };
-        let (absolute, last) =
-            (absolute.filter(|path| path.is_file() && !is_descriptor(path)), Mutex::new(last));
+        let absolute = absolute.filter(|path| path.is_file() && !is_descriptor(path));
+        let last = Mutex::new(last);
         Ok(Self(Arc::new(Shared { option: option.to_owned(), path: path.to_owned(), absolute, last })))
     }
 
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn memory_file_is_read_once_and_is_gone_after_its_drop() {
-        let (file, _other) = (MemoryFile::new(b"ours".to_vec()), MemoryFile::new(b"other".to_vec()));
+        let file = MemoryFile::new(b"ours".to_vec());
+        let _other = MemoryFile::new(b"other".to_vec());
         let path = PathBuf::from(file.path());
         let opened = RotatedFile::open("ca", &path).unwrap();
         drop(file);

@@ -245,7 +245,10 @@ impl Fetcher {
             !is_recent && !std::mem::replace(&mut state.is_running, true)
         });
         if starts {
-            let (name, limit, fetch, state) = (self.name, self.limit, self.fetch.clone(), self.state.clone());
+            let name = self.name;
+            let limit = self.limit;
+            let fetch = self.fetch.clone();
+            let state = self.state.clone();
             if let Err(error) = spawn(move || finish(&state, fetch_within(name, limit, fetch))) {
                 finish(&self.state, Err(error));
             }

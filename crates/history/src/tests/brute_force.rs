@@ -82,7 +82,8 @@ fn history(rng: &mut fastrand::Rng) -> Vec<Record> {
         records.extend(claim(rng, (1 + u32::try_from(number % 3).unwrap(), number), corrupt));
     }
     if rng.u8(..4) == 0 {
-        let (at, process) = (unit(rng.u64(..80)), rng.u32(1..4));
+        let at = unit(rng.u64(..80));
+        let process = rng.u32(1..4);
         records.push(Record { at, process, claim: 0, what: EventKind::Fault(FaultKind::Killed) });
     }
     records.sort_by_key(|record| record.at);
@@ -167,7 +168,8 @@ impl RawClaim<'_> {
 
     /// Returns whether all responses are close enough together that the queue entry cannot have expired.
     fn never_expired(&self) -> bool {
-        let (mut refreshed, mut asked) = (None, self.records[0].at);
+        let mut refreshed = None;
+        let mut asked = self.records[0].at;
         for record in &self.records {
             let answer = matches!(record.what, EventKind::Queued | EventKind::Granted { .. });
             if let (true, Some(refreshed)) = (answer, refreshed)

@@ -126,7 +126,8 @@ fn nanos(at: BootTime, by: i64) -> BootTime {
 const CORRUPTIONS: &[(&str, Corruption)] = &[
     ("two tokens swapped", |it| {
         let (early, late) = it.sequential_pair()?;
-        let (one, two) = (it.token(&early), it.token(&late));
+        let one = it.token(&early);
+        let two = it.token(&late);
         it.set_token(&early, two);
         it.set_token(&late, one);
         Some(())
@@ -194,7 +195,8 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     ("a claim granted twice", |it| {
         let grants = it.grants();
         let grant = it.any(&grants)?;
-        let (at, token) = (nanos(it.at(grant.granted), 1), it.token(&grant).after(1_000_000)?);
+        let at = nanos(it.at(grant.granted), 1);
+        let token = it.token(&grant).after(1_000_000)?;
         it.insert(grant.key, at, EventKind::Granted { token, valid_until: nanos(at, 1) });
         Some(())
     }),
@@ -207,7 +209,8 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
             let was_queued = early.queued.is_some_and(|queued| this.at(queued) < this.at(late.asked[0]));
             strict && was_queued && kept && this.share(early).2.excludes(this.share(late).2)
         })?;
-        let (one, two) = (it.token(&early), it.token(&late));
+        let one = it.token(&early);
+        let two = it.token(&late);
         it.set_token(&early, two);
         it.set_token(&late, one);
         Some(())

@@ -64,7 +64,8 @@ async fn begin(engine: Rc<Engine>, client: Leasehold) -> bool {
 }
 
 async fn close_later(engine: Rc<Engine>, client: Leasehold) {
-    let (clock, mut last_held) = (&engine.clock, engine.clock.now());
+    let clock = &engine.clock;
+    let mut last_held = engine.clock.now();
     loop {
         clock.sleep_until(clock.now().after(INTERVAL)).await;
         if !engine.watchdog.unfinished().is_empty() {

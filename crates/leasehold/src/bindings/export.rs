@@ -24,7 +24,8 @@ const MAX_TICKET_BYTES: usize = 32 << 10;
 /// Returns why [`export`] would refuse, without ending the lease.
 pub fn check(lease: &Lease, within: Option<Duration>) -> Result<()> {
     lease.check_transfer()?;
-    let (within, range) = (within.unwrap_or(lease.ttl()), &lease.client().capabilities().ttl);
+    let within = within.unwrap_or(lease.ttl());
+    let range = &lease.client().capabilities().ttl;
     if range.contains(&within) {
         return Ok(());
     }
@@ -36,7 +37,8 @@ pub fn check(lease: &Lease, within: Option<Duration>) -> Result<()> {
 /// a cancellation, the lock is released.
 pub async fn export(lease: Lease, within: Option<Duration>) -> Result<String> {
     check(&lease, within)?;
-    let (client, ttl) = (lease.client().clone(), lease.ttl());
+    let client = lease.client().clone();
+    let ttl = lease.ttl();
     let pending = lease.hand_over().await?;
     let owner = Owner { pid: 0, program: "exported".to_owned(), ..Owner::clone(&client.shared.owner) };
     let options = AcquireOptions {

@@ -46,7 +46,8 @@ impl Target {
 
     /// Opens the store, with the builder's other options.
     pub async fn connect(&self, builder: Builder) -> Result<Leasehold> {
-        let (namespace, timeout) = (self.namespace.clone(), self.timeout);
+        let namespace = self.namespace.clone();
+        let timeout = self.timeout;
         match &self.source {
             Source::Url(url) => {
                 let builder = timeout.into_iter().fold(builder, Builder::timeout);

@@ -90,7 +90,8 @@ impl TimedLock {
             Err(Error::Busy(_) | Error::TimedOut { .. }) => return Ok(None),
             lease => lease?,
         };
-        let (token, timer) = (lease.token(), self.timer);
+        let token = lease.token();
+        let timer = self.timer;
         let ticket = if timer == Timer::Store { Some(first_ticket(&lease)?) } else { None };
         let state = match ticket.clone().zip(stored_timeout) {
             Some((ticket, timeout)) => {
@@ -148,7 +149,8 @@ impl TimedLock {
 
     /// Returns the lease that holds the lock, if it has this label or [default label](TimedLease::default_label).
     pub async fn find(&self, client: &Leasehold, label: &[u8]) -> Result<Option<TimedLease>> {
-        let (snapshot, note) = (client.inspect(&*self.name).await?, note_of(label).ok());
+        let snapshot = client.inspect(&*self.name).await?;
+        let note = note_of(label).ok();
         let has_label = |holder: &&Entry| {
             note.as_deref().is_some_and(|note| holder.note.text() == Some(note))
                 || hex(holder.id).as_bytes() == label
@@ -180,7 +182,8 @@ impl Drop for Abandoned<'_> {
 /// Returns the note that stands for a label. Different labels have different notes.
 fn note_of(label: &[u8]) -> Result<String> {
     const PREFIX: &str = "token=";
-    let (note, limit) = (format!("{PREFIX}{}", label.escape_ascii()), Note::MAX_BYTES - PREFIX.len());
+    let note = format!("{PREFIX}{}", label.escape_ascii());
+    let limit = Note::MAX_BYTES - PREFIX.len();
     if note.len() > Note::MAX_BYTES {
         let message = format!("the token is too long: the limit is {limit} characters, counted with escapes");
         return Err(ConfigError::new(message).into());

@@ -271,7 +271,8 @@ impl Builder {
             let loaded = load_secret(password).await;
             loaded.map_err(|error| ConfigError::new(error.to_string()).help(error.help()))?;
         }
-        let (detached, few_connections) = (self.detached, self.few_connections);
+        let detached = self.detached;
+        let few_connections = self.few_connections;
         let shares_shedlock = url.options.get("layout").is_some_and(|layout| layout == "shedlock");
         let url_prefix = url.options.get("prefix").map(|prefix| prefix.as_str().into());
         let key_prefix = open::implied_key_prefix(&url);
@@ -333,8 +334,10 @@ impl Builder {
         if let Some(program) = program {
             owner.program = program;
         }
-        let (clock, owner) = (clock.unwrap_or_default(), Arc::new(owner));
-        let (is_timeout_explicit, timeout) = (timeout.is_some(), timeout.unwrap_or(DEFAULT_TIMEOUT));
+        let clock = clock.unwrap_or_default();
+        let owner = Arc::new(owner);
+        let is_timeout_explicit = timeout.is_some();
+        let timeout = timeout.unwrap_or(DEFAULT_TIMEOUT);
         let shared = Shared {
             claims: ClaimFactory::new(owner.clone(), clock.clone()),
             clock,

@@ -29,7 +29,8 @@ impl Client {
         name: &LockName,
         send: impl FnOnce(&dyn Direct, Duration) -> Option<Result<T>>,
     ) -> Option<Result<T>> {
-        let (direct, sent) = (self.store.direct()?, self.clock().now());
+        let direct = self.store.direct()?;
+        let sent = self.clock().now();
         let response = panics::contain(|| send(direct, TIMEOUT.min(self.shared.timeout)));
         let response =
             response.unwrap_or_else(|| Some(Err(errors::call_panicked(op, Some(name), &self.store_name))))?;
@@ -38,7 +39,8 @@ impl Client {
     }
 
     fn direct_claim(&self, waiter: &Waiter) -> Option<Claim> {
-        let (options, claims) = (waiter.options(), &self.shared.claims);
+        let options = waiter.options();
+        let claims = &self.shared.claims;
         let can_block =
             waiter.caller.task.is_blocking() && self.clock().is_system() && self.store.direct().is_some();
         let is_plain = options.ttl >= inbox::MIN_TTL
@@ -54,7 +56,8 @@ impl Client {
     /// Makes a waiter's first attempt on this thread, or gives the waiter back.
     pub(super) fn acquire_direct(&self, waiter: Admitted) -> Option<Admitted> {
         let Some(claim) = self.direct_claim(&waiter) else { return Some(waiter) };
-        let (shared, sent) = (&self.shared, self.clock().now());
+        let shared = &self.shared;
+        let sent = self.clock().now();
         let Some(response) =
             self.send_direct(Op::Claim, &claim.name, |direct, timeout| direct.claim(&claim, timeout))
         else {
@@ -99,7 +102,8 @@ impl Client {
     /// Releases a lease from this thread, if it is still in the inbox. The receiver gets the result.
     pub(crate) fn release_direct(&self, lease: &Arc<LeaseInner>) -> Option<oneshot::Receiver<Result<()>>> {
         let renewal = lease.reason().is_none().then(|| self.shared.inbox.remove(lease))??;
-        let (ending, name) = (Ending::new(lease.clone(), renewal, &self.shared), &lease.name);
+        let ending = Ending::new(lease.clone(), renewal, &self.shared);
+        let name = &lease.name;
         let (reply, response) = oneshot::channel();
         match self
             .send_direct(Op::Release, name, |direct, timeout| direct.release(name, renewal.claim_id, timeout))

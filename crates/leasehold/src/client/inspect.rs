@@ -73,11 +73,13 @@ impl Leasehold {
     pub async fn list(&self, prefix: &str) -> Result<Vec<LockName>> {
         let separator = if self.namespace.is_empty() { "" } else { ":" };
         let prefix = format!("{}{separator}{prefix}", self.namespace);
-        let (mut names, mut cursor) = (BTreeSet::new(), None::<Cursor>);
+        let mut names = BTreeSet::new();
+        let mut cursor = None::<Cursor>;
         loop {
             let prefix = prefix.clone();
             let request = move |store: Arc<dyn Store>| {
-                let (prefix, cursor) = (prefix.clone(), cursor.clone());
+                let prefix = prefix.clone();
+                let cursor = cursor.clone();
                 async move { store.scan(&prefix, cursor.as_ref()).await }.boxed()
             };
             let (found, next) = self.client.request_with_retry(Op::List, None, request).await?;

@@ -63,7 +63,8 @@ fn asks_for_tls(url: &StoreUrl) -> bool {
     let is_encrypted = |part| ["rediss", "valkeys", "tairs", "etcds", "zookeepers", "srv"].contains(&part);
     url.scheme.as_str().split('+').any(is_encrypted)
         || url.options.iter().any(|(name, value)| {
-            let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
+            let name = name.to_ascii_lowercase();
+            let value = value.to_ascii_lowercase();
             ["ssl", "tls", "verify"].iter().any(|word| name.contains(word)) && !WITHOUT_TLS.contains(&&*value)
         })
 }

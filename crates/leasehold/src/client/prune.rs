@@ -37,7 +37,8 @@ impl Leasehold {
     pub async fn prune(&self, dry_run: bool, mut on_progress: impl FnMut(Pruned) + Send) -> Result<Pruned> {
         let mut total = Pruned::default();
         for pass in [Pass::History, Pass::Expired] {
-            let (mut position, mut seen) = (Some(String::new()), BTreeSet::new());
+            let mut position = Some(String::new());
+            let mut seen = BTreeSet::new();
             while let Some(from) = position {
                 let swept;
                 (swept, seen) = self.prune_step(pass, from, seen, dry_run).await?;

@@ -51,7 +51,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
 
 /// Splits `1 hour, 30min` into numbers and unit words. Returns `None` for text of any other shape.
 fn split_terms(text: &str) -> Option<Vec<(&str, &str)>> {
-    let (mut rest, mut terms) = (text, Vec::new());
+    let mut rest = text;
+    let mut terms = Vec::new();
     loop {
         let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
         let after = after.trim_start();
@@ -124,7 +125,8 @@ fn parse_iso(text: &str) -> Option<Duration> {
 
 /// Parses numbers with units, longest unit first. Only the last number may have a fraction.
 fn parse_units(text: &str, units: &[(&str, u64)]) -> Option<Duration> {
-    let (mut rest, mut units) = (text, units);
+    let mut rest = text;
+    let mut units = units;
     let mut sum = Duration::ZERO;
     let mut fraction_seen = false;
     while !rest.is_empty() {

@@ -157,7 +157,8 @@ impl Config {
             self.files.iter().flat_map(|file| file.contents.rules.iter().map(move |rule| (file, rule)));
         // Trimming the pattern could move a lock to another store than the one in which older versions look.
         rules.filter(|(_, rule)| rule.pattern.as_str().trim() != rule.pattern.as_str()).map(|(file, rule)| {
-            let (path, pattern) = (file.path.display(), rule.pattern.as_str());
+            let path = file.path.display();
+            let pattern = rule.pattern.as_str();
             format!(
                 "{path}: match = {pattern:?} has surrounding spaces, so it does not match {:?}",
                 pattern.trim()

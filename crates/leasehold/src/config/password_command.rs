@@ -17,7 +17,8 @@ const MAX_OUTPUT_BYTES: usize = MAX_SECRET_BYTES + 64;
 
 /// Returns the password that `command` prints. The command does not run until a client connects.
 pub(super) fn password_from(command: &str, timeout: Duration) -> Secret {
-    let (command, limit) = (command.to_owned(), timeout.max(MIN_PASSWORD_TIMEOUT));
+    let command = command.to_owned();
+    let limit = timeout.max(MIN_PASSWORD_TIMEOUT);
     // `run` enforces the limit itself, so that the command is dead when the error is reported.
     fetched_secret("password_command", limit.saturating_mul(2), move || run(&command, limit))
 }
@@ -43,7 +44,8 @@ fn run(command: &str, limit: Duration) -> Result<Vec<u8>, UrlError> {
 fn collect(child: &mut Child, limit: Duration) -> Result<Vec<u8>, String> {
     let unreadable = |error: io::Error| format!("cannot be read: {error}");
     let mut stdout = sys::nonblocking(child.stdout.take().ok_or("has no output")?).map_err(unreadable)?;
-    let (clock, mut output) = (Clock::system(), Vec::new());
+    let clock = Clock::system();
+    let mut output = Vec::new();
     let deadline = clock.now().after(limit);
     loop {
         let exit = child.try_wait();

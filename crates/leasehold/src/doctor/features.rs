@@ -26,7 +26,8 @@ impl Leasehold {
     /// Returns one check for each feature, or only the first if no lock can be acquired.
     pub(super) async fn try_features(&self) -> Result<Vec<Check>> {
         let key = format!("{:08x}", u128::from_be_bytes(ClaimId::random()?.to_bytes()) >> 96);
-        let (name, ttls) = (format!("{PROBE_NAME}:{key}"), &self.capabilities().ttl);
+        let name = format!("{PROBE_NAME}:{key}");
+        let ttls = &self.capabilities().ttl;
         let ttl = TRIAL_TTL.max(*ttls.start()).min(*ttls.end());
         let started = self.clock().now();
         if let Err(error) = self.try_lock(&name, ttl).await {
@@ -36,7 +37,9 @@ impl Leasehold {
         let mut checks = vec![Check::ok("trial", format!("acquired and released a lock in {took}"))];
 
         let full = |name: &str| LockName::parse(name)?.within(&self.namespace);
-        let (name, probe, pauses) = (full(&name)?, full(PROBE_NAME)?, full(Marker::PAUSES)?);
+        let name = full(&name)?;
+        let probe = full(PROBE_NAME)?;
+        let pauses = full(Marker::PAUSES)?;
         let note = parse_note(NOTE)?;
         // On the engine, so that the cleanup finishes even if this future is dropped.
         let rest = move |engine: Rc<Engine>| {
@@ -82,7 +85,8 @@ async fn try_ledger(engine: &Engine, name: &LockName, pauses: &LockName, key: St
     let Some(ledger) = engine.store.ledger() else {
         return [unsupported("markers", "--once and pauses"), unsupported("records", "history")];
     };
-    let (by, age) = (engine.shared.owner.id(), Duration::ZERO);
+    let by = engine.shared.owner.id();
+    let age = Duration::ZERO;
     let marker = Marker {
         kind: MarkerKind::Once,
         name: name.clone(),

@@ -259,15 +259,19 @@ impl Machine {
     /// Records that the claim was sent as a fresh claim, in a batch or on a direct connection.
     pub(crate) fn sent_fresh(&mut self, sent: BootTime, timeout: Duration) {
         self.id = IdState { record: Record::Fresh, in_flight: true, ..IdState::UNSENT };
-        (self.began, self.due) = (sent, Some(sent.after(timeout)));
+        self.began = sent;
+        self.due = Some(sent.after(timeout));
     }
 
     /// Abandons the current step, and keeps the claim for a caller that has waited `since`. The next input is
     /// [`Input::Time`].
     pub(crate) fn pass_to(&mut self, policy: Policy, since: BootTime) {
-        (self.policy, self.due, self.abandoned) = (policy, None, None);
+        self.policy = policy;
+        self.due = None;
+        self.abandoned = None;
         if let Some(outage) = &mut self.outage {
-            (outage.sent, outage.failed) = (outage.sent.max(since), outage.failed.max(since));
+            outage.sent = outage.sent.max(since);
+            outage.failed = outage.failed.max(since);
         }
     }
 
@@ -291,7 +295,8 @@ impl Machine {
         let is_late = self.due.is_some_and(|due| now.since(due) > timing.extra.saturating_add(OVERSLEPT));
         let has_overslept = is_late && !std::mem::replace(&mut self.has_overslept, true);
         if has_overslept {
-            (self.outage, self.abandoned) = (None, None);
+            self.outage = None;
+            self.abandoned = None;
         }
         // The time of an abandoned request counts towards the timeout of its repeat.
         let was_abandoned =
@@ -332,10 +337,19 @@ impl Machine {
         let id = &mut self.id;
         match input {
             Input::Granted { .. } if id.record == Record::Fresh => id.is_listed = true,
-            Input::Granted { .. } => (id.is_listed, id.record) = (true, Record::Kept),
-            Input::Busy => (id.is_listed, id.record) = (self.policy.on_busy == OnBusy::Wait, Record::Kept),
+            Input::Granted { .. } => {
+                id.is_listed = true;
+                id.record = Record::Kept;
+            }
+            Input::Busy => {
+                id.is_listed = self.policy.on_busy == OnBusy::Wait;
+                id.record = Record::Kept;
+            }
             // Such a store has no queue. A withdrawal would be a write, which makes the dead holder's lock look newer.
-            Input::Stale(_) => (id.is_listed, id.record) = (false, Record::Kept),
+            Input::Stale(_) => {
+                id.is_listed = false;
+                id.record = Record::Kept;
+            }
             // The other claims of a set may have been granted before.
             Input::Spent if self.policy.kind == Kind::Set => {}
             Input::Spent => *id = IdState::UNSENT,
@@ -377,7 +391,8 @@ impl Machine {
 
     /// Returns when the acquire ends if no request succeeds from now on.
     fn gives_up_at(&self, now: BootTime, timing: &Timing) -> Option<BootTime> {
-        let (policy, outage) = (&self.policy, self.outage.as_ref());
+        let policy = &self.policy;
+        let outage = self.outage.as_ref();
         let silent_since = outage.map(|outage| outage.sent).or(self.abandoned).unwrap_or(now);
         let wait_ends = policy.deadline.map(|deadline| timing.wait_ends(deadline, silent_since));
         let times_out = match outage {
@@ -389,8 +404,11 @@ impl Machine {
     }
 
     fn on_success(&mut self) {
-        (self.outage, self.renewals_fail, self.has_overslept) = (None, false, false);
-        (self.abandoned, self.policy.has_reached) = (None, true);
+        self.outage = None;
+        self.renewals_fail = false;
+        self.has_overslept = false;
+        self.abandoned = None;
+        self.policy.has_reached = true;
     }
 
     fn on_granted(&mut self, ttl: Duration, is_full: bool, now: BootTime, timing: &Timing) -> Step {
@@ -413,7 +431,8 @@ impl Machine {
 
     fn on_renewed(&mut self, ttl: Duration, now: BootTime, timing: &Timing) -> Step {
         self.on_success();
-        (self.id.renewals, self.id.unconfirmed) = (self.id.renewals + 1, Some(ttl));
+        self.id.renewals = self.id.renewals + 1;
+        self.id.unconfirmed = Some(ttl);
         let sent = self.sent(now);
         if self.id.renewals == 1 && !is_recent(ttl, sent, now) {
             // The process may have been stopped. If the next response is late too, the link is that slow.
@@ -436,7 +455,9 @@ impl Machine {
 
     fn on_busy(&mut self, now: BootTime, timing: &Timing) -> Step {
         self.on_success();
-        (self.retries, self.spent_since, self.awaits_takeover) = (0, None, false);
+        self.retries = 0;
+        self.spent_since = None;
+        self.awaits_takeover = false;
         match self.policy.on_busy {
             OnBusy::FailIfHeld => Step::Inspect { timeout: timing.attempt },
             // The entry's lifetime may have started as soon as the claim was sent.
@@ -513,7 +534,8 @@ impl Machine {
 
     /// Backs off or gives up. The retry uses the same id, because the claim may have been granted.
     fn on_failed(&mut self, error: Error, now: BootTime, timing: &Timing) -> Step {
-        let (has_timed_out, earlier) = (self.due.is_some_and(|due| now >= due), self.outage.take());
+        let has_timed_out = self.due.is_some_and(|due| now >= due);
+        let earlier = self.outage.take();
         let is_first = earlier.is_none();
         // A store that has kept answering other requests is behind with its work, not unreachable.
         self.policy.has_reached |=

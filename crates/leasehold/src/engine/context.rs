@@ -83,7 +83,8 @@ impl Engine {
     }
 
     pub(super) fn timing(&self) -> Timing {
-        let (attempt, shortest) = (self.latency.first_attempt(), self.latency.lookup());
+        let attempt = self.latency.first_attempt();
+        let shortest = self.latency.lookup();
         Timing {
             timeout: self.shared.timeout,
             attempt,
@@ -105,7 +106,9 @@ impl Engine {
     }
 
     pub(super) fn emit_endangered(&self, lease: &LeaseInner) {
-        let (name, token, remaining) = (lease.name.clone(), lease.token(), lease.remaining());
+        let name = lease.name.clone();
+        let token = lease.token();
+        let remaining = lease.remaining();
         self.emit_for(lease, &Event::Endangered { name, token, remaining });
     }
 

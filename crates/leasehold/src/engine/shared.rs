@@ -88,7 +88,9 @@ impl Shared {
         let (waiter, next, notification) = self.queues.hand_off(from, now)?;
         notification.into_iter().for_each(PendingNotification::send);
         if from.is_received() {
-            let (name, token, held) = (from.name.clone(), from.token(), now.since(from.since));
+            let name = from.name.clone();
+            let token = from.token();
+            let held = now.since(from.since);
             self.events.emit_on_caller(&Event::Released { name, token, held, handed_on: true });
         }
         match waiter.reply.offer(Offer::new([next.clone()], Path::HandedOff)) {

@@ -107,7 +107,8 @@ impl LeaseInner {
 
     /// Continues a tenure that has begun elsewhere.
     pub(crate) fn adopted(name: LockName, terms: Arc<Terms>, tenure: &Tenure, until: BootTime) -> Arc<Self> {
-        let (since, delivery) = (terms.clock.now(), AtomicU8::new(Delivery::Received as u8));
+        let since = terms.clock.now();
+        let delivery = AtomicU8::new(Delivery::Received as u8);
         Arc::new(Self {
             count: tenure.count,
             delivery,
@@ -131,7 +132,8 @@ impl LeaseInner {
             self.until(),
             offer_for,
         );
-        let (count, slot) = (self.count + 1, self.slot.load(Ordering::SeqCst).into());
+        let count = self.count + 1;
+        let slot = self.slot.load(Ordering::SeqCst).into();
         Arc::new(Self { renewal_id: self.renewal_id, count, slot, ..next })
     }
 
@@ -175,7 +177,8 @@ impl LeaseInner {
 
     /// Rebuilds the lease's claim.
     pub(crate) fn to_claim(&self, renewal: &RenewalState) -> Claim {
-        let (name, share) = (self.name.clone(), self.mode());
+        let name = self.name.clone();
+        let share = self.mode();
         Claim { name, id: renewal.claim_id, share, reshape: renewal.reshape, ..self.terms.claim.clone() }
     }
 
@@ -313,7 +316,8 @@ impl LeaseInner {
             self.status_cell.write(|status| {
                 let effective = status.reason.is_none() || fault!("lost_comes_back");
                 if effective {
-                    (status.state, status.reason) = (LeaseState::Held, None);
+                    status.state = LeaseState::Held;
+                    status.reason = None;
                 }
                 effective
             })
@@ -356,7 +360,8 @@ impl LeaseInner {
                     false
                 }
                 None => {
-                    (status.state, status.reason) = (LeaseState::Lost, Some(reason));
+                    status.state = LeaseState::Lost;
+                    status.reason = Some(reason);
                     true
                 }
             }

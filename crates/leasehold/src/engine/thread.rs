@@ -112,10 +112,12 @@ async fn run(
         engine.spawn(deadlock::run(engine.clone())),
         engine.spawn(sweep::run(engine.clone())),
     ];
-    let (mut closing, mut timeout) = (None, engine.shared.timeout);
+    let mut closing = None;
+    let mut timeout = engine.shared.timeout;
     while let Some(command) = commands.recv().await {
         if let Command::Close { within, reply } = command {
-            (closing, timeout) = (Some(reply), within);
+            closing = Some(reply);
+            timeout = within;
             // The caller decides how long to wait for this close.
             drop(at_exit.take());
             break;
@@ -148,7 +150,8 @@ async fn send_batches<T: 'static, F: Future<Output = ()> + 'static>(
     send: fn(Rc<Engine>, Vec<T>) -> F,
 ) {
     loop {
-        let (batch, owned) = (outbox(&engine).next(&engine.clock).await, engine.clone());
+        let batch = outbox(&engine).next(&engine.clock).await;
+        let owned = engine.clone();
         engine.spawn(send(engine.clone(), batch).map(move |()| outbox(&owned).done()));
     }
 }

@@ -159,7 +159,8 @@ impl History {
         self.first_ago.get_or_insert(ago);
         match kind {
             RecordKind::Run => {
-                let (ms, outcome) = (text.ms.unwrap_or(0), text.outcome.as_deref().unwrap_or("?").to_owned());
+                let ms = text.ms.unwrap_or(0);
+                let outcome = text.outcome.as_deref().unwrap_or("?").to_owned();
                 let code = text.exit_code.and_then(|code| u64::try_from(code).ok());
                 let past = PastRun { outcome, code, ms, host };
                 if past.ok() {

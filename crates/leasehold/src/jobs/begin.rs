@@ -69,7 +69,8 @@ impl Job {
 
     /// Returns the job's own lock.
     pub(super) fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
-        let (settings, mut lock) = (attempt.settings(), self.lock.clone());
+        let settings = attempt.settings();
+        let mut lock = self.lock.clone();
         if self.rules == Rules::All {
             let mode = lock_mode(file)?;
             let needs_exclusion =
@@ -226,8 +227,10 @@ impl Job {
         lock: &Lock,
         borrowed: Option<&Lease>,
     ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
-        let (client, wait) = (&self.client, attempt.settings().wait);
-        let (started, mut was_lost) = (client.clock().now(), false);
+        let client = &self.client;
+        let wait = attempt.settings().wait;
+        let started = client.clock().now();
+        let mut was_lost = false;
         loop {
             let left = wait.map(|wait| match wait {
                 Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
@@ -264,7 +267,8 @@ impl Job {
 
 /// Records a skip, and describes it.
 async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
-    let (Recorder { attempt, waited, .. }, now) = (recorder, recorder.client.clock().wall_micros());
+    let Recorder { attempt, waited, .. } = recorder;
+    let now = recorder.client.clock().wall_micros();
     if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
         && let Some(warning) = attempt.busy_warning(&recorder.client, busy).await
     {
@@ -280,7 +284,8 @@ async fn skip(recorder: &Recorder, stop: Stop) -> Skip {
         Stop::Busy(busy) => ("skipped", Some("busy"), blocked(busy)),
         Stop::TimedOut(busy) => ("timed_out", None, blocked(busy)),
         Stop::Refused(Refusal::Paused { pause, .. }) => {
-            let (by, note) = (pauses::paused_by(&pause), pauses::note(&pause));
+            let by = pauses::paused_by(&pause);
+            let note = pauses::note(&pause);
             ("skipped", Some("paused"), (Skip::Paused { by, note, left: pause.lasting }, None))
         }
         Stop::Refused(Refusal::Postponed) => {

@@ -103,7 +103,8 @@ pub(super) struct Unused<'a> {
 impl Unused<'_> {
     pub(super) async fn release(mut self) {
         while let Some(lease) = self.leases.pop() {
-            let (name, token) = (lease.name().clone(), lease.token());
+            let name = lease.name().clone();
+            let token = lease.token();
             if let Err(error @ Error::Store(_)) = lease.unused().release().await {
                 tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
             }

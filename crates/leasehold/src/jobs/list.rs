@@ -100,9 +100,11 @@ impl Index {
                 Err(Error::Unsupported(_)) => break,
                 read => read?,
             };
-            let (now, mut writes) = (client.clock().wall_micros(), Vec::new());
+            let now = client.clock().wall_micros();
+            let mut writes = Vec::new();
             for (name, found) in batch.iter().zip(found) {
-                let (file, known) = (config.lock(name.short.as_str()), found.entry.clone());
+                let file = config.lock(name.short.as_str());
+                let known = found.entry.clone();
                 let reader = Reader {
                     file: &file,
                     is_configured: self.configured.contains(&name.short),
@@ -313,7 +315,8 @@ fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now
     let mut definition = settings.as_ref().map(Definition::of).unwrap_or_default();
     let slot = markers.first().and_then(|marker| PeriodSlot::like(marker, now));
     if let Some(slot) = slot.filter(|slot| !matches!(slot.period(), crate::Period::Text(_))) {
-        (definition.period, definition.tz) = (Some(slot.period().to_string()), Some(slot.zone().to_string()));
+        definition.period = Some(slot.period().to_string());
+        definition.tz = Some(slot.zone().to_string());
     }
     definition.overdue_ms = definition.overdue_ms.or(history.overdue_limit.map(millis));
     let is_job = definition.period.is_some() || definition.overdue_ms.is_some();

@@ -76,7 +76,8 @@ pub(super) struct Recorder {
 impl Recorder {
     /// Only logs a failure.
     pub(super) async fn record(&self, kind: RecordKind, text: RecordText) {
-        let (client, name) = (&self.client, self.attempt.name());
+        let client = &self.client;
+        let name = self.attempt.name();
         match self.attempt.record(client, client.owner(), kind, text).await {
             Ok(None) | Err(Error::Unsupported(_)) => {}
             Ok(Some(overdue)) => tracing::warn!(target: "leasehold::job", "{name} {overdue}"),
@@ -182,8 +183,8 @@ pub(super) fn warn(attempt: &Attempt, warning: Option<Warning>) {
 
 impl JobRun {
     pub(super) fn new(recorder: Recorder, borrowed: Option<Lease>, leases: Vec<Lease>) -> Self {
-        let (leases, clock): (Vec<_>, _) =
-            (borrowed.into_iter().chain(leases).collect(), recorder.client.clock());
+        let leases: Vec<_> = borrowed.into_iter().chain(leases).collect();
+        let clock = recorder.client.clock();
         let started = (clock.now(), clock.wall_micros());
         let attempt = recorder.attempt.clone();
         let running = Some(Running { token: leases[0].token(), started, ended: None, recorder });
@@ -300,10 +301,13 @@ impl JobRun {
         let Unfinished { leases, running: Some(running) } = &mut *unfinished else {
             return Err(Lost::new(LostReason::Released).into());
         };
-        let (failure, took) = (failure.map(|failure| failure_reason.unwrap_or(failure)), running.took());
+        let failure = failure.map(|failure| failure_reason.unwrap_or(failure));
+        let took = running.took();
         running.ended = Some(running.text(held.as_ref().err(), failure.clone(), took));
         let Recorder { client, attempt, rules, .. } = &running.recorder;
-        let (succeeded, ttl, rules) = (failure.is_none() && held.is_ok(), leases[0].ttl(), *rules);
+        let succeeded = failure.is_none() && held.is_ok();
+        let ttl = leases[0].ttl();
+        let rules = *rules;
         attempt.note_end(client, end_of(held.as_ref().err(), failure.is_some(), is_stopped));
         // After an expiry the store is probably down, and the caller must learn of the loss at once.
         let is_expired = held.as_ref().is_err_and(|lost| lost.reason == LostReason::Expired);

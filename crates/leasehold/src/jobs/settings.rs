@@ -256,7 +256,8 @@ impl JobSettings {
             stop_grace: _,
             log: _,
         } = file;
-        let (all, markers) = (rules == Rules::All, matches!(rules, Rules::All | Rules::Once));
+        let all = rules == Rules::All;
+        let markers = matches!(rules, Rules::All | Rules::Once);
         let spec = match (options.once.clone(), once) {
             (None, Some(setting)) if all => {
                 let parsed = if *once_is_key { OnceSpec::key(&setting.value) } else { setting.value.parse() };

@@ -72,7 +72,8 @@ impl Acquire {
     }
 
     fn first_waiter(&mut self, mut request: Request, context: &Context<'_>) -> Waiter {
-        let (client, options) = (&self.client, &request.locks[0]);
+        let client = &self.client;
+        let options = &request.locks[0];
         let (caller, waits_for_itself) =
             Caller::now(context.waker(), client.id(), &options.name, options.mode, self.scope.take());
         if waits_for_itself && request.locks.len() == 1 && !fault!("waits_for_itself") {
@@ -82,8 +83,9 @@ impl Acquire {
                 Arc::new(AcquireOptions { policy: QueuePolicy::Now, ..AcquireOptions::clone(options) });
             request = Request { locks: [options].into(), wait: None, identify_holder: true };
         }
-        let (seq, requested_at, has_reached) =
-            (client.next_seq(), client.clock().now(), self.has_reached.into());
+        let seq = client.next_seq();
+        let requested_at = client.clock().now();
+        let has_reached = self.has_reached.into();
         Waiter {
             seq,
             request,
@@ -118,8 +120,11 @@ impl Acquire {
 
     fn acquired(&self, waiter: &Waiter, lease: Arc<LeaseInner>) -> Lease {
         lease.set_caller(&waiter.caller);
-        let (name, token, now) = (lease.name.clone(), lease.token(), self.client.clock().now());
-        let (waited, remaining) = (now.since(waiter.requested_at), lease.until().since(now));
+        let name = lease.name.clone();
+        let token = lease.token();
+        let now = self.client.clock().now();
+        let waited = now.since(waiter.requested_at);
+        let remaining = lease.until().since(now);
         self.client.emit(&Event::Acquired { name, token, waited, remaining });
         span::record_acquire(&self.span, Ok(token));
         Lease::new(lease, self.client.clone())
@@ -128,8 +133,8 @@ impl Acquire {
     fn not_acquired(&self, waiter: &Waiter, error: &Error) {
         // After a refused set, its locks are tried one at a time.
         if !waiter.is_set() {
-            let (name, waited) =
-                (waiter.options().name.clone(), self.client.clock().now().since(waiter.requested_at));
+            let name = waiter.options().name.clone();
+            let waited = self.client.clock().now().since(waiter.requested_at);
             self.client.emit(&Event::NotAcquired { name, waited, error: error.clone() });
         }
         span::record_acquire(&self.span, Err(error));

@@ -128,7 +128,8 @@ impl Leasehold {
     /// If the future is dropped, the cooldown may have ended.
     pub async fn end_cooldown(&self, name: impl AsRef<str>, by: &Owner) -> Result<bool> {
         let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
-        let (target, by) = (Some(name.clone()), by.clone());
+        let target = Some(name.clone());
+        let by = by.clone();
         self.client
             .request(Op::Release, target, |store| async move { store.end_cooldown(&name, &by).await }.boxed())
             .await

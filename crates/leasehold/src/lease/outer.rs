@@ -88,7 +88,8 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
     let holders = client.request_with_retry(Op::Inspect, Some(name.clone()), request).await?.holders;
     let mut local = holders.into_iter().filter(|entry| entry.owner.host == client.shared.owner.host);
     Ok(local.find_map(|entry| {
-        let (token, (_, program)) = (entry.token?, ancestors().find(|(pid, _)| *pid == entry.owner.pid)?);
+        let token = entry.token?;
+        let (_, program) = ancestors().find(|(pid, _)| *pid == entry.owner.pid)?;
         let is_verified = is_inherited(&entry, token);
         (is_verified || program == COMMAND).then(|| OuterLease {
             name: name.clone(),
@@ -153,7 +154,9 @@ pub(crate) async fn warn_if_held(client: &Client, name: &LockName) {
 
 impl OuterLease {
     pub(crate) fn describe(&self) -> String {
-        let (name, holder, token) = (&self.name, self.entry.owner.id(), self.token);
+        let name = &self.name;
+        let holder = self.entry.owner.id();
+        let token = self.token;
         format!("{name} is held by the leasehold run that started this program ({holder}, token {token})")
     }
 

@@ -144,8 +144,8 @@ impl LeaseSet {
             // All leases have the same TTL, so the first one's expiry stands in for the set's while the
             // engine is blocked.
             let token = self.leases.first().map(|lease| lease.cancelled().child_token()).unwrap_or_default();
-            let (ends, cancel): (Vec<_>, _) =
-                (self.leases.iter().map(Lease::cancelled).collect(), token.clone());
+            let ends: Vec<_> = self.leases.iter().map(Lease::cancelled).collect();
+            let cancel = token.clone();
             let watch = move |_: Rc<Engine>| {
                 let watch = async move {
                     select_all(ends.iter().map(|end| end.cancelled().boxed())).await;

@@ -56,7 +56,8 @@ impl LeaseTicket {
     pub(crate) fn of(name: &LockName, entry: &Entry) -> Option<Self> {
         let token = entry.token?;
         let tenure = Tenure { count: entry.tenure, token, note: entry.note.clone() };
-        let (id, owner) = (entry.id, Arc::new(entry.owner.clone()));
+        let id = entry.id;
+        let owner = Arc::new(entry.owner.clone());
         let mode = (entry.share, entry.reshape);
         let claim = claim(name.clone(), id, owner, mode, entry.ttl, entry.note.clone(), false);
         Some(Self { claim, tenure, transferring: false })
@@ -122,9 +123,11 @@ impl LeaseTicket {
         let share = LockMode::from_parts(share.0, share.1).map_err(|_| invalid())?;
         let note = Note::parse(&note).map_err(|_| invalid())?;
         let token = Token::new(token).ok_or_else(invalid)?;
-        let (name, id) = (LockName::parse(&name)?, ClaimId::from_bytes(id));
+        let name = LockName::parse(&name)?;
+        let id = ClaimId::from_bytes(id);
         let ttl = Duration::from_nanos(ttl_ns);
-        let (delay, at_least) = (Duration::from_nanos(delay_ns), Duration::from_nanos(at_least_ns));
+        let delay = Duration::from_nanos(delay_ns);
+        let at_least = Duration::from_nanos(at_least_ns);
         let claim = claim(name, id, owner, (share, reshape), ttl, note.clone(), anchored);
         let claim = Claim { aftermath: LockDelay { delay, at_least }, ..claim };
         Ok(Self { claim, tenure: Tenure { count: tenure, token, note }, transferring })
@@ -190,9 +193,13 @@ fn claim(
     note: Note,
     anchored: bool,
 ) -> Claim {
-    let (turn, aftermath, tokens) = (QueuePolicy::Now, LockDelay::NONE, 1);
+    let turn = QueuePolicy::Now;
+    let aftermath = LockDelay::NONE;
+    let tokens = 1;
     let succeeds = None;
-    let (seen, proposed, not_after) = (None, None, None);
+    let seen = None;
+    let proposed = None;
+    let not_after = None;
     Claim {
         name,
         id,
@@ -230,7 +237,8 @@ mod tests {
     fn ticket_round_trips_and_debug_hides_its_id() {
         let owner =
             Owner { host: "h".into(), user: "u".into(), pid: 7, program: "p".into(), tag: "t".into() };
-        let (name, id) = (LockName::parse("a \"b\"").unwrap(), ClaimId::random().unwrap());
+        let name = LockName::parse("a \"b\"").unwrap();
+        let id = ClaimId::random().unwrap();
         let note = Note::parse("job #1").unwrap();
         let claim = claim(
             name,

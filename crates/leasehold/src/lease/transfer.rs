@@ -72,7 +72,8 @@ impl Lease {
     /// ```
     pub async fn hand_over(self) -> Result<HandOver> {
         self.check_transfer()?;
-        let (shared, client) = (self.shared().clone(), self.client().clone());
+        let shared = self.shared().clone();
+        let client = self.client().clone();
         let begin = {
             let client = client.clone();
             move |engine: Rc<Engine>| {

@@ -157,7 +157,8 @@ impl Lease {
     /// # Ok(()) });
     /// ```
     pub async fn downgrade(&mut self) -> Result<()> {
-        let (shared, client) = (self.shared(), self.client());
+        let shared = self.shared();
+        let client = self.client();
         shared.check()?;
         let (reply, response) = oneshot::channel();
         let shared = shared.clone();
@@ -166,7 +167,8 @@ impl Lease {
     }
 
     async fn upgrade_lease(&mut self, wait: Wait) -> Result<Token> {
-        let (shared, client) = (self.shared(), self.client());
+        let shared = self.shared();
+        let client = self.client();
         shared.check()?;
         let (reply, response) = oneshot::channel();
         let shared = shared.clone();

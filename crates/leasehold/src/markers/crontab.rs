@@ -24,7 +24,8 @@ pub fn first_skipped_firing(
     from_micros: u64,
 ) -> Option<String> {
     let schedule = Schedule::parse(expand_keyword(schedule))?;
-    let (from, clock) = (timestamp(from_micros), &cron_zone.rules);
+    let from = timestamp(from_micros);
+    let clock = &cron_zone.rules;
     let keep = keep.and_then(|keep| i64::try_from(keep.as_secs()).ok()).unwrap_or(i64::MAX);
     // Starting in the past catches a skip of the very next firing.
     let times = std::iter::successors(schedule.latest(from, clock), |time| schedule.next(*time, clock))

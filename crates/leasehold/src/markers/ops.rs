@@ -135,7 +135,8 @@ pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> R
         list_for(client, name, slot).await?
     };
     let now = client.clock().wall_micros();
-    let (mut was_done, mut changed) = (false, false);
+    let mut was_done = false;
+    let mut changed = false;
     for marker in &markers {
         let counts = slot.is_done_by(marker, now);
         if counts || slot.blocks_old_versions(marker) {

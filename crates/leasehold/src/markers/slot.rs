@@ -182,7 +182,8 @@ impl PeriodSlot {
 
     fn cron_length(&self) -> Option<Duration> {
         let Period::Cron(expression) = self.period() else { return None };
-        let (schedule, zone) = (Schedule::parse(expression)?, &self.zone.rules);
+        let schedule = Schedule::parse(expression)?;
+        let zone = &self.zone.rules;
         let seconds = schedule.next(self.at, zone)?.as_second() - schedule.latest(self.at, zone)?.as_second();
         u64::try_from(seconds).ok().map(Duration::from_secs)
     }
@@ -327,7 +328,9 @@ impl PeriodSlot {
         if let Some(remembered) = remembered {
             text["remembered"] = remembered.into();
         }
-        let (kind, key, age) = (MarkerKind::Once, self.key.clone(), Duration::ZERO);
+        let kind = MarkerKind::Once;
+        let key = self.key.clone();
+        let age = Duration::ZERO;
         let marker = Marker { kind, name, key, by, text: text.to_string(), lasting: duration, age };
         let alias = self.old_key().map(|key| {
             // Version 0.1.2 ignores an alias, but needs this marker if it takes the period for a key.
@@ -366,7 +369,8 @@ impl PeriodSlot {
         if matches!(period, Period::Text(_)) {
             return None;
         }
-        let (then, host) = (started(marker, now_micros), Zone::local());
+        let then = started(marker, now_micros);
+        let host = Zone::local();
         let offset = |time| i64::from(host.rules.to_offset(time).seconds()) * 1000;
         // The moment at which the host's clock would show the same time under the earlier offset.
         let unchanged = shifted(self.at, offset(self.at) - offset(then));

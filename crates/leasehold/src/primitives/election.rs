@@ -250,7 +250,8 @@ async fn call<V>(work: impl AsyncFnOnce(Term) -> V, term: Term) -> V {
 
 /// Resigns after the work has finished. A failure is only logged, so the work's result is kept.
 pub(crate) async fn resign_after_work(term: Term) {
-    let (name, token) = (term.name().clone(), term.token());
+    let name = term.name().clone();
+    let token = term.token();
     if let Err(error) = term.resign().await {
         tracing::warn!(
             target: "leasehold::election",

@@ -227,8 +227,10 @@ impl LockPair {
 
     /// Returns whether `second` must be acquired before `first`.
     fn swapped(&self) -> Result<bool> {
-        let (first, second) = (self.first.full_name()?, self.second.full_name()?);
-        let (one, other) = (self.first.client(), self.second.client());
+        let first = self.first.full_name()?;
+        let second = self.second.full_name()?;
+        let one = self.first.client();
+        let other = self.second.client();
         if first == second && one.shares_store_with(other) {
             let message = format!(
                 "{first} in {} is the same lock twice: the pair would wait for itself",

@@ -98,7 +98,8 @@ impl Sim {
 
     /// Waits until all clients are idle, and returns whether there was any activity.
     pub(super) async fn settle(&self) -> bool {
-        let (mut happened, mut quiet) = (false, 0);
+        let mut happened = false;
+        let mut quiet = 0;
         for _ in 0..MAX_ROUNDS {
             let before = self.0.activity.load(Ordering::SeqCst);
             let hosts = self.hosts().clone();
@@ -112,7 +113,8 @@ impl Sim {
             if self.0.activity.load(Ordering::SeqCst) == before {
                 quiet += 1;
             } else {
-                (happened, quiet) = (true, 0);
+                happened = true;
+                quiet = 0;
             }
             if quiet == 2 {
                 break;

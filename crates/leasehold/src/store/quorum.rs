@@ -365,10 +365,13 @@ impl Store for Quorum {
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
         let mut responses = self.request(Op::Release, Some(name), self.0.node_timeout, |node| {
-            let (name, by) = (name.clone(), by.clone());
+            let name = name.clone();
+            let by = by.clone();
             node_request(node, async move |store| store.end_cooldown(&name, &by).await)
         });
-        let (mut answered, mut ended, mut report) = (0, false, Report::default());
+        let mut answered = 0;
+        let mut ended = false;
+        let mut report = Report::default();
         while let Some((_, ended_there)) = responses.next_ok(&mut report).await {
             answered += 1;
             ended |= ended_there;

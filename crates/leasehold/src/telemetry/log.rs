@@ -100,7 +100,8 @@ pub(crate) fn trace(event: &Event) {
             "the scope already holds this lock, so these options are ignored; set them on its first acquire"
         ),
         Event::Asked { op, name, took, error } => {
-            let (name, error) = (name.as_ref().map(LockName::as_str), error.as_ref().map(Error::to_string));
+            let name = name.as_ref().map(LockName::as_str);
+            let error = error.as_ref().map(Error::to_string);
             tracing::trace!(target: TARGET, %op, name, took_us = micros(took), error, "store request");
         }
     }

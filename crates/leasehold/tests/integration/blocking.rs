@@ -85,11 +85,13 @@ fn work_finishes_after_a_loss_and_run_reports_it() {
 fn lost_within_times_out() {
     let sim = Sim::new();
     let lease = Leasehold::from(sim.client()).lock("x").acquire().unwrap();
-    let (lease, hour) = (&lease, Duration::from_secs(3600));
+    let lease = &lease;
+    let hour = Duration::from_secs(3600);
     std::thread::scope(|scope| {
         // The wait uses the client's clock, which only the test advances.
         let waits = scope.spawn(move || lease.lost_within(hour));
-        let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(10)));
+        let clock = Clock::system();
+        let soon = Clock::system().now().after(Duration::from_secs(10));
         while !waits.is_finished() {
             assert!(clock.now() < soon, "the wait did not time out");
             advance(&sim, hour);
@@ -132,10 +134,11 @@ fn works_inside_runtimes_and_nested() {
 #[test]
 fn ticket_resumes_on_another_client() {
     let store = Arc::new(MemoryStore::new());
-    let (first, second) =
-        (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
+    let first = Leasehold::builder().store(store.clone());
+    let second = Leasehold::builder().store(store.clone());
     let lease = first.lock("x").acquire().unwrap();
-    let (token, ticket) = (lease.token(), lease.ticket().unwrap());
+    let token = lease.token();
+    let ticket = lease.ticket().unwrap();
     lease.keep();
     let lease = second.resume(ticket).unwrap();
     assert_eq!(lease.token(), token);

@@ -88,7 +88,8 @@ fn types_that_wait(async_api: &BTreeMap<String, Methods>) -> BTreeSet<&str> {
 
 fn missing(async_api: &BTreeMap<String, Methods>, blocking_api: &BTreeMap<String, Methods>) -> Vec<String> {
     let exempt = |name: &str| EXEMPT.iter().any(|(exempt, _)| *exempt == name);
-    let (mut missing, wait) = (Vec::new(), types_that_wait(async_api));
+    let mut missing = Vec::new();
+    let wait = types_that_wait(async_api);
     for (of, methods) in async_api {
         let counterpart = blocking_api.get(of);
         if exempt(&format!("{of}::*")) || (counterpart.is_none() && !wait.contains(of.as_str())) {
@@ -105,7 +106,8 @@ fn missing(async_api: &BTreeMap<String, Methods>, blocking_api: &BTreeMap<String
 #[test]
 fn every_async_method_has_a_blocking_counterpart() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let (mut async_api, mut blocking_api) = (BTreeMap::new(), BTreeMap::new());
+    let mut async_api = BTreeMap::new();
+    let mut blocking_api = BTreeMap::new();
     for path in sources(&src).into_iter().filter(|path| !crate::is_for_front_ends(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
         read(&text, if path.starts_with(src.join("blocking")) { &mut blocking_api } else { &mut async_api });
@@ -127,7 +129,8 @@ fn every_async_method_has_a_blocking_counterpart() {
 
 #[test]
 fn missing_counterpart_is_found() {
-    let (mut async_api, mut blocking_api) = (BTreeMap::new(), BTreeMap::new());
+    let mut async_api = BTreeMap::new();
+    let mut blocking_api = BTreeMap::new();
     let text = "impl Lock {\n    pub async fn acquire(&self) {}\n    pub fn fair(self) {}\n    fn own() {}\n}\n\
                 impl fmt::Debug for Lock {\n    pub fn odd() {}\n}\nimpl<T> Plain<T> {\n    pub fn look() {}\n}\n\
                 impl<T> Gate<T> {\n    pub fn later(&self) -> impl Future<Output = ()> {}\n}\n\

@@ -55,8 +55,11 @@ impl World {
     }
 
     async fn pause(&self, pattern: &str) {
-        let (by, text) = (String::new(), r#"{"by":"ann@ops","note":"migration"}"#.to_owned());
-        let (kind, name, key) = (MarkerKind::Pause, name(Marker::PAUSES), pattern.to_owned());
+        let by = String::new();
+        let text = r#"{"by":"ann@ops","note":"migration"}"#.to_owned();
+        let kind = MarkerKind::Pause;
+        let name = name(Marker::PAUSES);
+        let key = pattern.to_owned();
         self.store
             .mark(&Marker { kind, name, key, by, text, lasting: 10 * DAY, age: Duration::ZERO })
             .await
@@ -78,7 +81,8 @@ impl World {
 
     /// Writes a run as fd507719 does, without a change to the list of jobs.
     async fn old_run(&self, of: &str, outcome: &str, overdue: Option<Duration>) {
-        let (outcome, overdue_ms) = (Some(outcome.to_owned()), overdue.map(leasehold::history::millis));
+        let outcome = Some(outcome.to_owned());
+        let overdue_ms = overdue.map(leasehold::history::millis);
         let text = RecordText { outcome, overdue_ms, ms: Some(5), ..RecordText::default() };
         self.store.record(&text.record(RecordKind::Run, name(of), "old/1/a".to_owned())).await.unwrap();
     }

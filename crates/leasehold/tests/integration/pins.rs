@@ -130,7 +130,8 @@ fn work(ledger: &dyn Ledger) -> futures_util::future::BoxFuture<'_, Result<()>> 
 /// Creates every future, checks that it is `Send`, and drops it unpolled.
 #[test]
 fn futures_are_send() {
-    let (second, client) = (Duration::from_secs(1), Leasehold::memory());
+    let second = Duration::from_secs(1);
+    let client = Leasehold::memory();
     let token = Token::new(1).unwrap();
     drop(send(Leasehold::connect("memory:")));
     drop(send(Leasehold::from_env()));
@@ -195,7 +196,8 @@ fn futures_are_send() {
 
 #[test]
 fn multi_lock_futures_are_send() {
-    let (second, client) = (Duration::from_secs(1), Leasehold::memory());
+    let second = Duration::from_secs(1);
+    let client = Leasehold::memory();
     let all = client.lock_all(["x", "y"]);
     drop(send(all.acquire()));
     drop(send(all.acquire_within(second)));
@@ -225,7 +227,8 @@ fn multi_lock_futures_are_send() {
 
 #[test]
 fn fail_open_and_fallback_futures_are_send() {
-    let (second, client) = (Duration::from_secs(1), Leasehold::memory());
+    let second = Duration::from_secs(1);
+    let client = Leasehold::memory();
     let open = client.lock("x").fail_open();
     drop(send(open.acquire()));
     drop(send(open.acquire_within(second)));
@@ -246,7 +249,8 @@ fn fail_open_and_fallback_futures_are_send() {
 
 #[test]
 fn election_and_once_futures_are_send() {
-    let (second, client) = (Duration::from_secs(1), Leasehold::memory());
+    let second = Duration::from_secs(1);
+    let client = Leasehold::memory();
     let election = client.election("x");
     drop(send(election.campaign()));
     drop(send(election.lead(|term| async move { ControlFlow::Break(term.ends().await) })));
@@ -323,7 +327,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn every_public_item_has_a_pin() {
-    let (here, src) = (include_str!("pins.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let here = include_str!("pins.rs");
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut missing = BTreeSet::new();
     let is_public = |path: &PathBuf| !crate::is_for_front_ends(path);
     for path in sources(&src).into_iter().filter(is_public) {

@@ -82,7 +82,8 @@ fn node_count_must_be_odd_and_at_least_three() {
 
 #[tokio::test]
 async fn survives_two_dead_nodes_of_five() {
-    let (nodes, first) = (Nodes::new(), Token::new(1).unwrap());
+    let nodes = Nodes::new();
+    let first = Token::new(1).unwrap();
     let host = nodes.host();
     let mut last = first;
     for dead in [0..0, 0..1, 0..2] {
@@ -138,7 +139,8 @@ async fn minority_grants_are_released() {
 #[tokio::test]
 async fn majority_holder_excludes_others() {
     let nodes = Nodes::new();
-    let (one, two) = (nodes.host(), nodes.host());
+    let one = nodes.host();
+    let two = nodes.host();
     let lease = one.client.lock("x").ttl(TTL).acquire().await.unwrap();
     let Err(Error::Busy(busy)) = two.client.lock("x").attempt().await else { panic!("the lock is held") };
     assert_eq!(busy.holder.unwrap().token, lease.token());
@@ -180,7 +182,8 @@ async fn lost_replies_of_a_majority_leave_nothing_behind() {
 #[tokio::test]
 async fn holder_restores_the_lease_on_a_node_that_lost_it() {
     let nodes = Nodes::new();
-    let (host, other) = (nodes.host(), nodes.host());
+    let host = nodes.host();
+    let other = nodes.host();
     let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
     until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
     for node in 0..4 {
@@ -220,7 +223,8 @@ async fn contending_clients_get_rising_tokens() {
     let held = Arc::new(std::sync::Mutex::new(None::<Token>));
     let mut tasks = Vec::new();
     for number in 0..8 {
-        let (host, held) = (nodes.host(), held.clone());
+        let host = nodes.host();
+        let held = held.clone();
         tasks.push(tokio::spawn(async move {
             // One client reaches only three nodes.
             if number == 7 {
@@ -304,7 +308,8 @@ async fn unsupported_features_fail_immediately() {
         assert!(error.help().is_some(), "{what} must have help text: {error}");
         messages.push(error.to_string());
     };
-    let (rwlock, permits) = (client.rwlock("x"), client.semaphore("x", 3).permits(1));
+    let rwlock = client.rwlock("x");
+    let permits = client.semaphore("x", 3).permits(1);
     refused("a reader", rwlock.read().acquire().await.unwrap_err());
     refused("a reader's try", rwlock.read().try_acquire().await.unwrap_err());
     refused("an upgradeable reader", rwlock.upgradeable().acquire_within(TTL).await.unwrap_err());
@@ -369,7 +374,8 @@ async fn claims_that_stay_without_a_majority_are_an_error_and_not_busy() {
 #[tokio::test]
 async fn a_holder_whose_majority_includes_dead_nodes_is_busy() {
     let nodes = Nodes::new();
-    let (holder, other) = (nodes.host(), nodes.host());
+    let holder = nodes.host();
+    let other = nodes.host();
     holder.cut(3..5);
     let _lease = holder.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
     for wire in &other.wires[..2] {

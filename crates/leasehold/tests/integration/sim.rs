@@ -29,7 +29,8 @@ impl Log {
 
 #[tokio::test]
 async fn advance_fires_due_timers_in_order() {
-    let (sim, log) = (Sim::new(), Arc::new(Log::default()));
+    let sim = Sim::new();
+    let log = Arc::new(Log::default());
     let client = sim.host_with("a", |builder| builder.observer(log.clone()));
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     // A distant timer on one host must not cause a near timer on another to be skipped.
@@ -48,7 +49,8 @@ async fn advance_fires_due_timers_in_order() {
 #[tokio::test]
 async fn partitioned_host_loses_its_lease_before_the_next_grant() {
     let sim = Sim::new();
-    let (a, b) = (sim.client(), sim.host("b"));
+    let a = sim.client();
+    let b = sim.host("b");
     let lease = a.lock("x").ttl(TTL).acquire().await.unwrap();
     let waits = tokio::spawn({
         let lock = b.lock("x");
@@ -96,7 +98,8 @@ async fn pause_renewals_affects_only_renewals() {
 async fn expire_affects_one_lease() {
     let sim = Sim::new();
     let lock = sim.client().lock("x").ttl(TTL);
-    let (lease, other) = (lock.acquire().await.unwrap(), sim.client().lock("y").acquire().await.unwrap());
+    let lease = lock.acquire().await.unwrap();
+    let other = sim.client().lock("y").acquire().await.unwrap();
     sim.expire(&lease).await;
     assert_eq!(lease.lost().await.reason, LostReason::Expired);
     other.check().unwrap();

@@ -16,7 +16,8 @@ fn entry(token: u64, renewed: u64) -> Entry {
         let _lease = client.lock("demo").acquire().await.unwrap();
         client.inspect("demo").await.unwrap().holders.remove(0)
     });
-    let (age, renewed) = (Duration::from_secs(renewed), Duration::from_secs(renewed));
+    let age = Duration::from_secs(renewed);
+    let renewed = Duration::from_secs(renewed);
     let ttl = Duration::from_secs(30);
     Entry { token: Token::new(token), age, renewed, ttl, left: ttl - renewed, ..found }
 }
@@ -28,7 +29,8 @@ fn observe(events: &mut EventTracker, holders: &[Entry], now: u64) {
 fn record(token: u64, outcome: &str, ms: u64) -> Record {
     let text = json!({"host": "a", "outcome": outcome, "token": token, "ms": ms, "exit_code": 3});
     let name = LockName::parse("demo").unwrap();
-    let (by, age) = ("a/7/x".to_owned(), Duration::ZERO);
+    let by = "a/7/x".to_owned();
+    let age = Duration::ZERO;
     Record { kind: RecordKind::Run, name, by, text: text.to_string(), age }
 }
 
@@ -67,8 +69,9 @@ fn end_without_a_record_says_only_what_is_known() {
         (29_900, 150, EventKind::Lost),
         (30_000, 1000, EventKind::Lost),
     ] {
-        let (mut events, fresh, renewed) =
-            (EventTracker::default(), entry(1, 0), Duration::from_millis(renewed));
+        let mut events = EventTracker::default();
+        let fresh = entry(1, 0);
+        let renewed = Duration::from_millis(renewed);
         observe(&mut events, &[Entry { renewed, left: fresh.ttl - renewed, ..fresh }], START);
         drop(events.take_ready(START));
         observe(&mut events, &[], START + gap * 1000);

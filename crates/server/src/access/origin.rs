@@ -19,7 +19,8 @@ impl Hosts {
     /// Checks the headers of a request that arrived at the address `local`. Any origin may load a public file.
     pub(crate) fn check(&self, headers: &HeaderMap, local: Option<IpAddr>, is_public: bool) -> Result<()> {
         let text = |value| HeaderValue::to_str(value).unwrap_or("?");
-        let (host, origin) = (headers.get(header::HOST).map(text), headers.get(header::ORIGIN).map(text));
+        let host = headers.get(header::HOST).map(text);
+        let origin = headers.get(header::ORIGIN).map(text);
         let is_own = |name: &str| {
             let is_own_address = |address: IpAddr| address.is_loopback() || Some(address) == local;
             name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(is_own_address)

@@ -49,7 +49,8 @@ impl Leases {
 
     /// Sets `busy` if another holder or a cooldown refuses the request.
     async fn outlast_pauses(&self, request: &Request, busy: &mut Option<Box<Busy>>) -> Result<Acquired> {
-        let (clock, deadline) = (self.client.clock(), request.received.after(request.wait));
+        let clock = self.client.clock();
+        let deadline = request.received.after(request.wait);
         let _waiting = (!request.wait.is_zero()).then(|| self.stats.waiting());
         let id = match request.id {
             Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),

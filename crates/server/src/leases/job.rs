@@ -37,13 +37,15 @@ impl Leases {
                 Err(Problem::refused(Refusal::GaveUp, false, detail))
             }
             Some(JobRefusal::Done(marker)) => {
-                let (name, job) = (&request.name, request.job.as_deref());
+                let name = &request.name;
+                let job = request.job.as_deref();
                 let now = self.client.clock().wall_micros();
                 if let Some((warning, remedy)) = job.and_then(|job| job.skip_warning(&marker, now)) {
                     self.log.warn(&format!("{name} was skipped: {warning}; {remedy}"));
                 }
                 let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
-                let (by, ago) = (host_of(&marker.by), humanize(marker.age));
+                let by = host_of(&marker.by);
+                let ago = humanize(marker.age);
                 let done = |detail: String| Problem::refused(Refusal::Done, false, detail);
                 Err(match &request.idempotent {
                     Some(call) => {
@@ -98,7 +100,8 @@ impl Leases {
         succeeded: Option<bool>,
         error: Option<String>,
     ) -> Result<()> {
-        let (client, file) = (&self.client, self.config.lock(name.as_str()));
+        let client = &self.client;
+        let file = self.config.lock(name.as_str());
         let plain = SavedAttempt::default();
         let saved = handle.job.as_deref().unwrap_or(&plain);
         let job = saved.restore(name, Vec::new(), &file)?;

@@ -141,7 +141,8 @@ impl Leases {
             fingerprint: _,
             remember: _,
         } = options;
-        let (client, rules) = (&self.client, if job == Some(true) { Rules::All } else { Rules::Http });
+        let client = &self.client;
+        let rules = if job == Some(true) { Rules::All } else { Rules::Http };
         let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
         let options = JobOptions {
             once: parse_once(once, once_key)?,
@@ -166,15 +167,17 @@ impl Leases {
         let (job, file) = self.job(&name, options, rules)?;
         let settings = job.as_deref().map(Attempt::settings);
         let wait = settings.map_or(wait, |job| job.standby().map(Wait::For).or(job.wait));
-        let (mut shared, mut slots) = (shared, slots);
+        let mut shared = shared;
+        let mut slots = slots;
         if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
             let mode = lock_mode(file).map_err(Error::from)?.value;
-            (shared, slots) =
-                (Some(mode == LockMode::SHARED), file.slots.as_ref().map(|slots| slots.value.get()));
+            shared = Some(mode == LockMode::SHARED);
+            slots = file.slots.as_ref().map(|slots| slots.value.get());
         }
-        let (file, shared) = (file.unwrap_or_default(), shared.unwrap_or_default());
-        let (note, fair) =
-            (note.or(file.note.map(|note| note.value)), fair.or(file.fair.map(|fair| fair.value)));
+        let file = file.unwrap_or_default();
+        let shared = shared.unwrap_or_default();
+        let note = note.or(file.note.map(|note| note.value));
+        let fair = fair.or(file.fair.map(|fair| fair.value));
         let mut ttl = optional("ttl", ttl)?.or(file.ttl.map(|ttl| ttl.value)).unwrap_or(DEFAULT_TTL);
         if let Some(limit) = settings.and_then(|job| job.at_most) {
             // Only its expiry frees the lock of a client that hangs.
@@ -215,7 +218,9 @@ impl Leases {
         if let Some(holder) = holder {
             owner.host = parse_label("holder", &holder)?;
         }
-        let (owner, received, mode) = (Arc::new(owner), client.clock().now(), (shared, slots.unwrap_or(0)));
+        let owner = Arc::new(owner);
+        let received = client.clock().now();
+        let mode = (shared, slots.unwrap_or(0));
         Ok(Request { name, lock, owner, ttl, wait, received, job, idempotent: None, id: None, mode })
     }
 

@@ -90,7 +90,8 @@ impl Health {
     pub(crate) async fn probe(&self) -> Result<()> {
         let clock = self.client.clock();
         let ask = || async {
-            let (at, wall) = (clock.now(), clock.wall_micros());
+            let at = clock.now();
+            let wall = clock.wall_micros();
             let snapshot = self.client.inspect(PROBE_NAME).await;
             let took = clock.now().since(at);
             self.stats.probed(took, snapshot.as_ref().err().cloned());
@@ -143,7 +144,8 @@ impl Health {
 
     /// Returns the results of a checkup from the last minute.
     pub(crate) async fn checkup(&self) -> Checkup {
-        let (client, clock) = (&self.client, self.client.clock());
+        let client = &self.client;
+        let clock = self.client.clock();
         let check = || async {
             let checks = leasehold::bindings::read_only_checkup(client, DEFAULT_TTL).await;
             let mut checks = checks.unwrap_or_else(|error| vec![Check::failed_by("reachable", &error)]);

@@ -114,11 +114,15 @@ impl Monitor {
 
     /// `searched` is the newest history record that has been searched for the jobs of older versions.
     async fn read_jobs(&self, searched: &mut RecordId, detector: &mut LossDetector) -> Result<JobList> {
-        let (client, config, clock) = (&self.client, &*self.config, self.client.clock());
+        let client = &self.client;
+        let config = &*self.config;
+        let clock = self.client.clock();
         let earlier = self.jobs.known();
         // This also waits out a reconnect, which should not count as the cost of a read.
         let index = Index::read(client, config, Some(&self.jobs.store)).await?.remember(&earlier);
-        let (before_search, at, is_first) = (clock.now(), clock.wall_micros(), *searched == RecordId(0));
+        let before_search = clock.now();
+        let at = clock.wall_micros();
+        let is_first = *searched == RecordId(0);
         let mut names = self.search_history(searched).await?;
         // Nor should the long first search.
         let began = if is_first { clock.now() } else { before_search };

@@ -124,7 +124,8 @@ impl Monitor {
 
     pub(super) fn sampled_lock(&self, lock: &ListedLock, retired: &BTreeSet<String>, at: u64) -> SampledLock {
         let ListedLock { snapshot, ledger_state, .. } = lock;
-        let (name, history) = (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
+        let name = view::short_name(&self.client, snapshot.name.as_str());
+        let history = &ledger_state.history;
         let (is_job, limit, overdue_at) = match jobs::find(&self.jobs.known(), name) {
             Some(job) => (true, job.overdue_limit, job.overdue_at.filter(|_| !job.is_paused())),
             None if retired.contains(name) => (false, None, None),
@@ -175,8 +176,8 @@ impl Monitor {
         let listed = self.jobs.known();
         for lock in locks {
             let ListedLock { snapshot, ledger_state, .. } = lock;
-            let (name, history) =
-                (view::short_name(&self.client, snapshot.name.as_str()), &ledger_state.history);
+            let name = view::short_name(&self.client, snapshot.name.as_str());
+            let history = &ledger_state.history;
             let sampled = self.sampled_lock(lock, retired, at);
             if sampled.is_job && jobs::find(&listed, name).is_none() {
                 let last_success = history.ok.as_ref().map(|run| at.saturating_sub(micros(run.ago)));

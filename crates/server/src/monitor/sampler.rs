@@ -61,7 +61,8 @@ impl Monitor {
     }
 
     async fn sample(&self, sampler: &mut Sampler) -> Result<(Sample, Vec<Event>)> {
-        let (client, clock) = (&self.client, self.client.clock());
+        let client = &self.client;
+        let clock = self.client.clock();
         let everything = [Pattern::parse("*")?];
         let watcher = Watcher::new(client, &everything);
         // This also waits out a reconnect, which should not count as the cost of a read.
@@ -91,7 +92,8 @@ impl Monitor {
             .filter_map(|name| ledger::full_name(client, &LockName::parse(name).ok()?).ok());
         sampler.names.extend(held);
 
-        let (began, at) = (clock.now(), clock.wall_micros());
+        let began = clock.now();
+        let at = clock.wall_micros();
         let Listing { mut locks, .. } =
             Listing::of(client, &self.config, sampler.names.clone(), pauses.clone()).await?;
         let short_name = |lock: &ListedLock| view::short_name(client, lock.snapshot.name.as_str()).to_owned();

@@ -74,7 +74,8 @@ impl Monitor {
     /// Fills the pause between two samples.
     pub(super) async fn update_for(&self, pause: Duration, sampler: &mut Sampler) {
         let clock = self.client.clock();
-        let (end, mut next_read) = (clock.now().after(pause), clock.now());
+        let end = clock.now().after(pause);
+        let mut next_read = clock.now();
         loop {
             let due = next_read_due(sampler)
                 .map(|at| Duration::from_micros(at.saturating_sub(clock.wall_micros())));
@@ -103,7 +104,8 @@ impl Monitor {
     }
 
     async fn update(&self, sampler: &mut Sampler) -> Result<()> {
-        let (client, at) = (&self.client, self.client.clock().wall_micros());
+        let client = &self.client;
+        let at = self.client.clock().wall_micros();
         let checks = sampler.watch.events.checks().filter(|(_, due)| *due <= at).take(MAX_LOCKS);
         let mut names: BTreeSet<_> = checks.map(|(name, _)| name.to_owned()).collect();
         names.extend(sampler.changed.drain(..));
@@ -114,7 +116,8 @@ impl Monitor {
         let Listing { locks, .. } =
             Listing::of(client, &self.config, names.collect(), pauses.clone()).await?;
         sampler.names.extend(locks.iter().map(|lock| lock.snapshot.name.clone()));
-        let (mut snapshots, mut updated) = (BTreeMap::new(), Vec::new());
+        let mut snapshots = BTreeMap::new();
+        let mut updated = Vec::new();
         for lock in locks {
             let name = view::short_name(client, lock.snapshot.name.as_str()).to_owned();
             updated.push(Arc::new(UpdatedLock {

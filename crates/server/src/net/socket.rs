@@ -77,8 +77,8 @@ impl Socket {
         sockopt::set_tcp_keepidle(&stream, KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(&stream, KEEPALIVE / 3)?;
         sockopt::set_tcp_keepcnt(&stream, 3)?;
-        let (address, local) =
-            (stream.peer_addr()?.ip().to_canonical(), stream.local_addr()?.ip().to_canonical());
+        let address = stream.peer_addr()?.ip().to_canonical();
+        let local = stream.local_addr()?.ip().to_canonical();
         let peer = Peer { address: Some(address), local: Some(local), is_extra, ..Peer::default() };
         Ok(Self { stream: Either::Left(stream), peer: peer.into() })
     }

@@ -74,7 +74,8 @@ impl Reports {
             stored.keys.push(marker.key);
             if version > stored.version {
                 let at = before(marker.age + Duration::from_millis(sample_age_ms));
-                (stored.version, stored.reported) = (version, Reported { failed, overdue, at, failure_ms });
+                stored.version = version;
+                stored.reported = Reported { failed, overdue, at, failure_ms };
             }
         }
         Ok(Self { client: client.clone(), since, salt: first.text, jobs })
@@ -92,13 +93,16 @@ impl Reports {
     }
 
     pub(super) async fn write(&mut self, job: &LockName, reported: Reported) -> Result<()> {
-        let (client, stored) = (&self.client, self.jobs.entry(job.clone()).or_default());
-        let (Reported { failed, overdue, at, failure_ms }, version) = (reported, stored.version + 1);
+        let client = &self.client;
+        let stored = self.jobs.entry(job.clone()).or_default();
+        let Reported { failed, overdue, at, failure_ms } = reported;
+        let version = stored.version + 1;
         let sample_age_ms = client.clock().wall_micros().saturating_sub(at) / 1000;
         let text = Text { job: job.to_string(), version, failed, overdue, failure_ms, sample_age_ms };
-        let (hash, text) = (hash(job.as_str()), serde_json::json!(text).to_string());
-        let (name, key) =
-            (marker_name(client, &format!("{:x}", hash % PARTS))?, format!("{hash:x}-{version}"));
+        let hash = hash(job.as_str());
+        let text = serde_json::json!(text).to_string();
+        let name = marker_name(client, &format!("{:x}", hash % PARTS))?;
+        let key = format!("{hash:x}-{version}");
         client.with_ledger(WriteMarker(marker(client, name.clone(), key.clone(), text))).await?;
         for key in std::mem::replace(stored, Stored { version, reported, keys: vec![key] }).keys {
             // A marker that stays is harmless, and the next sender removes it.

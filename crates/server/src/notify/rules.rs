@@ -37,7 +37,8 @@ impl Reported {
     fn lacks_failure_of(&self, job: &JobStatus) -> bool {
         let last = job.last_failure.as_ref().filter(|run| run.retry_within.is_none());
         last.filter(|run| run.ago < MAX_FAILURE_AGE).is_some_and(|run| {
-            let (ended, tolerance) = (job.at.saturating_sub(micros(run.ago)), micros(TIME_TOLERANCE));
+            let ended = job.at.saturating_sub(micros(run.ago));
+            let tolerance = micros(TIME_TOLERANCE);
             ended > self.at + tolerance || (ended + tolerance > self.at && self.failure_ms != Some(run.ms))
         })
     }

@@ -146,7 +146,8 @@ impl Call {
 }
 
 pub(super) async fn break_lease(call: Call) -> Result<Response> {
-    let (name, client) = (call.name(Right::Admin)?, &call.app.client);
+    let name = call.name(Right::Admin)?;
+    let client = &call.app.client;
     let result = async {
         call.check_allowed(Action::Break)?;
         let BreakOptions { token, note, by } = call.json(r#"{"token":51,"note":"the host is gone"}"#)?;
@@ -171,9 +172,11 @@ pub(super) async fn break_lease(call: Call) -> Result<Response> {
 }
 
 pub(super) async fn pause(call: Call) -> Result<Json<Paused>> {
-    let (pattern, client) = (call.pause_pattern()?, &call.app.client);
+    let pattern = call.pause_pattern()?;
+    let client = &call.app.client;
     let PauseOptions { r#for, note, by } = call.json(r#"{"for":"2h","note":"migration"}"#)?;
-    let (length, actor) = (duration("for", &r#for)?, call.actor(by, note)?);
+    let length = duration("for", &r#for)?;
+    let actor = call.actor(by, note)?;
     if length.is_zero() {
         return Err(Problem::invalid("for: a pause must be longer than 0"));
     }
@@ -186,9 +189,11 @@ pub(super) async fn pause(call: Call) -> Result<Json<Paused>> {
 }
 
 pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
-    let (pattern, client) = (call.pause_pattern()?, &call.app.client);
+    let pattern = call.pause_pattern()?;
+    let client = &call.app.client;
     let ResumeOptions { note, by } = call.json(r#"{"note":"done"}"#)?;
-    let (actor, key) = (call.actor(by, note)?, pattern.as_str().to_owned());
+    let actor = call.actor(by, note)?;
+    let key = pattern.as_str().to_owned();
     let was_paused = pauses::resume(client, &pattern).await?;
     if was_paused {
         call.log(&actor, &format!("resumed {key}"));

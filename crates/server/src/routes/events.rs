@@ -61,7 +61,8 @@ pub(super) async fn events(call: Call) -> Result<Response> {
     if let Some(problem) = app.monitor.latest().await.failure {
         return Err(problem);
     }
-    let (mut updates, (sender, response)) = (app.monitor.subscribe(), stream());
+    let mut updates = app.monitor.subscribe();
+    let (sender, response) = stream();
     tokio::spawn(async move {
         let matches = |event: &events::Event| {
             if is_pause(event) {

@@ -75,7 +75,8 @@ impl Holder {
     }
 
     async fn keep(&self, acquired: &mut Option<Acquired>) -> Result<std::convert::Infallible> {
-        let (leases, request) = (&self.app.leases, &self.request);
+        let leases = &self.app.leases;
+        let request = &self.request;
         let acquired = match acquired {
             Some(acquired) => acquired,
             None => acquired.insert(leases.acquire(request).await?),

@@ -49,7 +49,8 @@ pub(super) async fn list(call: Call) -> Result<Json<Locks>> {
 }
 
 pub(super) async fn status(call: Call) -> Result<Response> {
-    let (name, App { client, config, .. }) = (call.name(Right::Read)?, &*call.app);
+    let name = call.name(Right::Read)?;
+    let App { client, config, .. } = &*call.app;
     let result = async {
         call.query([])?;
         let snapshot = client.inspect(&name).await?;

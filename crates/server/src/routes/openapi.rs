@@ -19,8 +19,8 @@ use crate::problem::ProblemDetails;
 pub(super) async fn document() -> Json<Value> {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
-    let (requests, responses) =
-        (settings.clone().into_generator(), settings.for_serialize().into_generator());
+    let requests = settings.clone().into_generator();
+    let responses = settings.for_serialize().into_generator();
     let mut api = Api { requests, responses, paths: json!({}) };
     api.leases();
     api.reads();
@@ -100,8 +100,8 @@ impl Api {
     }
 
     fn reads(&mut self) {
-        let (pattern, text) =
-            (("query", "match", "A name, or a pattern with `*`."), json!({"type": "string", "minLength": 1}));
+        let pattern = ("query", "match", "A name, or a pattern with `*`.");
+        let text = json!({"type": "string", "minLength": 1});
         self.add("get", "/v1/locks", "list", "Lists the locks in use.")
             .parameter(pattern, text.clone())
             .parameter(

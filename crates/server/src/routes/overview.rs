@@ -114,7 +114,8 @@ struct CheckResult {
 }
 
 pub(super) async fn overview(call: Call) -> Response {
-    let (app, client) = (&*call.app, &call.app.client);
+    let app = &*call.app;
+    let client = &call.app.client;
     let (Latest { sample, failure, updates }, LatestJobs { list, failure: jobs_failure }) =
         tokio::join!(app.monitor.latest(), app.monitor.latest_jobs(FIRST_SAMPLE_WAIT));
     let pauses = updates.as_ref().map(|it| &it.pauses).or(sample.as_ref().map(|it| &it.pauses));
@@ -195,8 +196,10 @@ impl Histories {
     }
 
     async fn get(&self, app: &App, name: &LockName) -> Result<Arc<Runs>> {
-        let (clock, mut next_refresh) = (app.client.clock(), self.next_refresh.lock().await);
-        let (began, cached) = (clock.now(), self.cached().get(name).cloned());
+        let clock = app.client.clock();
+        let mut next_refresh = self.next_refresh.lock().await;
+        let began = clock.now();
+        let cached = self.cached().get(name).cloned();
         if let Some((read_at, runs)) = cached
             && (began.since(read_at) < MIN_HISTORY_AGE || began < *next_refresh)
         {

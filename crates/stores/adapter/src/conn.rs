@@ -142,7 +142,8 @@ impl<B: Backend> Link<B> {
             let connection = connecting.clone().await.inspect_err(|_| _ = self.discard(&connecting))?;
             // The request outlives a caller that gives up. Dropping it would close a healthy connection, and
             // would leave a silent one undetected.
-            let (link, response) = (self.clone(), request(connection));
+            let link = self.clone();
+            let response = request(connection);
             let task = tokio::spawn(async move {
                 let _permit = permit;
                 link.timed(&connecting, response).await
@@ -200,7 +201,8 @@ impl<B: Backend> Link<B> {
             };
             let connecting = connected.boxed().shared();
             // A failure is forgotten even if its callers have gone, so that a later request does not get it.
-            let (link, watched) = (Arc::downgrade(self), connecting.clone());
+            let link = Arc::downgrade(self);
+            let watched = connecting.clone();
             tokio::spawn(async move {
                 if let (Err(_), Some(link)) = (watched.clone().await, link.upgrade()) {
                     link.discard(&watched);

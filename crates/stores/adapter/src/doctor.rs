@@ -74,8 +74,8 @@ async fn check_conditions<B: Backend>(client: &Client<B>) -> Result<Check> {
 
 /// Makes the two writes that any lock needs.
 pub(crate) async fn create_and_delete<B: Backend>(client: &Client<B>, name: &LockName) -> Result<()> {
-    let (key, write) =
-        (Key::of(Kind::Lock, name), Write::of(schema::encode(&Lock::default(), BootTime::default())));
+    let key = Key::of(Kind::Lock, name);
+    let write = Write::of(schema::encode(&Lock::default(), BootTime::default()));
     let Some(created) = client.write(&key, Lane::Ordinary, None, write).await?.and_then(|it| it.document)
     else {
         return Err(Failure::new(StoreErrorKind::Unavailable, "the lock is in use")

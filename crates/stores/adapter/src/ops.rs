@@ -67,11 +67,13 @@ async fn change<B: Backend, T>(
     op: Op,
     mut apply: impl FnMut(&mut View) -> (T, Effect),
 ) -> Result<(T, Receipt)> {
-    let (key, is_observed) = (Key::of(Kind::Lock, name), client.link.profile.timing.is_observed());
+    let key = Key::of(Kind::Lock, name);
+    let is_observed = client.link.profile.timing.is_observed();
     let lane = if op == Op::Claim { Lane::Ordinary } else { Lane::Urgent };
     let updated = client.update(&key, lane, |loaded| {
         let mut view = View::load(client, &key.name, loaded)?;
-        let (version, renewal) = (view.queue.version, view.renewal());
+        let version = view.queue.version;
+        let renewal = view.renewal();
         view.queue.sweep(view.at.boot, |_| false);
         // An estimate of the time must end nothing.
         if loaded.source == Source::Guess && view.queue.version != version {
@@ -128,7 +130,9 @@ async fn change_each<B: Backend, R: Sync, T: Send>(
 ) {
     let mut locks = BTreeMap::<&LockName, Vec<usize>>::new();
     requests.iter().enumerate().for_each(|(index, (name, _))| locks.entry(name).or_default().push(index));
-    let (apply, on_result, mut changes) = (&apply, &on_result, Vec::new());
+    let apply = &apply;
+    let on_result = &on_result;
+    let mut changes = Vec::new();
     for (name, indexes) in locks {
         changes.push(async move {
             let apply_all = |view: &mut View| {
@@ -209,7 +213,10 @@ fn apply_claim<B: Backend>(
         (State::Granted(grant), _) if is_held => {
             grant.ttl = view.certain_for.unwrap_or_else(|| restart_watch(view))
         }
-        (State::Granted(_), _) => (view.stale_for, view.certain_for) = (None, None),
+        (State::Granted(_), _) => {
+            view.stale_for = None;
+            view.certain_for = None;
+        }
         _ => {}
     }
     let effect = match state {

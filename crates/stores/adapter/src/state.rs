@@ -101,7 +101,8 @@ pub(crate) struct Client<B: Backend> {
 impl<B: Backend> Client<B> {
     pub(crate) fn new(backend: B, clock: Clock) -> Self {
         let (observations, last_record, turns, copies, sample, expects_new_names) = Default::default();
-        let (label, link) = (backend.to_string(), Link::new(backend, clock));
+        let label = backend.to_string();
+        let link = Link::new(backend, clock);
         let admissions = [(); 2].map(|()| Semaphore::new(MAX_REQUESTS));
         Self { link, label, observations, last_record, turns, admissions, copies, sample, expects_new_names }
     }
@@ -167,7 +168,8 @@ impl<B: Backend> Client<B> {
 
     pub(crate) async fn delete(&self, key: &Key, version: &Version<B>) -> Result<bool> {
         let request = |connection: Arc<B::Connection>| {
-            let (key, version) = (key.clone(), version.clone());
+            let key = key.clone();
+            let version = version.clone();
             async move { connection.delete(&key, &version).await }
         };
         Ok(self.link.write(Lane::Ordinary, request).await?.value)
@@ -255,7 +257,8 @@ impl<B: Backend> Client<B> {
                 }
             }
             // A copy of a lock that others change would only cost a failed write.
-            (is_quiet, may_be_stale) = (false, true);
+            is_quiet = false;
+            may_be_stale = true;
             if loaded.source == Source::Guess {
                 continue;
             }
@@ -272,7 +275,8 @@ impl<B: Backend> Client<B> {
     }
 
     fn check_size(&self, key: &Key, lane: Lane, loaded: &Loaded<Version<B>>, write: &Write) -> Result<()> {
-        let (size, limit) = (write.text.len(), self.link.profile.max_bytes);
+        let size = write.text.len();
+        let limit = self.link.profile.max_bytes;
         if size <= limit || size <= loaded.text().len() || lane == Lane::Urgent {
             return Ok(());
         }
@@ -288,7 +292,8 @@ impl<B: Backend> Client<B> {
 
     /// Returns what a lock probably contains, so that it can be changed without a read.
     fn guess(&self, key: &Key, lane: Lane) -> Option<Loaded<Version<B>>> {
-        let (document, local) = (locked(&self.copies).remove(key), self.link.clock.now());
+        let document = locked(&self.copies).remove(key);
+        let local = self.link.clock.now();
         let (time, sent) =
             (*locked(&self.sample)).filter(|(_, sent)| local.since(*sent) <= MAX_SAMPLE_AGE)?;
         let is_new = key.kind == Kind::Lock

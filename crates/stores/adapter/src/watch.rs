@@ -53,7 +53,9 @@ impl Streams {
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        let (key, clock, mut backoff) = (Key::of(Kind::Lock, name), &client.link.clock, POLL);
+        let key = Key::of(Kind::Lock, name);
+        let clock = &client.link.clock;
+        let mut backoff = POLL;
         loop {
             let mut changes = self.subscribe(&key);
             let is_notified = changes.as_mut().is_some_and(|changes| *changes.borrow_and_update());

@@ -219,7 +219,8 @@ impl Connection {
         let Some(host) = self.hosts.get(index) else {
             return Err(Failure::malformed("the URL has no member"));
         };
-        let (generation, mut token) = (host.generation(), None);
+        let generation = host.generation();
+        let mut token = None;
         let prepared = async {
             let channel = host.channel(&self.settings).await?;
             let request = self.authenticated(&channel, &host.address, leaderless, message).await?;

@@ -95,7 +95,8 @@ async fn check_members(cx: &Context, statuses: &Statuses) -> Check {
     };
     let unresponsive: Vec<_> =
         statuses.iter().filter(|(_, status)| status.is_err()).map(|(address, _)| address).collect();
-    let (all, in_url) = (members.len(), statuses.len());
+    let all = members.len();
+    let in_url = statuses.len();
     let voters = members.iter().filter(|member| !member.is_learner).count();
     let warn = |message: String, fix: &str| Check::warning(NAME, Code::FAILOVER, message, fix);
     if !unresponsive.is_empty() {

@@ -128,7 +128,8 @@ pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<Recor
 
 /// Removes the excess of the records under `prefix`, which are those of one lock.
 async fn trim_records(cx: &Context, prefix: &[u8]) -> Result<()> {
-    let (mut records, mut key) = (Vec::new(), prefix.to_vec());
+    let mut records = Vec::new();
+    let mut key = prefix.to_vec();
     loop {
         let page =
             RangeRequest { key, range_end: prefix_end(prefix), limit: TRIM_PAGE, ..RangeRequest::default() };

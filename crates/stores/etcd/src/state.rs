@@ -75,7 +75,8 @@ impl Context {
     /// Revokes leases that have no keys, in the background. They expire if that fails.
     pub(crate) fn revoke_later(&self, leases: Vec<i64>) {
         for lease in leases {
-            let (conn, mut closing) = (self.conn.clone(), self.revocations.subscribe());
+            let conn = self.conn.clone();
+            let mut closing = self.revocations.subscribe();
             tokio::spawn(async move {
                 tokio::select! {
                     _ = conn.revoke(lease) => {}

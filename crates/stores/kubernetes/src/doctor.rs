@@ -23,7 +23,8 @@ pub(crate) async fn checkup(api: &Api) -> Result<Vec<Check>> {
         Ok::<_, Failure>((reply.body["status"]["allowed"] != true).then_some(verb))
     });
     let missing: Vec<_> = try_join_all(missing).await?.into_iter().flatten().collect();
-    let (says, fix) = (format!("missing on Leases: {}", missing.join(", ")), grant_help(&api.namespace));
+    let says = format!("missing on Leases: {}", missing.join(", "));
+    let fix = grant_help(&api.namespace);
     let rights = match missing[..] {
         [] => Check::ok("rights", format!("{} on Leases", VERBS.join(", "))),
         ["watch"] => Check::warning("rights", Code::RIGHTS, format!("{says}; waiters poll"), fix),

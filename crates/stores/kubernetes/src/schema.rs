@@ -74,7 +74,8 @@ pub(crate) fn read(key: &Key, lease: Value, is_dated: bool) -> Result<Document<L
 }
 
 pub(crate) fn document(lease: Value, is_dated: bool) -> Document<Lease> {
-    let (annotations, spec) = (&lease["metadata"]["annotations"], &lease["spec"]);
+    let annotations = &lease["metadata"]["annotations"];
+    let spec = &lease["spec"];
     let identity = spec["holderIdentity"].as_str().unwrap_or_default();
     let foreign = (identity != annotations[HOLDER].as_str().unwrap_or_default()).then(|| Foreign {
         identity: identity.to_owned(),

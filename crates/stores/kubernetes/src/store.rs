@@ -43,7 +43,9 @@ impl Backend for Kubernetes {
 
     fn profile(&self) -> Profile {
         let mut profile = Profile::new(self.settings.timing);
-        (profile.wake, profile.max_bytes, profile.timeout) = (Wake::Push, MAX_BYTES, self.settings.timeout);
+        profile.wake = Wake::Push;
+        profile.max_bytes = MAX_BYTES;
+        profile.timeout = self.settings.timeout;
         if self.settings.is_timeout_explicit {
             profile.patience = Duration::ZERO;
         }

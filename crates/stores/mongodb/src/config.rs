@@ -89,8 +89,8 @@ impl Settings {
             }
             (None, None) => String::new(),
         };
-        let (path, collection) =
-            (path.trim_end_matches('/'), options.get("collection").map_or(DEFAULT_NAME, String::as_str));
+        let path = path.trim_end_matches('/');
+        let collection = options.get("collection").map_or(DEFAULT_NAME, String::as_str);
         let database = if path.is_empty() { DEFAULT_NAME } else { path };
         check_names(database, collection)?;
         let mut text = format!("{}://{login}{base}/{}", scheme.as_str(), encode(path));
@@ -125,7 +125,8 @@ impl Settings {
         })?;
         let mut label = format!("{}://{base}/{database}", scheme.as_str());
         label.extend((collection != DEFAULT_NAME).then(|| format!("?collection={collection}")));
-        let (database, collection) = (database.to_owned(), collection.to_owned());
+        let database = database.to_owned();
+        let collection = collection.to_owned();
         let patience = if options.contains_key("timeout") {
             Duration::ZERO
         } else {

@@ -52,8 +52,8 @@ impl Server {
             }
             let majority = WriteConcern::builder().w(Acknowledgment::Majority).journal(true);
             options.write_concern = Some(majority.w_timeout(time_limit).build());
-            (options.max_pool_size, options.max_connecting) =
-                (Some(MAX_CONNECTIONS), Some(MAX_CONNECTIONS / 4));
+            options.max_pool_size = Some(MAX_CONNECTIONS);
+            options.max_connecting = Some(MAX_CONNECTIONS / 4);
             options.app_name.get_or_insert_with(|| "leasehold".to_owned());
             // A repeat that fails would hide whether the first write was executed.
             options.retry_writes = Some(false);

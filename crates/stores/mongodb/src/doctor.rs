@@ -43,8 +43,8 @@ async fn rights(server: &Server) -> Option<Check> {
         return None;
     }
     let lacks = |action: &str| !granted.contains(&action) && !granted.contains(&"anyAction");
-    let (missing, fix) =
-        (REQUIRED.into_iter().filter(|it| lacks(it)).collect::<Vec<_>>(), grant_help(&namespace.db));
+    let missing = REQUIRED.into_iter().filter(|it| lacks(it)).collect::<Vec<_>>();
+    let fix = grant_help(&namespace.db);
     let effects = [
         (lacks("changeStream") && server.is_replicated(), "without changeStream, waiters poll"),
         (lacks("createIndex"), "without createIndex, a listing also reads the idle locks"),
@@ -62,7 +62,8 @@ async fn rights(server: &Server) -> Option<Check> {
 fn members(server: &Server) -> Check {
     const NAME: &str = "members";
     let count = |field| server.hello.get_array(field).map_or(0, Vec::len);
-    let (members, arbiters) = (count("hosts") + count("passives"), count("arbiters"));
+    let members = count("hosts") + count("passives");
+    let arbiters = count("arbiters");
     match members {
         0 => Check::ok(NAME, "a standalone server: waiters poll, and locks are unavailable if it fails"),
         1 if arbiters == 0 => Check::ok(NAME, "one member: locks are unavailable if it fails"),

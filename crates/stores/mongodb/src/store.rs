@@ -41,7 +41,9 @@ impl Backend for MongoDb {
 
     fn profile(&self) -> Profile {
         let mut profile = Profile::new(Timing::StoreClock);
-        (profile.wake, profile.max_bytes, profile.timeout) = (Wake::Push, MAX_BYTES, self.0.timeout);
+        profile.wake = Wake::Push;
+        profile.max_bytes = MAX_BYTES;
+        profile.timeout = self.0.timeout;
         profile.has_refresh = true;
         profile.patience = self.0.patience;
         profile

@@ -45,7 +45,8 @@ fn sharded() -> Result<Deployment, StartError> {
 }
 
 fn suite(name: &str, shared: &Shared, start: Start) -> Suite {
-    let (missing, shared) = (require("mongod").err().map(|missing| missing.to_string()), shared.clone());
+    let missing = require("mongod").err().map(|missing| missing.to_string());
+    let shared = shared.clone();
     Suite::new(name, move || std::future::ready(fixture(&shared, start))).unless(missing).as_one()
 }
 

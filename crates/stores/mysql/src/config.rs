@@ -97,7 +97,8 @@ impl Settings {
         };
         let names: Vec<_> = servers.iter().map(|server| server.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
-        let (shedlock, timeout) = (shares_shedlock(url)?, url.timeout_or(leasehold_sql::TIMEOUT)?);
+        let shedlock = shares_shedlock(url)?;
+        let timeout = url.timeout_or(leasehold_sql::TIMEOUT)?;
         Ok(Self {
             servers,
             shedlock,

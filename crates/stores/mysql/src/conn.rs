@@ -136,7 +136,8 @@ impl MySqlLink {
         let rows = results.split_off(probes.end.min(results.len()));
         let mut answers = results.into_iter().skip(probes.start).map(|mut rows| rows.pop());
         let mut text = || answers.next().flatten().and_then(|mut row| row.text().ok());
-        let (identity, database) = (text(), text());
+        let identity = text();
+        let database = text();
         // If the server does not say, its first refused write does.
         if answers.next().flatten().is_some_and(is_on) || has_tripped {
             return Err(self.read_only());

@@ -12,7 +12,8 @@ const LONG_SEMI_SYNC_WAIT_MILLIS: u64 = 3_600_000;
 
 pub(crate) async fn describe(settings: &Settings, conn: &mut MySqlLink) -> Result<String> {
     let mut row = conn.query_row("SELECT VERSION(), DATABASE()".into()).await?;
-    let (version, database) = (row.text()?, row.text()?);
+    let version = row.text()?;
+    let database = row.text()?;
     Ok(format!("{}, database {database:?}, login {:?}", product_and_version(&version), settings.user))
 }
 
@@ -52,7 +53,8 @@ async fn shedlock_columns(conn: &mut MySqlLink) -> Result<Check> {
                 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'shedlock'
                 AND COLUMN_NAME IN ('lock_until', 'locked_at') AND DATA_TYPE = 'timestamp'";
     let mut row = conn.query_row(text.into()).await?;
-    let (count, zone) = (row.int()?, row.text()?);
+    let count = row.int()?;
+    let zone = row.text()?;
     if count == 0 {
         return Ok(Check::ok(NAME, "its times do not depend on the session's time zone"));
     }

@@ -18,7 +18,8 @@ type Shared = Arc<Mutex<Option<Server>>>;
 const TABLES: [&str; 6] = ["claim", "ended", "mark", "record", "mail", "name"];
 
 fn main() -> ExitCode {
-    let (mariadb, mysql) = (Shared::default(), Shared::default());
+    let mariadb = Shared::default();
+    let mysql = Shared::default();
     let ended =
         Suite::all([suite("mariadb", Flavor::MariaDb, &mariadb), suite("mysql", Flavor::MySql, &mysql)]);
     for shared in [mariadb, mysql] {
@@ -29,9 +30,11 @@ fn main() -> ExitCode {
 
 fn suite(name: &str, flavor: Flavor, shared: &Shared) -> Suite {
     let missing = require(flavor.tool()).err().map(|missing| missing.to_string());
-    let (server, pool) = (shared.clone(), SchemaPool::default());
+    let server = shared.clone();
+    let pool = SchemaPool::default();
     let subject = move || {
-        let (server, pool) = (server.clone(), pool.clone());
+        let server = server.clone();
+        let pool = pool.clone();
         async move { fixture(&server, flavor, pool).await }
     };
     Suite::new(name, subject).called(name).unless(missing).as_one()
@@ -55,7 +58,8 @@ async fn fixture(shared: &Shared, flavor: Flavor, pool: SchemaPool) -> Check<Fix
         // The timeout is long because concurrent cases share one disk.
         (format!("mysql://{LOGIN}{}/{case}?timeout=30s", server.address()).parse().unwrap(), case)
     };
-    let (one, two) = (MySqlStore::open(&url)?, MySqlStore::open(&url)?);
+    let one = MySqlStore::open(&url)?;
+    let two = MySqlStore::open(&url)?;
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
     Ok(Fixture::new(one).second(two).trims_skips_first().full_grant_when_woken().guard(InUse(case, pool)))

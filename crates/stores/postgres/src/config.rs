@@ -121,7 +121,8 @@ impl Settings {
     /// Returns the password for one server. The password file is read each time, so it can be rotated.
     pub(crate) fn password_for(&self, host: &str, port: u16) -> Option<Secret> {
         self.password.clone().or_else(|| {
-            let (path, port) = (self.passfile.as_deref()?, port.to_string());
+            let path = self.passfile.as_deref()?;
+            let port = port.to_string();
             let lookup = |host| passfile::lookup(path, [host, port.as_str(), &self.database, &self.user]);
             lookup(host).or_else(|| host.starts_with('/').then(|| lookup("localhost")).flatten())
         })

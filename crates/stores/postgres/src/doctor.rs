@@ -9,7 +9,9 @@ use crate::conn::PostgresLink;
 pub(crate) async fn describe(conn: &mut PostgresLink) -> Result<String> {
     let query = "SELECT current_setting('server_version'), current_user::text, current_database()::text";
     let mut row = conn.query_row(query.into()).await?;
-    let (version, user, database) = (row.text()?, row.text()?, row.text()?);
+    let version = row.text()?;
+    let user = row.text()?;
+    let database = row.text()?;
     let version = version.split(' ').next().unwrap_or("").to_owned();
     Ok(format!("PostgreSQL {version}, primary, database {database:?}, login {user:?}"))
 }
@@ -59,7 +61,9 @@ async fn durability(conn: &mut PostgresLink) -> Result<Check> {
     let query = "SELECT current_setting('fsync'), current_setting('full_page_writes'),
                         current_setting('synchronous_commit')";
     let mut row = conn.query_row(query.into()).await?;
-    let (fsync, pages, commit) = (row.text()?, row.text()?, row.text()?);
+    let fsync = row.text()?;
+    let pages = row.text()?;
+    let commit = row.text()?;
     if fsync != "on" || pages != "on" {
         let message = format!(
             "fsync is {fsync}, full_page_writes is {pages}: a crash may lose leases or corrupt the tables"
@@ -80,7 +84,8 @@ async fn logged(conn: &mut PostgresLink, tables: &str) -> Result<Check> {
                        '{tables}mark'::regclass, '{tables}layout'::regclass)"
     );
     let mut row = conn.query_row(query.as_str().into()).await?;
-    let (unlogged, all) = (row.int()?, row.int()?);
+    let unlogged = row.int()?;
+    let all = row.int()?;
     if unlogged > 0 {
         let message =
             format!("{unlogged} of {all} lock tables are unlogged: a crash empties them and frees all locks");
@@ -96,7 +101,10 @@ async fn standbys(conn: &mut PostgresLink) -> Result<Check> {
                         count(*) FILTER (WHERE sync_state IS NULL), current_setting('synchronous_standby_names')
                  FROM pg_stat_replication";
     let mut row = conn.query_row(query.into()).await?;
-    let (all, synchronous, hidden, names) = (row.int()?, row.int()?, row.int()?, row.text()?);
+    let all = row.int()?;
+    let synchronous = row.int()?;
+    let hidden = row.int()?;
+    let names = row.text()?;
     if synchronous == 0 && hidden > 0 && !names.is_empty() {
         let message = format!(
             "{all} standby, and synchronous_standby_names is set, but this user cannot see which is synchronous"
@@ -120,7 +128,8 @@ async fn encryption(conn: &mut PostgresLink) -> Result<Check> {
     let query = "SELECT coalesce((SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl), ''),
                         coalesce(host(inet_client_addr()), '')";
     let mut row = conn.query_row(query.into()).await?;
-    let (version, from) = (row.text()?, row.text()?);
+    let version = row.text()?;
+    let from = row.text()?;
     let is_local = from.is_empty() || from.starts_with("127.") || from == "::1";
     if version.is_empty() && !is_local {
         let message = "the connection is not encrypted: claims and their ids can be read in transit";

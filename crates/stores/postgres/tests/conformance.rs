@@ -87,9 +87,11 @@ fn suite(
     start: fn() -> Result<Servers, StartError>,
 ) -> Suite {
     let missing = require("postgres").and_then(|_| require(program)).err().map(|missing| missing.to_string());
-    let (shared, pool) = (shared.clone(), SchemaPool::default());
+    let shared = shared.clone();
+    let pool = SchemaPool::default();
     let subject = move || {
-        let (shared, pool) = (shared.clone(), pool.clone());
+        let shared = shared.clone();
+        let pool = pool.clone();
         async move { fixture(&shared, start, pool).await }
     };
     Suite::new(name, subject).unless(missing)
@@ -113,7 +115,8 @@ async fn fixture(
         // The timeout is long because concurrent cases share one disk.
         (format!("{}?schema={schema}&timeout=30s{layout}", servers.url()).parse().unwrap(), schema)
     };
-    let (one, two) = (PostgresStore::open(&url)?, PostgresStore::open(&url)?);
+    let one = PostgresStore::open(&url)?;
+    let two = PostgresStore::open(&url)?;
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
     Ok(Fixture::new(one).second(two).trims_skips_first().full_grant_when_woken().guard(InUse(schema, pool)))

@@ -75,7 +75,9 @@ impl Context {
         let mut checks = vec![self.check_permissions().await];
         match self.router.all().await {
             Ok(nodes) => {
-                let (mut eviction, mut persistence, mut failover) = (Vec::new(), Vec::new(), Vec::new());
+                let mut eviction = Vec::new();
+                let mut persistence = Vec::new();
+                let mut failover = Vec::new();
                 for node in &nodes {
                     eviction.push(check_eviction(node).await.on_node(node));
                     persistence.push(check_persistence(node).await.on_node(node));
@@ -402,7 +404,8 @@ mod tests {
             let check = check_cleartext(&Topology::Fixed(addr.clone()), password);
             assert_eq!((check.health, check.fix.is_some()), (health, health != Health::Ok), "{addr:?}");
         }
-        let (addrs, password) = (vec![at("cache-1", None)], Some(leasehold_core::Secret::new("x")));
+        let addrs = vec![at("cache-1", None)];
+        let password = Some(leasehold_core::Secret::new("x"));
         let sentinels = crate::config::Sentinels { addrs, master: "main".into(), user: None, password };
         assert_eq!(check_cleartext(&Topology::Sentinel(sentinels), false).health, Health::Warning);
     }

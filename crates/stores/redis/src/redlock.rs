@@ -85,8 +85,11 @@ impl RedisNodes {
         node_options.insert("timeout".to_owned(), millis(node_timeout));
         node_options.entry("restart_delay".to_owned()).or_insert_with(|| millis(longest_ttl));
         let mut open = |host: &leasehold_core::Endpoint| {
-            let (user, password, path) = (user.clone(), password.clone(), path.clone());
-            let (hosts, options) = (vec![host.clone()], node_options.clone());
+            let user = user.clone();
+            let password = password.clone();
+            let path = path.clone();
+            let hosts = vec![host.clone()];
+            let options = node_options.clone();
             let mut settings =
                 Settings::parse(&StoreUrl { scheme: node_scheme, user, password, hosts, path, options })?;
             settings.meter = Some(Arc::new(Patience::of(url)?));

@@ -153,8 +153,12 @@ fn parse_plain_lease(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     let mut parts = value.splitn(11, '|');
     let id = parse_id(parts.next()?)?;
     let mut number = || parts.next()?.parse::<u64>().ok();
-    let (place, first, run) = (number()?, number()?, number()?);
-    let (ttl, since, reshape) = (number()?, number()?, number()?);
+    let place = number()?;
+    let first = number()?;
+    let run = number()?;
+    let ttl = number()?;
+    let since = number()?;
+    let reshape = number()?;
     let owner = owner::parse_owner(parts.next()?);
     let token = parts.next()?.parse().ok()?;
     let tenure = parts.next()?.parse().ok()?;
@@ -217,7 +221,11 @@ fn parse_holder(
     let key = format!("g{}", text.get(..32)?);
     let mut parts = index.get(key.as_str())?.split('|');
     let mut number = || parts.next()?.parse::<u64>().ok();
-    let (first, run, renewals, token, tenure) = (number()?, number()?, number()?, number()?, number()?);
+    let first = number()?;
+    let run = number()?;
+    let renewals = number()?;
+    let token = number()?;
+    let tenure = number()?;
     entry.renewed = renewed(entry.since, entry.until, entry.ttl);
     entry.held = Some(Held {
         token: Token::new(token)?,

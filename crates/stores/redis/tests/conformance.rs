@@ -80,7 +80,8 @@ fn fixture(setup: Setup) -> Check<Fixture> {
     let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
     let second_setup = if setup == Setup::Endpoint { Setup::Cluster } else { setup };
-    let (store, second) = (synced(&server, setup, &clock), synced(&server, second_setup, &clock));
+    let store = synced(&server, setup, &clock);
+    let second = synced(&server, second_setup, &clock);
     // The guard is dropped last, after every other reference to the server.
     Ok(Fixture::new(store)
         .second(second)

@@ -83,7 +83,8 @@ fn trial(url: &str, lock: TairLock, name: &str, test: impl AsyncFnOnce(Clients) 
 }
 
 async fn excludes_leasehold(mut clients: Clients) {
-    let (store, lock) = (clients.store.clone(), clients.lock);
+    let store = clients.store.clone();
+    let lock = clients.lock;
     assert!(clients.tair(lock.acquire));
     for share in [LockMode::EXCLUSIVE, LockMode::SHARED] {
         let refused = clients.claim(share, QueuePolicy::Now);
@@ -100,7 +101,8 @@ async fn excludes_leasehold(mut clients: Clients) {
 }
 
 async fn is_excluded_by_leasehold(mut clients: Clients) {
-    let (store, lock) = (clients.store.clone(), clients.lock);
+    let store = clients.store.clone();
+    let lock = clients.lock;
     for share in [LockMode::EXCLUSIVE, LockMode::SHARED] {
         let holder = clients.claim(share, QueuePolicy::Now);
         let token = granted(&store, &holder).await;

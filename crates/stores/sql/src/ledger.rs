@@ -22,7 +22,8 @@ async fn write<D: Database>(
     name: &LockName,
     statements: Vec<Statement>,
 ) -> Result<(Option<Row>, bool)> {
-    let (deadline, mut is_repeat) = (client.retry_deadline().await?, false);
+    let deadline = client.retry_deadline().await?;
+    let mut is_repeat = false;
     loop {
         match client.send(kind, Some(name), statements.clone()).await.flatten() {
             Ok(results) => {
@@ -43,7 +44,8 @@ pub(crate) async fn put_marker<D: Database>(
 ) -> Result<MarkerOutcome> {
     let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
     Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
-    let (queries, started) = (&client.queries, Clock::system().now());
+    let queries = &client.queries;
+    let started = Clock::system().now();
     let id: Vec<Value> = vec![kind.word().into(), name.as_str().into(), key.into()];
     let values = [&id[..], &[by.into(), text.into(), micros(*lasting)], &id[..]].concat();
     let statements = client.lock_name_row(name).chain([
@@ -122,7 +124,8 @@ pub(crate) async fn records<D: Database>(
     limit: usize,
 ) -> Result<Vec<(RecordId, Record)>> {
     let queries = &client.queries;
-    let (after, limit) = (number(after.0), i64::try_from(limit).unwrap_or(i64::MAX).into());
+    let after = number(after.0);
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX).into();
     let query = match name {
         Some(name) => Statement::new(&queries.records_by_name, vec![after, name.as_str().into(), limit]),
         None => Statement::new(&queries.records, vec![after, limit]),
@@ -139,11 +142,17 @@ pub(crate) async fn old_records<D: Database>(
 ) -> Result<(Vec<LockName>, Option<String>)> {
     let values = vec![micros(age), number(from.parse().unwrap_or(0))];
     let rows = client.read(Statement::new(&client.sweeps.oldest_records, values)).await?;
-    let (is_full, mut names, mut last, mut has_old) = (rows.len() == PAGE, Vec::new(), 0, false);
+    let is_full = rows.len() == PAGE;
+    let mut names = Vec::new();
+    let mut last = 0;
+    let mut has_old = false;
     for mut row in rows {
-        let (id, name, is_old) = (row.int()?, row.text()?, row.int()? == 1);
+        let id = row.int()?;
+        let name = row.text()?;
+        let is_old = row.int()? == 1;
         names.extend(LockName::parse(&name).ok().filter(|_| is_old));
-        (last, has_old) = (id, has_old || is_old);
+        last = id;
+        has_old = has_old || is_old;
     }
     Ok((names, (is_full && has_old).then(|| last.to_string())))
 }
@@ -167,7 +176,9 @@ pub(crate) async fn remove_records<D: Database>(
 }
 
 fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {
-    let (key, by, text) = (row.text()?, row.text()?, row.maybe_text()?);
+    let key = row.text()?;
+    let by = row.text()?;
+    let text = row.maybe_text()?;
     // The query leaves out a text that is too long.
     Failure::check_limit(
         text.as_ref().map_or(usize::MAX, String::len),
@@ -175,17 +186,25 @@ fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Mark
         "bytes in a marker",
     )?;
     let text = text.unwrap_or_default();
-    let (made, until, now): (u64, u64, u64) = (row.count()?, row.count()?, row.count()?);
-    let (lasting, age) = (until.saturating_sub(now), now.saturating_sub(made));
-    let (lasting, age) = (Duration::from_micros(lasting), Duration::from_micros(age));
+    let made: u64 = row.count()?;
+    let until: u64 = row.count()?;
+    let now: u64 = row.count()?;
+    let lasting = until.saturating_sub(now);
+    let age = now.saturating_sub(made);
+    let lasting = Duration::from_micros(lasting);
+    let age = Duration::from_micros(age);
     Ok(Marker { kind, name: name.clone(), key, by, text, lasting, age })
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.
 fn decode_record(mut row: Row) -> Result<Option<(RecordId, Record)>> {
-    let (id, kind, name) = (row.count()?, row.text()?, row.text()?);
-    let (by, text) = (row.text()?, row.text()?);
-    let (made, now): (u64, u64) = (row.count()?, row.count()?);
+    let id = row.count()?;
+    let kind = row.text()?;
+    let name = row.text()?;
+    let by = row.text()?;
+    let text = row.text()?;
+    let made: u64 = row.count()?;
+    let now: u64 = row.count()?;
     let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
     let name = LockName::parse(&name).map_err(|error| Failure::invalid_data(&error.to_string()))?;
     let age = Duration::from_micros(now.saturating_sub(made));

@@ -56,7 +56,8 @@ pub(crate) fn setup(
 
 /// Returns the statement that records the schema version, unless it is recorded already.
 pub(crate) fn version_insert(schema: &[Migration], tables: &str) -> String {
-    let (version, compatible) = (schema.len(), schema.last().map_or(1, |migration| migration.compatible));
+    let version = schema.len();
+    let compatible = schema.last().map_or(1, |migration| migration.compatible);
     format!(
         "INSERT INTO {tables}layout (version, compatible) SELECT {version}, {compatible} FROM (SELECT 1) AS one\n\
          WHERE NOT EXISTS (SELECT 1 FROM {tables}layout WHERE version >= {version})"

@@ -120,7 +120,8 @@ impl<D: Database> Watcher<D> {
         if D::HAS_LISTENER && !self.client.pool.has_few_connections() {
             return read_queue(&self.client, name).await;
         }
-        let (client, name) = (self.client.clone(), name.clone());
+        let client = self.client.clone();
+        let name = name.clone();
         let read = tokio::spawn(async move { read_queue(&client, &name).await });
         read.await.map_err(|_| Failure::disconnected("the store's runtime has shut down"))?
     }

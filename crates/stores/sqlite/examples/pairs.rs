@@ -15,7 +15,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = arguments.next().unwrap_or_else(|| folder.path().join("pairs.db").display().to_string());
     let seconds = arguments.next().and_then(|text| text.parse().ok()).unwrap_or(3);
     let store = SqliteStore::open(&format!("sqlite:{file}").parse()?)?;
-    let (clock, mut pairs) = (Clock::system(), 0u64);
+    let clock = Clock::system();
+    let mut pairs = 0u64;
     let start = clock.now();
     let last = start.after(Duration::from_secs(seconds));
     while clock.now() < last {

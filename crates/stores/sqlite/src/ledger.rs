@@ -96,7 +96,8 @@ pub(crate) async fn remove_marker(
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let (request, key) = (name.clone(), key.to_owned());
+    let request = name.clone();
+    let key = key.to_owned();
     client
         .run(Op::Ledger, Some(name), move |db, cancelled| {
             db.write(WriteOptions::DURABLE, cancelled, |tx| {
@@ -246,7 +247,8 @@ fn find_marker(
 }
 
 fn decode_marker(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqlite::Result<Marker> {
-    let (made, until): (i64, i64) = (row.get(3)?, row.get(4)?);
+    let made: i64 = row.get(3)?;
+    let until: i64 = row.get(4)?;
     Ok(Marker {
         kind,
         name: name.clone(),
@@ -265,7 +267,8 @@ fn decode_record(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Rec
     let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
     let name = parse_name(row.get_ref(2)?.as_str().unwrap_or(""))?;
     let made: i64 = row.get(5)?;
-    let (by, text) = (row.get(3)?, row.get(4)?);
+    let by = row.get(3)?;
+    let text = row.get(4)?;
     let age = duration(now.saturating_sub(made));
     Ok(Some((RecordId(u64::try_from(id).unwrap_or(0)), Record { kind, name, by, text, age })))
 }

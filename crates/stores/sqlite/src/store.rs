@@ -78,8 +78,8 @@ impl SqliteStore {
         });
         let (worker, time, files, created) =
             opened.map_err(|failure| failure.into_error(Op::Open, None, &label))?;
-        let (watcher, client) =
-            (Watcher::new(time, registry, files), Client::new(worker, settings.path, label));
+        let watcher = Watcher::new(time, registry, files);
+        let client = Client::new(worker, settings.path, label);
         Ok(Self(Arc::new(Inner { watcher, client, created }), Lifetime::Process))
     }
 

@@ -52,7 +52,8 @@ impl Watcher {
         let mut deaths = DeathWatch::default();
         loop {
             let mark = subscription.as_ref().map(Subscription::mark);
-            let (request, started) = (name.clone(), self.time.now());
+            let request = name.clone();
+            let started = self.time.now();
             let (view, dir) = client
                 .run(Op::Wait, Some(name), move |db, cancelled| {
                     Ok((db.poll(&request, watch, cancelled)?, db.liveness.dir().clone()))

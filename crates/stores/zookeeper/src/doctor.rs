@@ -289,7 +289,8 @@ mod tests {
             ServerInfo::parse("This ZooKeeper instance is not currently serving requests"),
         );
         let servers = |info: &[_]| check_servers(info).health;
-        let (leader, follower) = (server("leader", "3.8.0"), server("follower", "3.8.0"));
+        let leader = server("leader", "3.8.0");
+        let follower = server("follower", "3.8.0");
         let alone = server("standalone", "3.8.0");
         assert_eq!(servers(&[leader.clone(), follower.clone(), follower.clone()]), Health::Ok);
         assert_eq!(servers(std::slice::from_ref(&alone)), Health::Ok);

@@ -72,7 +72,8 @@ pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName
     };
     // Newest first.
     found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
-    let (mut markers, mut expired) = (Vec::new(), Vec::new());
+    let mut markers = Vec::new();
+    let mut expired = Vec::new();
     for (order, (node, data, stat)) in found.into_iter().enumerate() {
         let path = format!("{all}/{node}");
         check_data(&path, &stat)?;

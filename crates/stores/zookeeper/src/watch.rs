@@ -100,7 +100,10 @@ pub(crate) async fn wait_for_end(cx: &Context, name: &LockName, id: ClaimId) -> 
         while !session.has_ended() && wait_for_node(cx, &session, &path, POLL_INTERVAL).await? {}
         // Follow the node if a renewal has moved it.
         match cx.claims.get(id).and_then(own) {
-            Some((to, next)) if next != path || to.id() != session.id() => (session, path) = (to, next),
+            Some((to, next)) if next != path || to.id() != session.id() => {
+                session = to;
+                path = next;
+            }
             _ => return Ok(()),
         }
     }
@@ -109,7 +112,8 @@ pub(crate) async fn wait_for_end(cx: &Context, name: &LockName, id: ClaimId) -> 
 /// Waits until the lock's state differs from `version`.
 pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64) -> Result<()> {
     let session = cx.sessions.any().await?;
-    let (queue, cooldown) = (cx.paths.queue(name), cx.paths.cooldown(name));
+    let queue = cx.paths.queue(name);
+    let cooldown = cx.paths.cooldown(name);
     while !session.has_ended() {
         check_size(cx, &session, name).await?;
         // Set the watches before reading, so that no change is missed.
@@ -127,7 +131,8 @@ pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64)
             None if view.has_cooldown_node() => break,
             None => POLL_INTERVAL,
         };
-        let ((_, queue), (_, cooldown)) = (stat?, cooldown?);
+        let (_, queue) = stat?;
+        let (_, cooldown) = cooldown?;
         let children = async {
             match children {
                 Ok((_, watcher)) => watcher.changed().await,

@@ -15,7 +15,8 @@ use leasehold_zookeeper::ZooKeeperStore;
 type SharedCluster = Arc<Mutex<Option<Ensemble>>>;
 
 fn main() -> ExitCode {
-    let (one, three) = (SharedCluster::default(), SharedCluster::default());
+    let one = SharedCluster::default();
+    let three = SharedCluster::default();
     let exit_code = Suite::all([
         suite("zookeeper", 1, &one).as_one(),
         suite("three members of zookeeper", 3, &three).called("members").a_tenth().as_one(),

@@ -59,7 +59,8 @@ pub(super) fn semaphore(budget: Budget) -> Rows {
 
 pub(super) fn aged(budget: Budget) -> Rows {
     let open = || durable::postgres().map(|server| Standalone::Database(Database::Postgres, server));
-    let (empty, aged) = (open()?, open()?);
+    let empty = open()?;
+    let aged = open()?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(age(&aged))?;
     // The client's first sweep begins within this warm-up.
     let budget = Budget { warm_up: 4 * budget.millis, ..budget.halved() };
@@ -73,7 +74,9 @@ pub(super) fn aged(budget: Budget) -> Rows {
 /// The time of a flush, on which the figures of durable servers depend.
 pub(super) fn disk(_budget: Budget) -> Rows {
     durable::require_disk()?;
-    let (file, clock, mut nanos) = (tempfile::tempfile()?, Clock::system(), Vec::new());
+    let file = tempfile::tempfile()?;
+    let clock = Clock::system();
+    let mut nanos = Vec::new();
     for fill in 0..=u8::MAX {
         let begun = clock.now();
         file.write_all_at(&[fill; 4096], 0)?;

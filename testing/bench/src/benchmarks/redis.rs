@@ -134,7 +134,8 @@ pub(super) fn delay(budget: Budget) -> Rows {
 }
 
 pub(super) fn contended(budget: Budget) -> Rows {
-    let (server, baton) = (open().start()?, tempfile::NamedTempFile::new()?);
+    let server = open().start()?;
+    let baton = tempfile::NamedTempFile::new()?;
     let mut runner =
         Runner::new(url(&server), budget).on_redis(slice::from_ref(&server)).processes(CONTENDERS);
     let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::handoff(baton.path()))?;

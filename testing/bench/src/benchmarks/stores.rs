@@ -79,7 +79,8 @@ pub(super) fn contended_etcd(budget: Budget) -> Rows {
 }
 
 pub(super) fn contended_zookeeper(budget: Budget) -> Rows {
-    let (server, subjects) = (durable::zookeeper()?, [LEASEHOLD_FAIR, ZOOKEEPER_RECIPE]);
+    let server = durable::zookeeper()?;
+    let subjects = [LEASEHOLD_FAIR, ZOOKEEPER_RECIPE];
     contended("ZooKeeper, `fair()`", zookeeper::url(&server), subjects, for_a_jvm(budget))
 }
 
@@ -95,8 +96,8 @@ fn uncontended(store: &str, url: String, peer: Subject, callers: usize, budget: 
 }
 
 fn contended(store: &str, url: String, subjects: [Subject; 2], budget: Budget) -> Rows {
-    let (baton, mut runner) =
-        (tempfile::NamedTempFile::new()?, Runner::new(url, budget).processes(CONTENDERS));
+    let baton = tempfile::NamedTempFile::new()?;
+    let mut runner = Runner::new(url, budget).processes(CONTENDERS);
     let [ours, theirs] = runner.measure(subjects, &RoundRequest::handoff(baton.path()))?;
     Ok(vec![Row::contended(store, &ours, &theirs)])
 }

@@ -20,9 +20,11 @@ text{fill:var(--text,#1f2328)}line{stroke:var(--grid,#d1d9e0)}.one{stroke:var(--
 pub(super) fn draw(rows: &[&Row]) -> Option<String> {
     let powers = || rows.iter().filter_map(|row| row.speedup).map(f64::log2);
     // Leave room for the number at the end of a bar.
-    let (low, high) = (powers().reduce(f64::min)?.min(0.0) - 0.9, powers().reduce(f64::max)?.max(0.0) + 0.7);
+    let low = powers().reduce(f64::min)?.min(0.0) - 0.9;
+    let high = powers().reduce(f64::max)?.max(0.0) + 0.7;
     let x = |power: f64| (AXIS.0 + (AXIS.1 - AXIS.0) * (power - low) / (high - low)).round();
-    let (mut bars, mut y) = (String::new(), 2.0 * LINE);
+    let mut bars = String::new();
+    let mut y = 2.0 * LINE;
     for table in Table::ALL {
         let own = rows.iter().filter(|row| row.table == table);
         for (index, (row, speedup)) in own.filter_map(|row| Some((row, row.speedup?))).enumerate() {
@@ -37,7 +39,9 @@ pub(super) fn draw(rows: &[&Row]) -> Option<String> {
     }
     let mut grid = text("head", 12.0, LINE + 2.0, "Leasehold's speed as a multiple of the peer's");
     for power in low.ceil() as i32..=high.floor() as i32 {
-        let (at, top, bottom) = (x(power.into()), 2.0 * LINE + 12.0, y + 6.0);
+        let at = x(power.into());
+        let top = 2.0 * LINE + 12.0;
+        let bottom = y + 6.0;
         let class = if power == 0 { "one" } else { "" };
         grid.push_str(&format!(
             "<line class=\"{class}\" x1=\"{at}\" x2=\"{at}\" y1=\"{top}\" y2=\"{bottom}\"/>\n"
@@ -54,7 +58,9 @@ pub(super) fn draw(rows: &[&Row]) -> Option<String> {
 
 fn bar(speedup: f64, from: f64, to: f64, y: f64) -> String {
     let (class, anchor, gap) = if speedup < 1.0 { ("loss", "end", -5.0) } else { ("win", "", 5.0) };
-    let (left, width, top) = (from.min(to), (to - from).abs(), y - 11.0);
+    let left = from.min(to);
+    let width = (to - from).abs();
+    let top = y - 11.0;
     let number = text(anchor, to + gap, y, &format_number(speedup));
     format!("<rect class=\"{class}\" x=\"{left}\" y=\"{top}\" width=\"{width}\" height=\"13\"/>\n{number}")
 }

@@ -56,7 +56,8 @@ impl Etcd {
         path: &'static str,
         request: impl Message + 'static,
     ) -> Result<T, BoxError> {
-        let (mut grpc, path) = (self.grpc.clone(), PathAndQuery::from_static(path));
+        let mut grpc = self.grpc.clone();
+        let path = PathAndQuery::from_static(path);
         grpc.ready().await?;
         Ok(grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await?.into_inner())
     }

@@ -39,7 +39,8 @@ impl Holder {
         let clock = Clock::system();
         let begun = clock.now();
         let until = begun.after(Duration::from_millis(request.millis));
-        let (mut late, step) = (Vec::new(), (self.held.len() / SAMPLES).max(1));
+        let mut late = Vec::new();
+        let step = (self.held.len() / SAMPLES).max(1);
         let end = |lease: &Lease| clock.now().after(lease.remaining());
         let mut ends: Vec<_> = self.held.iter().step_by(step).map(|lease| (lease, end(lease))).collect();
         while clock.now() < until {
@@ -57,7 +58,8 @@ impl Holder {
         if lost > 0 {
             return Err(format!("{lost} leases were lost").into());
         }
-        let (pairs, spent_us) = (self.held.len() as u64, clock.now().since(begun).as_micros() as u64);
+        let pairs = self.held.len() as u64;
+        let spent_us = clock.now().since(begun).as_micros() as u64;
         Ok(RoundResult { pairs, spent_us, ..RoundResult::default() }.with_latencies(late))
     }
 }

@@ -55,8 +55,10 @@ pub(super) fn run_blocking_round(
     client: &blocking::Leasehold,
     request: &RoundRequest,
 ) -> Result<RoundResult, BoxError> {
-    let (clock, mut latencies) = (Clock::system(), Vec::new());
-    let (mut lock, started) = (client.lock(recording::name(0)), clock.now());
+    let clock = Clock::system();
+    let mut latencies = Vec::new();
+    let mut lock = client.lock(recording::name(0));
+    let started = clock.now();
     let until = started.after(Duration::from_millis(request.millis));
     while let Some(begun) = Some(clock.now()).filter(|now| *now < until) {
         if request.new_names {
@@ -65,6 +67,7 @@ pub(super) fn run_blocking_round(
         lock.acquire()?.release()?;
         latencies.push(clock.now().since(begun).as_nanos() as u64);
     }
-    let (pairs, spent_us) = (latencies.len() as u64, clock.now().since(started).as_micros() as u64);
+    let pairs = latencies.len() as u64;
+    let spent_us = clock.now().since(started).as_micros() as u64;
     Ok(RoundResult { pairs, spent_us, ..RoundResult::default() }.with_latencies(latencies))
 }

@@ -14,8 +14,8 @@ const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/");
 
 /// Assembles the Python package from its source and from the module beside this executable, by linking to both.
 pub(super) fn python(subject: &str, url: &str) -> Result<Command, BoxError> {
-    let (site, module) =
-        (output("python")?, std::env::current_exe()?.with_file_name("libleasehold_python.so"));
+    let site = output("python")?;
+    let module = std::env::current_exe()?.with_file_name("libleasehold_python.so");
     let package = site.join("leasehold");
     std::fs::create_dir_all(&package)?;
     let link = |target, name| match symlink(target, package.join(name)) {
@@ -95,7 +95,8 @@ pub(super) fn java(main: &[&str], url: &str, warm_up: u32) -> Result<Command, Bo
 
 /// Compiles the Java binding, with the library beside this executable, and the program that measures it.
 pub(super) fn java_binding(url: &str, warm_up: u32) -> Result<Command, BoxError> {
-    let (out, here) = (output("binding")?.display().to_string(), std::env::current_exe()?.with_file_name(""));
+    let out = output("binding")?.display().to_string();
+    let here = std::env::current_exe()?.with_file_name("");
     let native = format!("-Dnative.directory={}", here.display());
     build(maven(&out)?.args([&native, "compile"]), "../../../bindings/java")?;
     let class_path = format!("{out}/peer:{out}/classes:{}", peers_class_path()?);
@@ -132,7 +133,8 @@ fn output(name: &str) -> Result<PathBuf, BoxError> {
 /// Runs a build command, unless it has already succeeded in this run.
 fn build(command: &mut Command, folder: &str) -> Result<(), BoxError> {
     static DONE: Mutex<Vec<String>> = Mutex::new(Vec::new());
-    let (mut done, line) = (DONE.lock().unwrap_or_else(PoisonError::into_inner), format!("{command:?}"));
+    let mut done = DONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let line = format!("{command:?}");
     if done.contains(&line) {
         return Ok(());
     }

@@ -15,8 +15,10 @@ const WORK: Duration = Duration::from_millis(10);
 
 /// Runs the tasks under a semaphore of `client`. An error or a holder too many fails the round.
 pub(super) async fn run_round(client: &Leasehold, tasks: usize) -> Result<RoundResult, BoxError> {
-    let (clock, local) = (Clock::system(), Arc::new(Semaphore::new(PERMITS as usize)));
-    let (started, mut running) = (clock.now(), JoinSet::new());
+    let clock = Clock::system();
+    let local = Arc::new(Semaphore::new(PERMITS as usize));
+    let started = clock.now();
+    let mut running = JoinSet::new();
     for _ in 0..tasks {
         running.spawn(run_task(client.clone(), local.clone()));
     }

@@ -31,7 +31,8 @@ async fn main() -> Result<ExitCode> {
         ["run", primitive, name, count, rounds, script] => {
             let mut tasks = JoinSet::new();
             for _ in 0..count.parse::<u32>()? {
-                let (client, rounds) = (client.clone(), rounds.parse::<u32>()?);
+                let client = client.clone();
+                let rounds = rounds.parse::<u32>()?;
                 tasks.spawn(async move {
                     for _ in 0..rounds {
                         run(&client, primitive, name, script).await?;

@@ -128,7 +128,8 @@ fn run_rounds<S: Environment>(
     let mut rounds = Vec::new();
     let mut failure = Failure::new("no round was run");
     for round in 0..MAX_ROUNDS {
-        let (seed, env) = (seed.wrapping_add(round), open());
+        let seed = seed.wrapping_add(round);
+        let env = open();
         let starvation = Starvation::watch();
         let (result, injection_check) = run_round(fault, duration, seed, clients, env)?;
         let starved = starvation.worst().max(result.starved);

@@ -266,10 +266,12 @@ mod tests {
     fn every_case_runs_before_any_repeats() {
         let all: Vec<TestCase> = Fault::all().take(5).map(TestCase::Fault).collect();
         let rng = fastrand::Rng::with_seed(1);
-        let (summary, remaining) = (Summary::default(), Vec::new());
+        let summary = Summary::default();
+        let remaining = Vec::new();
         let mut schedule = Schedule { cases: &all, rng, remaining, started: 0, summary, missing: None };
         let mut names = || -> Vec<&str> { (0..5).map(|_| schedule.next_case().unwrap().0.name()).collect() };
-        let (mut first, mut second) = (names(), names());
+        let mut first = names();
+        let mut second = names();
         assert_ne!(first, second, "each cycle must be shuffled");
         first.sort_unstable();
         second.sort_unstable();
@@ -279,7 +281,8 @@ mod tests {
     #[test]
     fn one_failure_fails_the_summary() {
         let case = TestCase::Clients(Kind::Sqlite);
-        let (rng, remaining) = (fastrand::Rng::new(), Vec::new());
+        let rng = fastrand::Rng::new();
+        let remaining = Vec::new();
         let mut schedule =
             Schedule { cases: &[], rng, remaining, started: 0, summary: Summary::default(), missing: None };
         assert!(!schedule.summary.passed(), "no fault has run");

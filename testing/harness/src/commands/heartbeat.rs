@@ -18,7 +18,8 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { file } = arguments;
     let token = std::env::var("LEASE_TOKEN")?;
-    let (clock, mut file) = (Clock::system(), File::options().create(true).append(true).open(file)?);
+    let clock = Clock::system();
+    let mut file = File::options().create(true).append(true).open(file)?;
     loop {
         // Use a single write, so that readers never see a partial line.
         file.write_all(format!("{} {token}\n", clock.now().as_nanos()).as_bytes())?;

@@ -32,7 +32,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let folder = tempfile::tempdir()?;
     let place = keep.as_deref().unwrap_or(folder.path());
     std::fs::create_dir_all(place)?;
-    let (duration, ttl) = (Duration::from_secs(seconds), Duration::from_millis(ttl_ms));
+    let duration = Duration::from_secs(seconds);
+    let ttl = Duration::from_millis(ttl_ms);
     let outcome = once(&Plan { processes, duration, ttl, seed }, place).await?;
     println!("{outcome}");
     outcome.verify(seconds)

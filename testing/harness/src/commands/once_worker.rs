@@ -35,7 +35,8 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { folder, ttl_ms, until_ns, seed } = arguments;
     fastrand::seed(seed);
-    let (clock, until) = (Clock::system(), BootTime::from_nanos(until_ns));
+    let clock = Clock::system();
+    let until = BootTime::from_nanos(until_ns);
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&store(&folder)).await?;
     let records = RefCell::new(Resource::open(&resource(&folder))?);
     // A late starter skips the finished jobs.

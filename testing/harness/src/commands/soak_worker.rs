@@ -37,7 +37,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let until = BootTime::from_nanos(until_ns);
     let mut tasks = tokio::task::JoinSet::new();
     for task in 0..TASKS {
-        let (client, clock) = (client.clone(), clock.clone());
+        let client = client.clone();
+        let clock = clock.clone();
         let mut rng = fastrand::Rng::with_seed(seed.wrapping_add(task));
         tasks.spawn(async move {
             let mut leases = 0_u64;

@@ -37,7 +37,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let server = Redis::default().start()?;
     let polls = WaitMode::Polls(Duration::from_millis(poll_ms));
     for waiters in waiters {
-        let (hold, duration) = (Duration::from_micros(hold_us), Duration::from_secs(seconds));
+        let hold = Duration::from_micros(hold_us);
+        let duration = Duration::from_secs(seconds);
         let plan = Plan { waiters, hold, handoffs: hand_offs, duration };
         let notified = measure(&server, WaitMode::Notified, plan).await?;
         let polled = measure(&server, polls, plan).await?;

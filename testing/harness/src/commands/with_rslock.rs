@@ -41,7 +41,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
             1
         }
         Action::Contend { url, key, seconds, journal, hold_ms } => {
-            let (clock, manager) = (Clock::system(), manager(&url));
+            let clock = Clock::system();
+            let manager = manager(&url);
             let mut writer = JournalWriter::open(&journal, NAME)?;
             ready()?;
             let until = clock.now().after(Duration::from_secs_f64(seconds));

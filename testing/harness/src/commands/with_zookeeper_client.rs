@@ -43,7 +43,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
             1
         }
         Action::Contend { url, key, seconds, journal, hold_ms } => {
-            let (clock, client) = (Clock::system(), connect(&url).await?);
+            let clock = Clock::system();
+            let client = connect(&url).await?;
             let mut writer = JournalWriter::open(&journal, NAME)?;
             ready()?;
             let until = clock.now().after(Duration::from_secs_f64(seconds));

@@ -249,6 +249,7 @@ fn installed(language: &str, asked: &Path) -> Option<PathBuf> {
     let exe = std::env::current_exe().ok()?;
     let folder =
         exe.ancestors().map(|folder| folder.join(INSTALLED).join(language)).find(|folder| folder.is_dir())?;
-    let (asked, got) = (std::fs::read(asked).ok()?, std::fs::read(folder.join(STAMP)).ok()?);
+    let asked = std::fs::read(asked).ok()?;
+    let got = std::fs::read(folder.join(STAMP)).ok()?;
     (asked == got).then_some(folder)
 }

@@ -103,8 +103,10 @@ impl Cli<'_> {
         until: BootTime,
     ) -> Result<Counts, BoxError> {
         let clock = Clock::system();
-        let (harness, journal) = (self.harness.display().to_string(), journal.display().to_string());
-        let (hold, wait) = (hold.as_millis().to_string(), format!("{}s", WAIT.as_secs()));
+        let harness = self.harness.display().to_string();
+        let journal = journal.display().to_string();
+        let hold = hold.as_millis().to_string();
+        let wait = format!("{}s", WAIT.as_secs());
         let args =
             ["run", name, "--wait", &wait, "--busy", "fail", "--", &harness, "inside", &journal, &hold];
         let mut counts = Counts::default();

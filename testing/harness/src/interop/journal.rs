@@ -171,8 +171,8 @@ mod tests {
     fn written_journal_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("journal");
-        let (mut a, mut b) =
-            (JournalWriter::open(&path, "a").unwrap(), JournalWriter::open(&path, "b").unwrap());
+        let mut a = JournalWriter::open(&path, "a").unwrap();
+        let mut b = JournalWriter::open(&path, "b").unwrap();
         a.enter(Token::new(7)).unwrap();
         b.enter(None).unwrap();
         a.leave().unwrap();

@@ -72,7 +72,9 @@ pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Resu
             clients.push(Leasehold::connect(&url).await?);
         }
     }
-    let (mut measured, mut requests, mut waited) = (Measured::default(), 0, Duration::ZERO);
+    let mut measured = Measured::default();
+    let mut requests = 0;
+    let mut waited = Duration::ZERO;
     while measured.delays.is_empty() || clock.now() < until {
         query(&server, &["SET", "lock:job", "their-secret"])?;
         let round = match mode {
@@ -81,7 +83,8 @@ pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Resu
         };
         // Let all waiters start, then release at a random point between polls.
         tokio::time::sleep(Duration::from_millis(400)).await;
-        let (before, from) = (requests_of(&server, mode)?, clock.now());
+        let before = requests_of(&server, mode)?;
+        let from = clock.now();
         tokio::time::sleep(Duration::from_millis(fastrand::u64(700..1400))).await;
         requests += requests_of(&server, mode)? - before;
         waited += clock.now().since(from);
@@ -106,7 +109,8 @@ impl Round {
     fn ours(clients: &[Leasehold]) -> Self {
         let mut tasks = JoinSet::new();
         for client in clients {
-            let (lock, clock) = (client.lock("job"), client.clock().clone());
+            let lock = client.lock("job");
+            let clock = client.clock().clone();
             tasks.spawn(async move {
                 let lease = lock.acquire_within(WAIT_TIMEOUT).await?;
                 let at = clock.now();
@@ -121,7 +125,9 @@ impl Round {
         let over = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for at in 0..waiters {
-            let (socket, over, clock) = (socket(server), over.clone(), Clock::system());
+            let socket = socket(server);
+            let over = over.clone();
+            let clock = Clock::system();
             tasks.spawn(async move {
                 let me = at.to_string();
                 // Stagger the pollers.

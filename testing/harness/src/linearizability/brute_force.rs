@@ -168,7 +168,9 @@ pub(super) fn random_mode(rng: &mut fastrand::Rng, kind: Kind) -> Mode {
 
 /// Returns a random step over a few leases.
 fn random_step(rng: &mut fastrand::Rng, kind: Kind) -> Step {
-    let (lease_id, token, mode) = (rng.u32(1..4), rng.u64(1..5), random_mode(rng, kind));
+    let lease_id = rng.u32(1..4);
+    let token = rng.u64(1..5);
+    let mode = random_mode(rng, kind);
     let turns = kind == Kind::Once;
     match rng.u8(..20) {
         0..8 => Step::Granted { lease_id, mode, token },
@@ -202,7 +204,10 @@ pub(super) fn valid_history(rng: &mut fastrand::Rng, kind: Kind, max: usize) -> 
                 *lease_id = next.0;
                 *token = of.filter(|_| kind == Kind::Reentrant).map_or(next.1, |(.., token)| *token);
             }
-            (Step::Holds { lease_id, token }, Some((has, _, under))) => (*lease_id, *token) = (*has, *under),
+            (Step::Holds { lease_id, token }, Some((has, _, under))) => {
+                *lease_id = *has;
+                *token = *under;
+            }
             (Step::Changed { lease_id, mode, token }, Some((has, old_mode, under))) => {
                 *lease_id = *has;
                 *token = if *old_mode != Mode::Write && *old_mode < *mode { next.1 } else { *under };
@@ -227,7 +232,8 @@ pub(super) fn valid_history(rng: &mut fastrand::Rng, kind: Kind, max: usize) -> 
         }
     }
     if rng.u8(..4) == 0 {
-        let (from, mode) = (rng.u32(90..160), random_mode(rng, kind));
+        let from = rng.u32(90..160);
+        let mode = random_mode(rng, kind);
         operations.push(Operation { from, to: from + rng.u32(..80), step: Step::Uncertain { mode } });
     }
     operations
@@ -261,7 +267,8 @@ fn search_agrees_with_brute_force() {
             operations[at].from = rng.u32(..=operations[at].from);
             operations.swap_remove(rng.usize(..operations.len()));
         }
-        let (found, brute) = (search(kind, &operations, 100_000), allowed(kind, &operations));
+        let found = search(kind, &operations, 100_000);
+        let brute = allowed(kind, &operations);
         assert_eq!(found.is_allowed(), brute, "seed {seed}: {kind:?} {operations:#?} {found:?}");
         *seen.entry((kind, brute)).or_default() += 1;
     }

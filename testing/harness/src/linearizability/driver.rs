@@ -103,7 +103,9 @@ pub(super) async fn run(env: &Environment, seed: u64) -> Check<RunResult> {
         return Err(error);
     }
     let cuts = cuts.take();
-    let (records, message_faults, passed) = (recorder.records(), env.message_faults(), env.moved.get());
+    let records = recorder.records();
+    let message_faults = env.message_faults();
+    let passed = env.moved.get();
     Ok(RunResult { records, supported, changes, cuts, message_faults, passed })
 }
 
@@ -318,7 +320,8 @@ impl Task<'_> {
 
     /// Upgrades or downgrades.
     async fn change(&mut self, held: &mut HeldLease) -> Check {
-        let (name, lease_id) = (held.name, held.lease_id);
+        let name = held.name;
+        let lease_id = held.lease_id;
         let up = held.current_mode == Mode::Upgradeable && self.rng.u8(..3) > 0;
         let wanted = match held.current_mode {
             Mode::Upgradeable if up => Mode::Write,

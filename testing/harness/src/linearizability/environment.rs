@@ -223,7 +223,8 @@ where
     }
 
     async fn open(&self, seed: u64) -> Check<Environment> {
-        let (clock, ttl) = (Clock::system(), self.ttl);
+        let clock = Clock::system();
+        let ttl = self.ttl;
         let mut hosts = Vec::new();
         for number in 0..=HOSTS {
             let store = (self.open)(seed, clock.clone())?;

@@ -206,7 +206,8 @@ impl Replay<'_> {
         let lease_id = self.lease_id;
         let lease_events = &self.lease_events[2..];
         for (index, (at, event)) in lease_events.iter().enumerate() {
-            let (at, now) = (*at, event.at);
+            let at = *at;
+            let now = event.at;
             let next = lease_events.get(index + 1).copied();
             match event.what {
                 EventKind::Holds(token, remaining) => {
@@ -227,7 +228,8 @@ impl Replay<'_> {
                             }
                             state.pending_upgrade = None;
                             self.push(at, to, Step::Changed { lease_id, mode: wanted, token });
-                            (mode, state.token) = (wanted, token);
+                            mode = wanted;
+                            state.token = token;
                         }
                         // A downgrade counts from the call on, whether or not the store received it.
                         _ if less => {
@@ -290,7 +292,8 @@ impl Replay<'_> {
         let lease_id = self.lease_id;
         self.push(since, at, Step::Changed { lease_id, mode: pending_upgrade, token });
         self.push(since, NEVER, Step::Changed { lease_id, mode, token });
-        (state.token, state.pending_upgrade) = (token, None);
+        state.token = token;
+        state.pending_upgrade = None;
     }
 
     fn lose(&mut self, at: Stamp, now: BootTime, state: &mut LeaseState) {
@@ -309,7 +312,8 @@ impl Replay<'_> {
         mode: Mode,
     ) {
         let lease_id = self.lease_id;
-        let (now, finishing) = (event.at, event.what == EventKind::Finishing);
+        let now = event.at;
+        let finishing = event.what == EventKind::Finishing;
         match next.map(|(to, response)| (to, response.what)) {
             Some((to, EventKind::Released)) => {
                 if state.lost.is_some() {

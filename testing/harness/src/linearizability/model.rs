@@ -265,8 +265,10 @@ mod tests {
 
     #[test]
     fn mutex_has_one_holder_and_increasing_tokens() {
-        let (one, two) = (granted(1, Mode::All, 5), granted(2, Mode::All, 6));
-        let (ended, busy) = (Step::Ended { lease_id: 1 }, Step::Busy { mode: Mode::All });
+        let one = granted(1, Mode::All, 5);
+        let two = granted(2, Mode::All, 6);
+        let ended = Step::Ended { lease_id: 1 };
+        let busy = Step::Busy { mode: Mode::All };
         assert!(accepts(Kind::Mutex, &[one, busy, Step::Holds { lease_id: 1, token: 5 }, ended, two]));
         assert!(!accepts(Kind::Mutex, &[one, two]));
         assert!(!accepts(Kind::Mutex, &[one, ended, busy]));
@@ -277,7 +279,8 @@ mod tests {
 
     #[test]
     fn readers_share_and_upgrade_needs_a_higher_token() {
-        let (read, maybe) = (granted(1, Mode::Read, 5), granted(2, Mode::Upgradeable, 6));
+        let read = granted(1, Mode::Read, 5);
+        let maybe = granted(2, Mode::Upgradeable, 6);
         let write = |token| Step::Changed { lease_id: 2, mode: Mode::Write, token };
         let back = Step::Changed { lease_id: 2, mode: Mode::Read, token: 7 };
         let ended = Step::Ended { lease_id: 1 };
@@ -310,8 +313,10 @@ mod tests {
 
     #[test]
     fn finished_job_does_not_run_again() {
-        let (start, done) = (granted(1, Mode::All, 5), Step::Done { lease_id: 1 });
-        let (ended, again) = (Step::Ended { lease_id: 1 }, granted(2, Mode::All, 6));
+        let start = granted(1, Mode::All, 5);
+        let done = Step::Done { lease_id: 1 };
+        let ended = Step::Ended { lease_id: 1 };
+        let again = granted(2, Mode::All, 6);
         assert!(accepts(Kind::Once, &[start, ended, Step::NotDone, again]));
         assert!(accepts(Kind::Once, &[start, done, Step::AlreadyDone, ended, Step::Forgotten, again]));
         assert!(!accepts(Kind::Once, &[start, done, ended, again]));

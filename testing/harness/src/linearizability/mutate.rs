@@ -103,7 +103,8 @@ fn mutate(
         TokensSwapped => {
             let one = pick(rng, &grants)?;
             let other = pick(rng, &grants.iter().copied().filter(|at| *at != one).collect::<Vec<_>>())?;
-            let (mine, theirs) = (*token(&mut next[one].step)?, *token(&mut next[other].step)?);
+            let mine = *token(&mut next[one].step)?;
+            let theirs = *token(&mut next[other].step)?;
             *token(&mut next[one].step)? = theirs;
             *token(&mut next[other].step)? = mine;
         }
@@ -124,7 +125,8 @@ fn mutate(
         EndLost => drop(next.remove(pick(rng, &places(operations, ended))?)),
         EndLate => {
             let at = pick(rng, &places(operations, ended))?;
-            (next[at].from, next[at].to) = (end + 1, end + 2);
+            next[at].from = end + 1;
+            next[at].to = end + 2;
         }
         EndTwice => {
             let at = pick(rng, &places(operations, ended))?;
@@ -132,7 +134,8 @@ fn mutate(
         }
         GrantEarly => {
             let at = pick(rng, &grants)?;
-            (next[at].from, next[at].to) = (0, 0);
+            next[at].from = 0;
+            next[at].to = 0;
         }
         SpuriousBusy => {
             next.push(point(rng.u32(..=end + 1), Step::Busy { mode: random_mode(rng, kind) }));
@@ -188,7 +191,8 @@ fn search_agrees_with_brute_force_on_mutated_histories() {
         assert!(search(kind, &operations, 100_000).is_allowed(), "seed {seed}: {kind:?} {operations:#?}");
         for mutation in ALL {
             let Some(mutated) = mutate(mutation, &mut rng, kind, &operations) else { continue };
-            let (found, brute) = (search(kind, &mutated, 100_000), allowed(kind, &mutated));
+            let found = search(kind, &mutated, 100_000);
+            let brute = allowed(kind, &mutated);
             assert_eq!(
                 found.is_allowed(),
                 brute,
@@ -199,7 +203,8 @@ fn search_agrees_with_brute_force_on_mutated_histories() {
         }
     }
     let sum = |of: fn(&(u32, u32)) -> u32| seen.values().map(of).sum::<u32>();
-    let (rejected, legal) = (sum(|seen| seen.0), sum(|seen| seen.1));
+    let rejected = sum(|seen| seen.0);
+    let legal = sum(|seen| seen.1);
     println!("{rejected} mutants rejected, {legal} still valid: {seen:?}");
     assert_eq!(seen.len(), ALL.len(), "{seen:?}");
     assert!(seen.values().all(|(rejected, _)| *rejected >= 100), "each must be met often: {seen:?}");

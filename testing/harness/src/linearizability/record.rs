@@ -139,7 +139,8 @@ impl Recorder {
     /// Records a host's death.
     pub fn record_death(&self, host: usize) {
         let mut records = self.lock();
-        let (at, now) = (records.0.events.len(), self.clock.now());
+        let at = records.0.events.len();
+        let now = self.clock.now();
         records.0.deaths.push((host, at, now));
     }
 

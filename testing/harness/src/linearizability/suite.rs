@@ -203,7 +203,8 @@ pub fn check_seeds(backend: &impl Backend, first: u64, runs: u64) -> Check<Cover
 }
 
 fn add_runs(coverage: Coverage, backend: &impl Backend, first: u64, runs: u64) -> Check<Coverage> {
-    let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let next = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let all = Mutex::new((coverage, None));
     let worker = || -> Check {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

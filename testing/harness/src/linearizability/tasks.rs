@@ -35,7 +35,9 @@ impl Task<'_> {
         }
         let lease_id = self.recorder.begin_acquire(name, self.host.number, Mode::All);
         let stage = Cell::new(Stage::Requested);
-        let (recorder, host, clock) = (self.recorder, self.host.number, self.clock);
+        let recorder = self.recorder;
+        let host = self.host.number;
+        let clock = self.clock;
         let record = |what| recorder.record(name, host, lease_id, what);
         let steps: Vec<Duration> =
             (0..self.rng.u8(..3)).map(|_| self.ttl.mul_f64(self.rng.f64() * 0.4)).collect();
@@ -89,7 +91,8 @@ impl Task<'_> {
         self.rng.shuffle(&mut names);
         let lock = self.host.client.lock_all(names.iter().map(|name| name_of(*name))).ttl(self.ttl);
         names.sort_unstable();
-        let (recorder, host) = (self.recorder, self.host.number);
+        let recorder = self.recorder;
+        let host = self.host.number;
         let holds: Vec<_> =
             names.iter().map(|name| (*name, self.recorder.begin_acquire(*name, host, Mode::All))).collect();
         let within = self.ttl.mul_f64(self.rng.f64() * 2.0);

@@ -46,8 +46,11 @@ pub async fn write_jobs(store: &Standalone, count: u64) -> Result<(), BoxError> 
 }
 
 async fn write_job(client: &Leasehold, number: u64) -> Result<(), BoxError> {
-    let (name, by, age) = (LockName::parse(&format!("done:{number}"))?, "old/1/a".to_owned(), Duration::ZERO);
-    let (text, lasting) = (r#"{"outcome":"ok"}"#.to_owned(), if number % 2 == 1 { SHORT } else { LONG });
+    let name = LockName::parse(&format!("done:{number}"))?;
+    let by = "old/1/a".to_owned();
+    let age = Duration::ZERO;
+    let text = r#"{"outcome":"ok"}"#.to_owned();
+    let lasting = if number % 2 == 1 { SHORT } else { LONG };
     let record = Record { kind: RecordKind::Run, name: name.clone(), by: by.clone(), text, age };
     let marker = Marker {
         kind: MarkerKind::Once,

@@ -75,10 +75,13 @@ struct Counts {
 
 async fn all(server: &Server, tries: u64, seed: u64) -> Check<Outcome> {
     let url = crate::servers::redis::url(server);
-    let (holder, dropper) = (Leasehold::connect(&url).await?, Leasehold::connect(&url).await?);
+    let holder = Leasehold::connect(&url).await?;
+    let dropper = Leasehold::connect(&url).await?;
     let counts = Arc::new(Counts::default());
     let each = (0..NAMES).map(|number| {
-        let (holder, dropper, counts) = (holder.clone(), dropper.clone(), counts.clone());
+        let holder = holder.clone();
+        let dropper = dropper.clone();
+        let counts = counts.clone();
         let rng = fastrand::Rng::with_seed(seed.wrapping_mul(NAMES as u64).wrapping_add(number as u64));
         tokio::spawn(async move { LockTest { number, holder, dropper, counts, rng }.run(tries).await })
     });
@@ -112,7 +115,8 @@ impl LockTest {
 
     /// Returns a lock of this name's primitive for `client`.
     fn lock(&mut self, client: &Leasehold) -> Lock {
-        let (name, second) = (self.text(), self.rng.bool());
+        let name = self.text();
+        let second = self.rng.bool();
         let lock = match self.number % 4 {
             0 => client.lock(name),
             1 => client.lock(name).fair(),

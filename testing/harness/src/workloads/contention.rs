@@ -29,12 +29,15 @@ pub async fn run_until_conclusive(
     plan: &ContentionTest,
     min: MinActivity,
 ) -> Result<Vec<(ContentionResult, Report)>, BoxError> {
-    let (mut rounds, mut sum) = (Vec::new(), Report::default());
+    let mut rounds = Vec::new();
+    let mut sum = Report::default();
     for round in 0..MAX_ROUNDS {
-        let (folder, starvation) = (tempfile::tempdir()?, Starvation::watch());
+        let folder = tempfile::tempdir()?;
+        let starvation = Starvation::watch();
         let plan = ContentionTest { seed: plan.seed.wrapping_add(round), ..plan.clone() };
         let result = run_with_host_faults(host_envs, store, &plan, folder.path()).await?;
-        let (starved, report) = (starvation.worst(), check_history(&result.history));
+        let starved = starvation.worst();
+        let report = check_history(&result.history);
         if !report.violations.is_empty() {
             return Err(format!("seed {}: {:?}", plan.seed, report.violations).into());
         }

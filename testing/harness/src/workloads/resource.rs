@@ -91,7 +91,8 @@ impl Resource {
     ///
     /// Fails if the write fails.
     pub fn effect(&mut self, key: u64, token: Token) -> Result<EffectOutcome, BoxError> {
-        let (key, token) = (key.cast_signed(), token.as_i64());
+        let key = key.cast_signed();
+        let token = token.as_i64();
         let round = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let fresh = round.execute(
             "INSERT INTO fence(key, token) VALUES (?, ?)

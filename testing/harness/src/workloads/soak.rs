@@ -68,7 +68,8 @@ impl SoakClient {
             line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or_default()
         };
         let descriptors = std::fs::read_dir(format!("{folder}/fd"))?.count() as u64;
-        let (memory, threads) = (field("VmRSS:"), field("Threads:"));
+        let memory = field("VmRSS:");
+        let threads = field("Threads:");
         self.samples.push(Sample { memory, descriptors, threads, rows: self.site.count_entries()? });
         Ok(())
     }

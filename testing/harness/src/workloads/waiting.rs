@@ -66,7 +66,8 @@ impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { gaps, waits, turns, sent, pushed, lasted: _ } = self;
         let at = |of: &[Duration], share| quantile(of, share).as_secs_f64() * 1000.0;
-        let (max, min) = (turns.iter().max().unwrap_or(&0), turns.iter().min().unwrap_or(&0));
+        let max = turns.iter().max().unwrap_or(&0);
+        let min = turns.iter().min().unwrap_or(&0);
         write!(
             f,
             "{:>5} handoffs  p50 {:>8.2} ms  p99 {:>8.2} ms   wait p50 {:>8.1} ms  p99 {:>8.1} ms   {sent:>6.2} \
@@ -126,7 +127,8 @@ pub async fn measure(server: &Server, mode: WaitMode, plan: Plan) -> Result<Meas
         Client::Polls(..) => None,
     });
     let clients: Vec<Leasehold> = clients.collect();
-    let (before, start) = (counts(server)?, shared.clock.now());
+    let before = counts(server)?;
+    let start = shared.clock.now();
     let tasks = contenders.into_iter().enumerate().map(|(number, contender)| {
         let shared = Rc::clone(&shared);
         Box::pin(async move { shared.contend(number, contender).await })
@@ -134,7 +136,8 @@ pub async fn measure(server: &Server, mode: WaitMode, plan: Plan) -> Result<Meas
     // The first task to finish has seen the last handoff. Cancel the others.
     let (ended, ..) = select_all(tasks).await;
     ended?;
-    let (after, end) = (counts(server)?, shared.clock.now());
+    let after = counts(server)?;
+    let end = shared.clock.now();
     join_all(clients.into_iter().map(Leasehold::close)).await;
     let mut measured = shared.measured.take();
     measured.lasted = end.since(start);

@@ -73,7 +73,8 @@ impl Host {
 
 #[track_caller]
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let (clock, end) = (Clock::system(), Clock::system().now().after(PATIENCE));
+    let clock = Clock::system();
+    let end = Clock::system().now().after(PATIENCE);
     while !holds() {
         assert!(clock.now() < end, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(50));
@@ -90,8 +91,8 @@ fn crontab_line_runs_once(url: String) {
     let hour = Clock::system().wall_micros() / 3_600_000_000 % 24;
     let line =
         line.replace("--tz local", if (2..22).contains(&hour) { "--tz UTC" } else { "--tz Etc/GMT-12" });
-    let (host, line) =
-        (Host::new(url), line.replace("/opt/app/report.sh", "sh -c 'echo $LEASE_TOKEN >> runs'"));
+    let host = Host::new(url);
+    let line = line.replace("/opt/app/report.sh", "sh -c 'echo $LEASE_TOKEN >> runs'");
     std::thread::scope(|scope| {
         (0..5).for_each(|_| drop(scope.spawn(|| assert_eq!(host.expect(&line, 0, &[]), ""))))
     });

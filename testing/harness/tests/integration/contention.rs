@@ -51,7 +51,8 @@ async fn entry_of_a_slow_waiter_that_died_is_not_a_leak() {
     let Some(server) = or_skip(Database::Postgres.start(&[], false)) else { return };
     let url = Database::Postgres.url(server.address());
     let store = PostgresStore::open(&format!("{url}?timeout=30s").parse().unwrap()).unwrap();
-    let (held, dead) = (claim("fight"), Claim { turn: QueuePolicy::Any, ..claim("fight") });
+    let held = claim("fight");
+    let dead = Claim { turn: QueuePolicy::Any, ..claim("fight") };
     granted(&store, &held).await;
     store.claim_with_allowance(&dead, Duration::from_secs(3)).await.unwrap();
     end(&store, &held).await;

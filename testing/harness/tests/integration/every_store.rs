@@ -188,7 +188,8 @@ async fn finished_job_is_reported_to_later_callers(fixture: Fixture) {
 #[tokio::test]
 async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
     let (old, Some(new)) = (sqlite_file(), redis()) else { return };
-    let ((old_one, old_two), (new_one, new_two)) = (old.two().await, new.two().await);
+    let (old_one, old_two) = old.two().await;
+    let (new_one, new_two) = new.two().await;
     let both = old_one.lock("x").ttl(TTL).and(new_one.lock("x").ttl(TTL));
     let pair = both.acquire().await.unwrap();
     assert!(old_two.lock("x").try_acquire().await.unwrap().is_none());

@@ -176,7 +176,8 @@ mod etcd {
 /// Queues again right after each release, so that the lock always has waiters. Counts its turns until `done` is set.
 async fn never_pause(url: &str, journal: &Path, turns: &Cell<u64>, done: &Cell<bool>) {
     let client = Leasehold::builder().timeout(TIMEOUT).connect(url).await.unwrap();
-    let (lock, mut writer) = (client.lock("job"), JournalWriter::open(journal, LIBRARY).unwrap());
+    let lock = client.lock("job");
+    let mut writer = JournalWriter::open(journal, LIBRARY).unwrap();
     while !done.get() {
         let lease = lock.acquire().await.unwrap();
         writer.enter(Some(lease.token())).unwrap();
@@ -190,13 +191,17 @@ async fn never_pause(url: &str, journal: &Path, turns: &Cell<u64>, done: &Cell<b
 async fn redis_py_gets_turns_among_four_clients_that_always_wait() {
     let Some(server) = servers::or_skip(servers::redis::Redis::default().start()) else { return };
     let redis_py = THIRD_PARTY_CLIENTS.iter().find(|one| one.name == "redis-py").unwrap();
-    let (url, journal) = (servers::redis::url(&server), tempfile::NamedTempFile::new().unwrap());
-    let (journal, counts, done) = (journal.path(), [const { Cell::new(0) }; 4], Cell::new(false));
+    let url = servers::redis::url(&server);
+    let journal = tempfile::NamedTempFile::new().unwrap();
+    let journal = journal.path();
+    let counts = [const { Cell::new(0) }; 4];
+    let done = Cell::new(false);
     let third_party = async {
         while counts.iter().any(|turns| turns.get() == 0) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let (deadline, mut turns) = (Clock::system().now().after(TIMEOUT), 0);
+        let deadline = Clock::system().now().after(TIMEOUT);
+        let mut turns = 0;
         while turns < MIN_GRANTS {
             assert!(Clock::system().now() < deadline, "redis-py had only {turns} turns");
             let contend = Action::Contend(ROUND, journal, Duration::from_millis(1));

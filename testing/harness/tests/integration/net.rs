@@ -57,7 +57,8 @@ fn one_way_partition_drops_only_replies() {
     let Some(net) = net(2) else { return };
     let Some(server) = or_skip(Redis::default().without_login().on(&net.hosts[0]).start()) else { return };
     let mut stream = {
-        let (host, to) = (net.hosts[1].clone(), server.address());
+        let host = net.hosts[1].clone();
+        let to = server.address();
         let connects = std::thread::spawn(move || {
             host.enter().unwrap();
             TcpStream::connect_timeout(&to, REPLY_TIMEOUT).unwrap()

@@ -25,7 +25,8 @@ async fn fails(client: &Leasehold, expected: impl Fn(&Error) -> bool) {
 /// `url` has the user `locks` and no options. `rotate` sets that user's password and ends its sessions.
 async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
     let folder = tempfile::tempdir().unwrap();
-    let (file, url) = (folder.path().join("password"), format!("{url}?timeout=20s"));
+    let file = folder.path().join("password");
+    let url = format!("{url}?timeout=20s");
     rotate("hunter1");
     std::fs::write(&file, "hunter1\n").unwrap();
     let builder = || Leasehold::builder().timeout(TIMEOUT);

@@ -332,7 +332,8 @@ async fn different_node_lists_only_cause_a_warning() {
     let Some(nodes) = nodes(5) else { return };
     let addresses: Vec<String> = nodes.servers.iter().map(|server| server.address().to_string()).collect();
     let of = |some: &[usize]| url(some.iter().map(|at| addresses[*at].clone()), "?restart_delay=0s");
-    let (one, other) = (of(&[0, 1, 2]), of(&[2, 3, 4]));
+    let one = of(&[0, 1, 2]);
+    let other = of(&[2, 3, 4]);
     token(&connect(&one).await, "x").await;
     token(&connect(&other).await, "x").await;
     for url in [&one, &other] {
@@ -363,7 +364,8 @@ async fn late_responses_grant_no_lease() {
 #[tokio::test]
 async fn long_wait_does_not_shorten_the_ttl() {
     let Some(nodes) = nodes(3) else { return };
-    let (one, two) = (client(&nodes).await, client(&nodes).await);
+    let one = client(&nodes).await;
+    let two = client(&nodes).await;
     let held = one.lock("x").ttl(TTL).acquire().await.unwrap();
     let waits = tokio::spawn(async move { two.lock("x").ttl(TTL).acquire_within(WAIT_TIMEOUT).await });
     tokio::time::sleep(TTL * 2).await;
@@ -378,7 +380,8 @@ async fn long_wait_does_not_shorten_the_ttl() {
 #[tokio::test]
 async fn rolling_data_loss_keeps_the_lease() {
     let Some(mut nodes) = nodes(3) else { return };
-    let (one, two) = (client(&nodes).await, client(&nodes).await);
+    let one = client(&nodes).await;
+    let two = client(&nodes).await;
     let lease = one.lock("x").ttl(TTL).acquire().await.unwrap();
     // A node's key may belong to another client's brief attempt, so compare it with the holder's.
     let on = |nodes: &Nodes, node: usize| {

@@ -108,7 +108,8 @@ impl CohortModel {
         let response = world.queue.renew(at, claim_id((0, world.claim)), &tenure);
         match response {
             Renewal::Kept { ttl, .. } if at.boot < grant.until => {
-                (grant.until, grant.ttl) = (valid_until(at.boot, ttl), ttl);
+                grant.until = valid_until(at.boot, ttl);
+                grant.ttl = ttl;
                 world.grant = Some(grant);
                 for task in &mut world.tasks {
                     if let Task::Holding(until, _) = task {

@@ -114,7 +114,10 @@ impl Client {
     }
 
     fn reset(&mut self) {
-        (self.phase, self.lease_created, self.keep_alive, self.key_check) = (Phase::Idle, None, None, None);
+        self.phase = Phase::Idle;
+        self.lease_created = None;
+        self.keep_alive = None;
+        self.key_check = None;
     }
 }
 
@@ -164,7 +167,8 @@ impl Etcd {
 
     /// Opens the client's watch at its last seen revision.
     pub(super) fn watch(&self, world: &mut World, client: u8) {
-        let (now, compacted) = (world.revision(), world.compacted);
+        let now = world.revision();
+        let compacted = world.compacted;
         if let Phase::Waiting { stage, .. } = &mut world.clients[usize::from(client)].phase
             && let Stage::OpenWatch { ahead, at } = *stage
         {
@@ -215,7 +219,8 @@ impl Etcd {
             world.network.insert(Message::CheckKey { id, sent });
             return;
         }
-        (me.keep_alive, me.key_check) = (None, None);
+        me.keep_alive = None;
+        me.key_check = None;
         world.network.insert(Message::KeepAlive { id, sent, to });
         if self.is(Mutant::Together) {
             world.network.insert(Message::CheckKey { id, sent });
@@ -250,7 +255,8 @@ impl Etcd {
                 if let Phase::Granting(_) = me.phase {
                     // A quorum created the lease, so it is valid in any term.
                     let is_valid = is_new || self.is(Mutant::CountsFoundLease);
-                    (me.phase, me.lease_created) = (Phase::Enqueuing(id), is_valid.then_some(sent));
+                    me.phase = Phase::Enqueuing(id);
+                    me.lease_created = is_valid.then_some(sent);
                     world.network.insert(Message::Put { id });
                 }
             }
@@ -294,7 +300,8 @@ impl Etcd {
     }
 
     fn on_keep_alive(&self, world: &mut World, client: u8, keep_alive: Ack, ok: bool) {
-        let (time, revision) = (world.time, world.revision());
+        let time = world.time;
+        let revision = world.revision();
         let me = &mut world.clients[usize::from(client)];
         let is_confirming = matches!(
             me.phase,

@@ -200,7 +200,8 @@ impl Etcd {
 
     /// Executes a request and returns the response.
     pub(super) fn execute(&self, world: &mut World, message: Message) -> Option<Message> {
-        let (time, term) = (world.time, world.term);
+        let time = world.time;
+        let term = world.term;
         Some(match message {
             Message::Grant { id, sent } => {
                 let is_new = !world.leases.contains_key(&id);

@@ -242,7 +242,8 @@ enum Step {
 impl World {
     fn send(&mut self, id: u8, request: Request, phase: Phase) {
         let client = &mut self.clients[usize::from(id)];
-        (client.phase, client.active) = (phase, self.time);
+        client.phase = phase;
+        client.active = self.time;
         self.requests.insert((id, request));
     }
 
@@ -259,7 +260,8 @@ impl World {
 
 impl SharedLeases {
     fn act(&self, world: &mut World, id: u8, event: Step) {
-        let (sent, phase) = (world.time, world.clients[usize::from(id)].phase);
+        let sent = world.time;
+        let phase = world.clients[usize::from(id)].phase;
         let is_repeat = matches!(event, Step::Turn(..) | Step::Move(..) | Step::Refresh(_));
         world.clients[usize::from(id)].requests += u8::from(is_repeat);
         match (event, phase) {

@@ -121,7 +121,8 @@ impl QueueModel {
         let client = &mut world.clients[usize::from(number)];
         client.claims += 1;
         client.phase = Phase::Waiting { id: (number, client.claims), succeeds, queued: false };
-        (client.next, client.since) = (time, None);
+        client.next = time;
+        client.since = None;
     }
 
     /// Executes the client's claim, and delivers the response if `responds` is set.
@@ -137,12 +138,14 @@ impl QueueModel {
         world.queue.sweep(at.boot, |_| false);
         if self.is(Mutant::NewcomersFirst) {
             for member in &mut world.queue.members {
-                (member.since, member.turn) = (at.boot, QueuePolicy::Any);
+                member.since = at.boot;
+                member.turn = QueuePolicy::Any;
             }
         }
         let mine = world.queue.members.iter().position(|member| member.id == claim_id(id));
         let was_held = mine.is_some_and(|index| world.queue.members[index].held.is_some());
-        let (share, turn) = (self.lock_mode(number), self.policy(number));
+        let share = self.lock_mode(number);
+        let turn = self.policy(number);
         let succeeds_id = succeeds.map(claim_id);
         let claim = Claim { share, turn, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
         let response = kind.submit(&mut world.queue, at, &claim, &mut world.counter, None);
@@ -266,7 +269,8 @@ impl QueueModel {
             return;
         };
         if let Phase::Holding { until, expires_at, .. } = &mut client.phase {
-            (*until, *expires_at) = (valid_until(at.boot, ttl), time + in_millis(ttl));
+            *until = valid_until(at.boot, ttl);
+            *expires_at = time + in_millis(ttl);
         }
         client.next = time + in_millis(ttl) / 3;
     }
@@ -297,7 +301,8 @@ impl QueueModel {
         };
         let ids = (0..).zip(&world.clients).map(|(number, client)| (number, client.claims));
         let Some(id @ (number, _)) = ids.into_iter().find(|id| claim_id(*id) == first.id) else { return };
-        let (share, turn) = (self.lock_mode(number), self.policy(number));
+        let share = self.lock_mode(number);
+        let turn = self.policy(number);
         if share != LockMode::EXCLUSIVE {
             return;
         }
@@ -311,7 +316,8 @@ impl QueueModel {
             world.queue.members.iter_mut().take(1).for_each(|member| member.until = until);
         }
         let client = &mut world.clients[usize::from(number)];
-        let (since, is_running) = (client.since.take(), client.is_running(world.time));
+        let since = client.since.take();
+        let is_running = client.is_running(world.time);
         self.record_grant(world, number, grant.token, since, None);
         world.coverage.handed_off |= turn == QueuePolicy::Any;
         if !is_running {

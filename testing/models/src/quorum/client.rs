@@ -162,7 +162,8 @@ impl Quorum {
         let me = &world.clients[usize::from(client)];
         match me.abandoned.as_ref().filter(|claim| claim.late.contains(&node)) {
             Some(claim) => {
-                let (id, token) = (claim.id, claim.token);
+                let id = claim.id;
+                let token = claim.token;
                 self.handle_late_vote(world, id, node, token, NodeVote::Silent);
             }
             None => self.vote(world, client, node, NodeVote::Silent),
@@ -187,7 +188,8 @@ impl Quorum {
         // Model clock skew: each client is one second behind the previous one.
         let clock = ServerTime::from_micros(u64::from(world.time).saturating_sub(id.0.into()));
         let Some(proposed) = proposal(&mut [], clock, Token::new(me.highest_seen)) else { return };
-        let (token, sent) = (proposed.get(), world.time);
+        let token = proposed.get();
+        let sent = world.time;
         let floor = world.won.last().copied().unwrap_or(0);
         let earlier = match &me.phase {
             Phase::Proposing { votes, .. } if self.is(Mutant::AddsUp) => votes.clone(),
@@ -211,7 +213,12 @@ impl Quorum {
             return;
         }
         *slot = Some(vote);
-        let (id, proposed, sent, floor, round, is_retry) = (*id, *proposed, *sent, *floor, *round, *is_retry);
+        let id = *id;
+        let proposed = *proposed;
+        let sent = *sent;
+        let floor = *floor;
+        let round = *round;
+        let is_retry = *is_retry;
         match self.verdict(proposed, votes) {
             Verdict::Open => {}
             Verdict::Won { left } => {
@@ -319,7 +326,8 @@ impl Quorum {
     }
 
     pub(super) fn handle_renewal(&self, world: &mut World, id: Id, node: u8, sent: u8, kept: Option<bool>) {
-        let (left, time) = (self.lease_ttl(), world.time);
+        let left = self.lease_ttl();
+        let time = world.time;
         let me = &mut world.clients[usize::from(id.0)];
         let Phase::Holding { id: mine, token, until, renewing, .. } = &mut me.phase else { return };
         let Some((renewal_sent, responses)) =
@@ -341,7 +349,8 @@ impl Quorum {
             RenewalOutcome::Kept(_) if at(time) >= *until => self.release(world, id.0),
             RenewalOutcome::Kept(left) => {
                 *until = (*until).max(valid_until(at(*renewal_sent), left));
-                let (token, nodes_without_lease) = (*token, nodes_without_lease(responses));
+                let token = *token;
+                let nodes_without_lease = nodes_without_lease(responses);
                 *renewing = None;
                 // Restore the lease on nodes that have lost it.
                 world.network.extend(nodes_without_lease.into_iter().map(|node| Message::Propose {

@@ -140,7 +140,8 @@ impl Table {
                 world.send(id, claim);
             }
             Phase::Releasing { id, with_cooldown } => {
-                let (id, with_cooldown) = (*id, *with_cooldown);
+                let id = *id;
+                let with_cooldown = *with_cooldown;
                 world.send(id, Operation::Release { with_cooldown, is_settled: false });
             }
             Phase::Idle | Phase::Holding { .. } => {}
@@ -153,7 +154,8 @@ impl Table {
         if let Phase::Holding { id, token, renewal_sent, .. } = &mut me.phase {
             me.renewals += 1;
             *renewal_sent = time;
-            let (id, token) = (*id, *token);
+            let id = *id;
+            let token = *token;
             world.send(id, Operation::Renew { token });
         }
     }
@@ -171,7 +173,8 @@ impl Table {
 
     /// Crashes and restarts a client with a new connection. Its in-flight requests still arrive.
     pub(super) fn die(&self, world: &mut World, client: u8) {
-        let (time, read) = (world.time, world.read());
+        let time = world.time;
+        let read = world.read();
         let me = &mut world.clients[usize::from(client)];
         world.dead.extend(me.id());
         match &mut me.phase {

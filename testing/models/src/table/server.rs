@@ -265,7 +265,9 @@ impl Table {
         else {
             return;
         };
-        let (id, operation, read) = (*id, *operation, *read);
+        let id = *id;
+        let operation = *operation;
+        let read = *read;
         let mut rows = rows.as_deref().unwrap_or(&world.rows).clone();
         let at = moment(read.now);
         let before = rows.clone();
@@ -273,7 +275,8 @@ impl Table {
         world.coverage.rewound |= before.queue.members != rows.queue.members;
         rows.queue.sweep(at.boot, |_| false);
         world.outlasted |= rows.truth.is_outlasted(&rows.queue, read);
-        let (held, was_queued) = (holder(&rows.queue), is_queued(&rows.queue, id));
+        let held = holder(&rows.queue);
+        let was_queued = is_queued(&rows.queue, id);
         let response = match operation {
             Operation::Claim { not_after, steps: _, seen, is_woken } => {
                 let kind = if is_woken { ClaimKind::Woken } else { ClaimKind::Ordinary };
@@ -347,7 +350,8 @@ impl Table {
             at.wall = ServerTime::from_micros(0);
         }
         if self.is(Mutant::TokenIsTime) {
-            (*counter, claim.seen) = (Counter::default(), None);
+            *counter = Counter::default();
+            claim.seen = None;
         }
         match kind.submit(queue, at, &claim, counter, None) {
             Ok(State::Granted(grant)) => {

@@ -33,7 +33,8 @@ impl World {
 impl Table {
     /// Starts the statement of a first attempt, which reads a snapshot and the clock.
     pub(super) fn start_statement(&self, world: &mut World, index: usize) {
-        let (read, Rows { exists, queue, .. }) = (world.read(), &world.rows);
+        let read = world.read();
+        let Rows { exists, queue, .. } = &world.rows;
         let request = &mut world.requests[index];
         let is_spent = queue.tombstones.contains(claim_id(request.id)) && !self.is(Mutant::TombstoneUnread);
         let is_free = queue.members.is_empty() && !is_spent;
@@ -50,13 +51,15 @@ impl Table {
         else {
             return;
         };
-        let (at, rows) = (moment(read.now), &world.rows);
+        let at = moment(read.now);
+        let rows = &world.rows;
         let is_unchanged = (had_row == rows.exists && !is_outdated) || self.is(Mutant::VersionUnchecked);
         let highest = rows.counter.last.max(seen.map_or(0, Token::get));
         let is_ahead = highest < at.wall.as_micros() || self.is(Mutant::CounterUnread);
         let applies =
             is_free && is_unchanged && is_ahead && rows.queue.shut.is_none() && self.may_lock_row(world);
-        let (mut queue, mut counter) = (Queue::default(), Counter::default());
+        let mut queue = Queue::default();
+        let mut counter = Counter::default();
         let claim = Claim { not_after, ..claims::claim(id, self.ttl) };
         let (true, Ok(State::Granted(grant))) = (applies, queue.claim(at, &claim, &mut counter, None)) else {
             world.requests[index].stage = Stage::Sent;
@@ -64,7 +67,9 @@ impl Table {
         };
         let rows = &mut world.rows;
         rows.queue.members.extend(queue.members);
-        (rows.exists, rows.counter, rows.written) = (true, counter, at.boot);
+        rows.exists = true;
+        rows.counter = counter;
+        rows.written = at.boot;
         rows.truth.record_write(&rows.queue, read, at.boot);
         world.raise_version();
         world.grant(grant.token, read.now);

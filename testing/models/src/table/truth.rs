@@ -46,7 +46,9 @@ impl Truth {
     /// Records a write.
     pub(super) fn record_write(&mut self, queue: &Queue, read: Reading, now: BootTime) {
         let passed = self.passed(read);
-        (self.written, self.backward_steps, self.passed) = (read.time, read.backward_steps, passed);
+        self.written = read.time;
+        self.backward_steps = read.backward_steps;
+        self.passed = passed;
         let remaining = |until: BootTime| u32::try_from(until.since(now).as_millis()).unwrap_or(u32::MAX);
         let held = queue.members.iter().find(|member| member.held.is_some());
         self.held = held.map(|member| match self.held {

@@ -194,7 +194,9 @@ impl Client {
 
     /// Drops the connection and its pending responses.
     pub(super) fn disconnect(&mut self) {
-        (self.server, self.propagated_touch, self.recent_touch) = (None, None, None);
+        self.server = None;
+        self.propagated_touch = None;
+        self.recent_touch = None;
         self.replies.clear();
         match &mut self.phase {
             Phase::Idle => {}
@@ -255,7 +257,8 @@ impl ZooKeeper {
         let number = u8::try_from(world.sessions.len()).unwrap_or(u8::MAX);
         world.sessions.push(Session { owner: server, expires_at: world.time + self.timeout, open: true });
         let me = &mut world.clients[usize::from(client)];
-        (me.session, me.proven) = (Some(number), world.time);
+        me.session = Some(number);
+        me.proven = world.time;
         self.on_connected(world, client, server);
     }
 
@@ -273,12 +276,14 @@ impl ZooKeeper {
         let me = &mut world.clients[usize::from(client)];
         if !open {
             world.coverage.expired |= matches!(me.phase, Phase::Holding { .. });
-            (me.session, me.phase) = (None, Phase::Idle);
+            me.session = None;
+            me.phase = Phase::Idle;
             return;
         }
         if !deposed {
             let of = &mut world.sessions[usize::from(session)];
-            (of.owner, of.expires_at) = (server, of.expires_at.max(time + self.timeout));
+            of.owner = server;
+            of.expires_at = of.expires_at.max(time + self.timeout);
         }
         if self.is(Mutant::ReconnectCounts)
             && let Phase::Holding { until, .. } = &mut me.phase
@@ -292,7 +297,9 @@ impl ZooKeeper {
     fn on_connected(&self, world: &mut World, client: u8, server: u8) {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
-        (me.server, me.propagated_touch, me.recent_touch) = (Some(server), Some(time), None);
+        me.server = Some(server);
+        me.propagated_touch = Some(time);
+        me.recent_touch = None;
         me.connection += 1;
         if let Phase::Searching { id, .. } = me.phase {
             if self.is(Mutant::NeverSearches) {
@@ -321,7 +328,8 @@ impl ZooKeeper {
 
     pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        (me.claims, me.short) = (me.claims + 1, false);
+        me.claims = me.claims + 1;
+        me.short = false;
         let id = (client, me.claims);
         me.phase = Phase::Creating(id);
         self.send(world, client, Write::Create(id));
@@ -357,7 +365,8 @@ impl ZooKeeper {
         let me = &mut world.clients[usize::from(client)];
         let (Some(server), propagated_touch) = (me.server, me.propagated_touch) else { return };
         let Phase::Waiting { id, node, stage } = &mut me.phase else { return };
-        let (id, node) = (*id, *node);
+        let id = *id;
+        let node = *node;
         if self.is(Mutant::ConfirmsByRead) {
             let zxid = world.servers[usize::from(server)].applied;
             self.grant(world, client, zxid, propagated_touch.unwrap_or(0), node);
@@ -407,7 +416,8 @@ impl ZooKeeper {
         if let Phase::Holding { id, renewing, node_zxid, .. } = &mut me.phase {
             *renewing = true;
             me.renewals += 1;
-            let (id, node_zxid) = (*id, *node_zxid);
+            let id = *id;
+            let node_zxid = *node_zxid;
             self.send(world, client, Write::Check(id, node_zxid));
         }
     }
@@ -440,7 +450,8 @@ impl ZooKeeper {
                 }
             }
             Some(Reply::Done { zxid, base, write, ok, mine, ahead }) => {
-                (me.zxid, me.proven) = (me.zxid.max(zxid), me.proven.max(base));
+                me.zxid = me.zxid.max(zxid);
+                me.proven = me.proven.max(base);
                 let base = if self.is(Mutant::CountsFromReply) { time } else { base };
                 self.handle_response(world, client, (zxid, base, write, ok), mine, ahead);
             }

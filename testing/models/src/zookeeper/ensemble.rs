@@ -132,7 +132,8 @@ impl Node {
 
 /// Replays a log and returns the nodes in order, and the next sequence number.
 pub(super) fn replay(log: &[Txn]) -> (Vec<Node>, u8) {
-    let (mut nodes, mut next): (Vec<Node>, u8) = (Vec::new(), 0);
+    let mut nodes: Vec<Node> = Vec::new();
+    let mut next: u8 = 0;
     for (txn, zxid) in log.iter().zip(1..) {
         match *txn {
             Txn::Done { ok: false, .. } => {}
@@ -144,7 +145,8 @@ pub(super) fn replay(log: &[Txn]) -> (Vec<Node>, u8) {
                 Write::Delete(id, node_zxid) => nodes.retain(|node| !node.is(id, node_zxid)),
                 Write::TakeOver(id, _) => {
                     for node in nodes.iter_mut().filter(|node| node.id == id) {
-                        (node.node_zxid, node.session) = (zxid, session);
+                        node.node_zxid = zxid;
+                        node.session = session;
                     }
                 }
                 Write::Recreate(node) => {

@@ -47,7 +47,8 @@ impl ZooKeeper {
         let me = &mut world.clients[usize::from(client)];
         let (Some(server), &Phase::Waiting { node, .. }) = (me.server, &me.phase) else { return };
         me.short = true;
-        let (zxid, base) = (world.servers[usize::from(server)].applied, me.proven);
+        let zxid = world.servers[usize::from(server)].applied;
+        let base = me.proven;
         self.grant(world, client, zxid, base, node);
     }
 

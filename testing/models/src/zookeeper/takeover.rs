@@ -12,7 +12,8 @@ impl ZooKeeper {
     /// Returns the node that `client` could take over from `other`: held, and first in its server's view of
     /// the queue.
     pub(super) fn takeover_target(&self, world: &World, client: u8, other: u8) -> Option<Node> {
-        let (me, holder) = (&world.clients[usize::from(client)], &world.clients[usize::from(other)]);
+        let me = &world.clients[usize::from(client)];
+        let holder = &world.clients[usize::from(other)];
         let (Phase::Idle, Phase::Holding { id, token, .. }) = (&me.phase, &holder.phase) else { return None };
         let first = world.seen_by(me.server?).first().copied()?;
         (world.budget.takeovers > 0
@@ -26,7 +27,8 @@ impl ZooKeeper {
         let Some(node) = self.takeover_target(world, client, other) else { return };
         world.budget.takeovers -= 1;
         let me = &mut world.clients[usize::from(client)];
-        (me.short, me.moves) = (false, false);
+        me.short = false;
+        me.moves = false;
         me.phase = Phase::TakingOver { id: node.id, node, until: None, in_flight: false };
         self.take_over(world, client);
     }
@@ -44,8 +46,10 @@ impl ZooKeeper {
             me.phase = Phase::Idle;
             return;
         };
-        (*node, *in_flight) = (*current, true);
-        let (id, node) = (*id, *node);
+        *node = *current;
+        *in_flight = true;
+        let id = *id;
+        let node = *node;
         match self.mutant {
             Some(Mutant::TakesOverApart) => {
                 self.send(world, client, Write::Delete(id, Some(node.node_zxid)));
@@ -68,7 +72,9 @@ impl ZooKeeper {
         let time = world.time;
         let me = &mut world.clients[usize::from(client)];
         let Phase::TakingOver { id, node, until: before, in_flight } = &mut me.phase else { return };
-        let (id, node, before) = (*id, *node, *before);
+        let id = *id;
+        let node = *node;
+        let before = *before;
         let Some(node_zxid) = node_zxid else {
             // The node was replaced or deleted meanwhile.
             *in_flight = false;

@@ -36,7 +36,8 @@ pub(super) fn execute(keys: &mut Keys, command: &str, args: &[Vec<u8>]) -> Optio
         let command = command.to_lowercase();
         return Some(Err(format!("ERR wrong number of arguments for '{command}' command")));
     }
-    let (key, rest) = (args[0].as_slice(), &args[1..]);
+    let key = args[0].as_slice();
+    let rest = &args[1..];
     Some(match command {
         "GET" => keys.text(key).map(|text| text.map_or(Reply::Nil, Reply::text)),
         "MGET" => {
@@ -62,7 +63,8 @@ pub(super) fn execute(keys: &mut Keys, command: &str, args: &[Vec<u8>]) -> Optio
 }
 
 fn set(keys: &mut Keys, key: &[u8], rest: &[Vec<u8>]) -> CommandResult {
-    let (mut until, mut new) = (None, false);
+    let mut until = None;
+    let mut new = false;
     let mut options = rest[1..].iter();
     while let Some(option) = options.next() {
         match option.to_ascii_uppercase().as_slice() {
@@ -151,7 +153,8 @@ fn sorted_set_command(keys: &mut Keys, command: &str, key: &[u8], rest: &[Vec<u8
 }
 
 fn by_rank(keys: &mut Keys, key: &[u8], back: bool, rest: &[Vec<u8>]) -> CommandResult {
-    let (from, to) = (integer(&rest[0])?, integer(&rest[1])?);
+    let from = integer(&rest[0])?;
+    let to = integer(&rest[1])?;
     let scores = match &rest[2..] {
         [] => false,
         [arg] if arg.eq_ignore_ascii_case(b"WITHSCORES") => true,
@@ -170,8 +173,11 @@ fn by_rank(keys: &mut Keys, key: &[u8], back: bool, rest: &[Vec<u8>]) -> Command
 
 fn by_score(keys: &mut Keys, key: &[u8], back: bool, rest: &[Vec<u8>]) -> CommandResult {
     let bounds = if back { [&rest[1], &rest[0]] } else { [&rest[0], &rest[1]] };
-    let (low, high) = (bound(bounds[0])?, bound(bounds[1])?);
-    let (mut scores, mut skip, mut limit) = (false, 0, usize::MAX);
+    let low = bound(bounds[0])?;
+    let high = bound(bounds[1])?;
+    let mut scores = false;
+    let mut skip = 0;
+    let mut limit = usize::MAX;
     let mut options = rest[2..].iter();
     while let Some(option) = options.next() {
         match option.to_ascii_uppercase().as_slice() {

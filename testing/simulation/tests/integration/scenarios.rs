@@ -27,7 +27,8 @@ fn guarantees_hold_under_random_faults() {
 #[test]
 fn same_seed_gives_the_same_result() {
     let args = ["--json", "--story", "7"];
-    let (first, second) = (run(&args), run_as(&"long-name-".repeat(10), &args));
+    let first = run(&args);
+    let second = run_as(&"long-name-".repeat(10), &args);
     assert!(first.0.status.success(), "{}", first.1);
     assert_eq!(first.1, second.1);
     assert_ne!(first.1, run(&["--json", "--story", "8"]).1);

@@ -95,7 +95,8 @@ impl HostEnv {
     /// Injects the fault repeatedly until `until`, every third time for longer than a TTL. Returns a record
     /// of each injection.
     pub async fn inject(&self, ttl: Duration, until: BootTime, seed: u64) -> io::Result<Vec<Record>> {
-        let (clock, mut rng) = (Clock::system(), fastrand::Rng::with_seed(seed ^ self.host_fault as u64));
+        let clock = Clock::system();
+        let mut rng = fastrand::Rng::with_seed(seed ^ self.host_fault as u64);
         let pass = |ttls: f64| clock.sleep_until(clock.now().after(ttl.mul_f64(ttls)).min(until));
         let mut records = Vec::new();
         loop {

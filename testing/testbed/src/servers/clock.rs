@@ -97,7 +97,8 @@ pub fn library() -> Result<PathBuf, StartError> {
 /// Safe to run concurrently: each caller builds its own copy, and the last rename wins.
 fn compile(folder: &Path, library: &Path) -> Result<(), StartError> {
     let work = tempfile::tempdir_in(folder)?;
-    let (source, built) = (work.path().join("clock.c"), work.path().join("clock.so"));
+    let source = work.path().join("clock.c");
+    let built = work.path().join("clock.so");
     std::fs::write(&source, SOURCE)?;
     let output = Command::new("cc").args(["-O2", "-shared", "-fPIC", "-o"]).arg(&built).arg(source).output();
     match output {

@@ -100,18 +100,22 @@ impl Cluster {
             // Distinct epochs avoid the delay of resolving collisions.
             ok(server, &["CLUSTER", "SET-CONFIG-EPOCH", &(node + 1).to_string()])?;
             if node < masters {
-                let (first, end) = (node * SLOTS / masters, (node + 1) * SLOTS / masters);
-                let (first, last) = (first.to_string(), (end - 1).to_string());
+                let first = node * SLOTS / masters;
+                let end = (node + 1) * SLOTS / masters;
+                let first = first.to_string();
+                let last = (end - 1).to_string();
                 ok(server, &["CLUSTER", "ADDSLOTSRANGE", &first, &last])?;
             }
             let address = self.servers[0].address();
             if node > 0 {
-                let (ip, port) = (address.ip().to_string(), address.port().to_string());
+                let ip = address.ip().to_string();
+                let port = address.port().to_string();
                 ok(server, &["CLUSTER", "MEET", &ip, &port])?;
             }
         }
         for node in masters..self.servers.len() {
-            let (server, master) = (&self.servers[node], &self.ids[node % masters]);
+            let server = &self.servers[node];
+            let master = &self.ids[node % masters];
             // This fails until the replica has learned of its master.
             until("each replica knows its master", || {
                 Ok(query(server, &["CLUSTER", "REPLICATE", master])?.starts_with("+OK"))
@@ -264,8 +268,14 @@ impl Entry {
     fn read(line: &str) -> Option<Self> {
         let mut words = line.split(' ');
         let mut next = || words.next();
-        let (id, _address, flags, master) = (next()?, next()?, next()?, next()?);
-        let (_ping, _pong, epoch, _link) = (next()?, next()?, next()?, next()?);
+        let id = next()?;
+        let _address = next()?;
+        let flags = next()?;
+        let master = next()?;
+        let _ping = next()?;
+        let _pong = next()?;
+        let epoch = next()?;
+        let _link = next()?;
         // Migrating slots follow in brackets.
         let slots = words.filter(|word| !word.starts_with('[')).filter_map(|word| {
             let (first, last) = word.split_once('-').unwrap_or((word, word));

@@ -71,7 +71,8 @@ impl Consensus {
     /// Returns the store URL for `addresses`, with timeouts that suit these test servers.
     #[must_use]
     pub fn url_of(&self, addresses: &[String]) -> String {
-        let (server, all) = (&self.servers()[0], addresses.join(","));
+        let server = &self.servers()[0];
+        let all = addresses.join(",");
         match self {
             Self::ZooKeeper(_) => {
                 format!("{}?timeout=500ms&tick={}ms", zookeeper::url_at(server, all), zookeeper::TICK)

@@ -54,7 +54,9 @@ impl Etcd {
         if self.member.peer_port.is_none() {
             self.member.peer_port = Some(Arc::new(Port::reserve()?));
         }
-        let (is_open, is_first, host) = (self.is_open, self.member.number == 0, self.host.clone());
+        let is_open = self.is_open;
+        let is_first = self.member.number == 0;
+        let host = self.host.clone();
         let server = Server::start(self)?;
         if !is_open {
             std::fs::write(server.folder().join(CLOSED), "")?;
@@ -203,7 +205,8 @@ impl Recipe for Etcd {
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self { args, host, is_open: _, member } = self;
         let Member { number, peer_port, all } = member;
-        let (ip, name) = (self.ip(), name(*number));
+        let ip = self.ip();
+        let name = name(*number);
         let at = format!("http://{ip}:{port}");
         let peer_port = peer_port.as_ref().ok_or_else(|| io::Error::other("no peer port"))?.number();
         let peers = format!("http://{ip}:{peer_port}");
@@ -439,9 +442,11 @@ fn text(value: &serde_json::Value) -> String {
 /// Decodes base64.
 fn decode_base64(encoded: &str) -> String {
     let mut bytes = Vec::new();
-    let (mut bits, mut count) = (0_u32, 0);
+    let mut bits = 0_u32;
+    let mut count = 0;
     for digit in encoded.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
-        (bits, count) = (bits << 6 | u32::try_from(digit).unwrap_or(0), count + 6);
+        bits = bits << 6 | u32::try_from(digit).unwrap_or(0);
+        count = count + 6;
         if count >= 8 {
             count -= 8;
             bytes.push((bits >> count) as u8);
@@ -471,7 +476,8 @@ pub use self::{encode_base64 as written, query as ask};
 
 /// Strips the chunk framing from a JSON body that was sent as one chunk.
 fn unchunked(body: &str) -> &str {
-    let (start, end) = (body.find('{').unwrap_or(0), body.rfind('}').map_or(body.len(), |end| end + 1));
+    let start = body.find('{').unwrap_or(0);
+    let end = body.rfind('}').map_or(body.len(), |end| end + 1);
     &body[start..end]
 }
 

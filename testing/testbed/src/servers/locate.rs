@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn first_directory_wins_and_links_to_another_server_are_skipped() {
         let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let (first, second) = (first.path(), second.path());
+        let first = first.path();
+        let second = second.path();
         for file in [first.join("mariadbd"), second.join("mariadbd"), second.join("mysqld")] {
             std::fs::write(file, "").unwrap();
         }

@@ -61,7 +61,8 @@ impl MongoDb {
     /// Fails if MongoDB is not installed or does not start.
     pub fn start(config: Config) -> Result<Self, StartError> {
         let servers = start_all(vec![config; config.members.max(1)], Server::start)?;
-        let (first, this) = (servers[0].address(), Self { servers });
+        let first = servers[0].address();
+        let this = Self { servers };
         if config.members > 0 {
             let member =
                 |(id, server): (i32, &Server)| doc! {"_id": id, "host": server.address().to_string()};

@@ -235,7 +235,8 @@ fn socket_in(folder: &Path) -> PathBuf {
 /// only over TLS.
 fn setup(password: &str) -> String {
     let users = ["localhost", "127.0.0.1", "%"].map(|host| {
-        let (user, replica) = (format!("'locks'@'{host}'"), format!("'replica'@'{host}'"));
+        let user = format!("'locks'@'{host}'");
+        let replica = format!("'replica'@'{host}'");
         format!(
             "CREATE USER IF NOT EXISTS {user}, {replica};\n\
              ALTER USER {user} IDENTIFIED BY '{password}';\n\
@@ -369,7 +370,8 @@ mod tests {
             return;
         };
         let now = || -> i64 { query(&server, "SELECT unix_timestamp()").unwrap().parse().unwrap() };
-        let (before, clock) = (now(), FakeClock::of(&server).unwrap());
+        let before = now();
+        let clock = FakeClock::of(&server).unwrap();
         clock.step(-3_600_000_000_000).unwrap();
         assert!(now() + 3000 < before);
         clock.set(1_900_000_000_000_000).unwrap();

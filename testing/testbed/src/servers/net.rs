@@ -68,16 +68,21 @@ impl Net {
     pub fn start(count: usize) -> Result<Self, StartError> {
         let [ip, nsenter, unshare] =
             ["ip", "nsenter", "unshare"].map(|tool| find(tool).ok_or(StartError::Missing(tool)));
-        let (ip, nsenter, unshare) = (ip?, nsenter?, unshare?);
+        let ip = ip?;
+        let nsenter = nsenter?;
+        let unshare = unshare?;
         let hub = Keeper::start(&unshare, KEEP_HUB)?;
         let at_hub = hub.host(&nsenter, Ipv4Addr::LOCALHOST);
         let mut net = Self { hosts: Vec::new(), cuts: Mutex::new(0), keepers: Vec::new(), hub, at_hub, ip };
-        let (at_hub, ip) = (net.at_hub.clone(), net.ip.clone());
+        let at_hub = net.at_hub.clone();
+        let ip = net.ip.clone();
         run(at_hub.command("sh").args(["-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]), "")?;
         for number in 1..=u8::try_from(count).map_err(io::Error::other)? {
             let keeper = Keeper::start(&unshare, KEEP)?;
-            let (gateway, address) = (Ipv4Addr::new(10, 213, number, 1), Ipv4Addr::new(10, 213, number, 2));
-            let (host, pid) = (keeper.host(&nsenter, address), keeper.0.id());
+            let gateway = Ipv4Addr::new(10, 213, number, 1);
+            let address = Ipv4Addr::new(10, 213, number, 2);
+            let host = keeper.host(&nsenter, address);
+            let pid = keeper.0.id();
             net.hub.send_line(&std::fs::read_link(&host.namespace)?.display().to_string())?;
             let end = format!("lh-{}-{number}", std::process::id());
             let link = format!("link add {end} type veth peer name eth0 netns {pid}");
@@ -110,7 +115,8 @@ impl Net {
         let pairs = some.iter().flat_map(|from| others.iter().map(move |to| (from, to)));
         let lines: Vec<String> = pairs
             .map(|(from, to)| {
-                let (from, to) = (self.hosts[*from].address, self.hosts[*to].address);
+                let from = self.hosts[*from].address;
+                let to = self.hosts[*to].address;
                 format!("rule add {CUT} from {from} to {to} blackhole")
             })
             .collect();

@@ -75,7 +75,8 @@ impl Recipe for PgBouncer {
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self { lines, host, backend } = self;
         unprivileged::give(folder)?;
-        let (users, rules) = (folder.join("users.txt"), folder.join("hba.conf"));
+        let users = folder.join("users.txt");
+        let rules = folder.join("hba.conf");
         std::fs::write(&users, format!("\"locks\" \"{PASSWORD}\"\n\"pgbouncer\" \"\"\n"))?;
         // The harness administers it over its socket.
         std::fs::write(&rules, "local all all trust\nhost all all 0.0.0.0/0 scram-sha-256\n")?;

@@ -18,7 +18,8 @@ pub(super) fn descendants(first: Pid) -> Vec<Pid> {
             children.entry(parent).or_default().push(pid);
         }
     }
-    let (mut found, mut left) = (Vec::new(), vec![first]);
+    let mut found = Vec::new();
+    let mut left = vec![first];
     while let Some(parent) = left.pop() {
         let direct = children.remove(&parent).unwrap_or_default();
         left.extend(&direct);

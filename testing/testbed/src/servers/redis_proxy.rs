@@ -64,7 +64,8 @@ impl RedisProxy {
     /// Fails if it cannot listen.
     pub fn start(rule: Rule, shards: &[SocketAddr]) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let (address, shards) = (listener.local_addr()?, shards.to_vec());
+        let address = listener.local_addr()?;
+        let shards = shards.to_vec();
         let proxy =
             Self(Arc::new(Shared { address, rule, shards, hashes: Mutex::default(), stopped: false.into() }));
         let shared = proxy.0.clone();
@@ -200,7 +201,8 @@ fn has_computed_key(source: &[u8]) -> bool {
 
 /// Reads one RESP2 value and returns its bytes.
 fn read_frame(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    let (mut frame, mut elements) = (Vec::new(), 1);
+    let mut frame = Vec::new();
+    let mut elements = 1;
     while elements > 0 {
         let start = frame.len();
         if from.read_until(b'\n', &mut frame)? == 0 {

@@ -39,7 +39,8 @@ pub struct SentinelConfig {
 
 impl Default for SentinelConfig {
     fn default() -> Self {
-        let (redis, down_after) = (Redis::default(), Duration::from_secs(1));
+        let redis = Redis::default();
+        let down_after = Duration::from_secs(1);
         Self { redis, replicas: 2, sentinels: 3, down_after, hosts: Vec::new() }
     }
 }
@@ -97,7 +98,8 @@ impl Recipe for Sentinel {
         let file = folder.join("sentinel.conf");
         if !file.exists() {
             let Self { master, quorum, down_after, password, host: _, certificates } = self;
-            let (ip, of) = (peer_name(*master, certificates.is_some()), master.port());
+            let ip = peer_name(*master, certificates.is_some());
+            let of = master.port();
             let mut lines = vec![format!("bind {}", self.ip())];
             match certificates {
                 None => lines.push(format!("port {port}")),
@@ -174,7 +176,8 @@ impl SentinelDeployment {
         let SentinelConfig { redis, replicas, sentinels, down_after, hosts } = config;
         // Start the initial sync without waiting for more replicas.
         let mut redis = redis.clone().line("repl-diskless-sync-delay 0");
-        let (tls, certificates) = (redis.tls, if redis.tls { Some(tempfile::tempdir()?) } else { None });
+        let tls = redis.tls;
+        let certificates = if redis.tls { Some(tempfile::tempdir()?) } else { None };
         let shared = certificates.as_ref().map(|folder| folder.path().to_owned());
         if tls {
             redis.certificates.clone_from(&shared);
@@ -191,9 +194,11 @@ impl SentinelDeployment {
             let of = format!("replicaof {} {}", peer_name(address, tls), address.port());
             servers.push(place(number).line(of).start()?);
         }
-        let (quorum, down_after) = (sentinels.div_ceil(2), *down_after);
+        let quorum = sentinels.div_ceil(2);
+        let down_after = *down_after;
         let sentinel = |number: usize| {
-            let (host, certificates) = (hosts.get(number).cloned(), shared.clone());
+            let host = hosts.get(number).cloned();
+            let certificates = shared.clone();
             Sentinel { master: address, quorum, down_after, password: redis.password, host, certificates }
         };
         let sentinels =
@@ -217,7 +222,8 @@ impl SentinelDeployment {
             more.strip_prefix('?').map(str::to_owned),
         ];
         let options = options.into_iter().flatten().collect::<Vec<_>>().join("&");
-        let (scheme, login) = (if tls { "rediss" } else { "redis" }, self.sentinels[0].login());
+        let scheme = if tls { "rediss" } else { "redis" };
+        let login = self.sentinels[0].login();
         format!("{scheme}+sentinel://{login}{addresses}/{NAME}?{options}").trim_end_matches('?').to_owned()
     }
 
@@ -290,7 +296,8 @@ impl SentinelDeployment {
         let replicas = self.servers.len() - 1;
         let fine = |sentinel: &Server| {
             let of = |what| query(sentinel, &["SENTINEL", what, NAME]).unwrap_or_default();
-            let (reply, slaves) = (of("MASTER"), of("SLAVES"));
+            let reply = of("MASTER");
+            let slaves = of("SLAVES");
             let is = |key, value: &str| field(&reply, key).is_some_and(|reply| reply == value);
             is("flags", "master")
                 && is("num-slaves", &replicas.to_string())

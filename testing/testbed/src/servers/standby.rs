@@ -130,7 +130,8 @@ pub(super) fn copy(program: &Path, host: Option<&Host>, primary: SocketAddr, dat
 
 /// Returns the configuration lines for replicating from `primary`.
 pub(super) fn follows(primary: SocketAddr) -> [String; 2] {
-    let (ip, port) = (primary.ip(), primary.port());
+    let ip = primary.ip();
+    let port = primary.port();
     let whom = format!("primary_conninfo = 'host={ip} port={port} user=postgres connect_timeout=2'");
     // The default retry interval is five seconds.
     [whom, "wal_retrieve_retry_interval = 100ms".to_owned()]

@@ -27,7 +27,8 @@ pub(super) fn copy(
         lock.lock()?;
         if !template.exists() {
             // Created outside the cache, which a server that is not root may be unable to reach.
-            let (made, staged) = (tempfile::tempdir()?, tempfile::tempdir_in(&cache)?);
+            let made = tempfile::tempdir()?;
+            let staged = tempfile::tempdir_in(&cache)?;
             make(&made.path().join("data"))?;
             copy_all(&made.path().join("data"), &staged.path().join("data"))?;
             std::fs::rename(staged.path().join("data"), &template)?;
@@ -69,7 +70,8 @@ mod tests {
         };
         std::thread::scope(|scope| {
             for copied in ["a", "b", "c"] {
-                let (into, program) = (folder.path().join(copied), &program);
+                let into = folder.path().join(copied);
+                let program = &program;
                 scope.spawn(move || {
                     copy(program, "words", &into, make).unwrap();
                     assert_eq!(std::fs::read(into.join("file")).unwrap(), b"x");

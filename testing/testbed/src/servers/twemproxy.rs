@@ -30,7 +30,9 @@ impl Recipe for Twemproxy {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let (ip, backend, file) = (self.ip(), self.backend, folder.join("nutcracker.yml"));
+        let ip = self.ip();
+        let backend = self.backend;
+        let file = folder.join("nutcracker.yml");
         let pool = format!("locks:\n  listen: {ip}:{port}\n  redis: true\n  servers:\n    - {backend}:1\n");
         std::fs::write(&file, pool)?;
         let mut command = Command::new(program);

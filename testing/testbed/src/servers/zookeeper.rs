@@ -153,7 +153,8 @@ pub fn query(server: &Server, command: &str) -> io::Result<String> {
 /// Fails if the server does not respond.
 pub fn nodes(server: &Server, below: &str) -> io::Result<Vec<(String, String)>> {
     with_client(server, async |client| {
-        let (mut found, mut left) = (Vec::new(), vec![below.to_owned()]);
+        let mut found = Vec::new();
+        let mut left = vec![below.to_owned()];
         while let Some(path) = left.pop() {
             let children = match client.list_children(&path).await {
                 Err(Error::NoNode) => continue,
@@ -260,7 +261,8 @@ impl Recipe for ZooKeeper {
         if !sasl_users.is_empty() {
             let users: Vec<_> =
                 sasl_users.iter().map(|(user, word)| format!("user_{user}={word:?}")).collect();
-            let (file, users) = (folder.join("jaas.conf"), users.join(" "));
+            let file = folder.join("jaas.conf");
+            let users = users.join(" ");
             std::fs::write(&file, format!("Server {{ {AUTH}.DigestLoginModule required {users}; }};"))?;
             properties.push(format!("java.security.auth.login.config={}", file.display()));
             all.push(format!("authProvider.sasl={AUTH}.SASLAuthenticationProvider"));
@@ -290,7 +292,8 @@ impl Recipe for ZooKeeper {
 
 /// Writes the key store, and returns the configuration lines for TLS.
 fn tls_lines(folder: &Path) -> io::Result<[String; 3]> {
-    let (files, store) = (Certificates::of(folder), folder.join("keystore.pem"));
+    let files = Certificates::of(folder);
+    let store = folder.join("keystore.pem");
     files.make()?;
     std::fs::write(&store, [std::fs::read(&files.key)?, std::fs::read(&files.certificate)?].concat())?;
     Ok([
@@ -337,13 +340,16 @@ impl Kind for ZooKeeper {
         let mut lines = vec!["initLimit=20".to_owned(), "syncLimit=4".to_owned()];
         let mut peer_ports = self.peer_ports.clone();
         for member in 0..count {
-            let (ip, quorum, election) = (ip_of(hosts, member), Port::reserve()?, Port::reserve()?);
+            let ip = ip_of(hosts, member);
+            let quorum = Port::reserve()?;
+            let election = Port::reserve()?;
             lines.push(format!("server.{}={ip}:{}:{}", member + 1, quorum.number(), election.number()));
             peer_ports.extend([quorum, election].map(Arc::new));
         }
         let like = Self { lines: [lines, self.lines.clone()].concat(), peer_ports, ..self.clone() };
         let member = |member: usize| {
-            let (host, member) = (hosts.get(member).cloned(), Some(member + 1));
+            let host = hosts.get(member).cloned();
+            let member = Some(member + 1);
             Self { host, member, ..like.clone() }
         };
         Ok((0..count).map(member).collect())

@@ -39,7 +39,8 @@ pub(super) fn python_on_arm(sandbox: &mut Sandbox<'_, '_>) -> Result<CommandLine
 
 /// Returns the command of a program in an environment with Python and a JDK for Windows.
 pub(super) fn under_wine(sandbox: &mut Sandbox<'_, '_>, program: &str) -> Result<CommandLine> {
-    let (root, target) = (sandbox.session.context.root(), sandbox.session.context.target());
+    let root = sandbox.session.context.root();
+    let target = sandbox.session.context.target();
     let programs = provide_environment(target, Some("win-64"), &["python=3.12", "pip", "openjdk=17"])?;
     // On Linux, conda puts portable packages where Python for Windows does not look.
     let pip = programs.join("Lib/site-packages/pip");

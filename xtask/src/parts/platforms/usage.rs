@@ -97,8 +97,10 @@ fn contend(sandbox: &mut Sandbox<'_, '_>, contender: &CommandLine) -> Result<()>
     let on_redis = |command: &CommandLine| {
         command.clone().env("LEASEHOLD_STORE", format!("redis://127.0.0.1:{}", redis.port()))
     };
-    let (native, contender) = (on_redis(&native), on_redis(contender));
-    let (dir, done) = (sandbox.dir().to_owned(), AtomicBool::new(false));
+    let native = on_redis(&native);
+    let contender = on_redis(contender);
+    let dir = sandbox.dir().to_owned();
+    let done = AtomicBool::new(false);
     let journal = || handovers(&fs::read_to_string(dir.join("journal"))?);
     std::thread::scope(|scope| -> Result<()> {
         let rival = scope.spawn(|| {

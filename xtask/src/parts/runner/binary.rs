@@ -36,7 +36,8 @@ impl TestBinary {
                 && let Some(executable) = built.executable
                 && (built.profile.test || built.target.is_example())
             {
-                let (manifest_path, executable) = (built.manifest_path.into(), executable.into());
+                let manifest_path = built.manifest_path.into();
+                let executable = executable.into();
                 binaries.push(Self { manifest_path, target: built.target, executable });
             }
         }
@@ -80,7 +81,8 @@ impl TestBinary {
             let names = listed.output.lines().filter_map(|command| command.strip_suffix(": test"));
             Ok(names.map(str::to_owned).collect())
         };
-        let (all, ignored) = (names(&[])?, names(&["--ignored"])?);
+        let all = names(&[])?;
+        let ignored = names(&["--ignored"])?;
         let test = |name: &String| {
             Test::new(format!("{prefix}{name}"), base.clone().args([name, "--exact", "--show-output"]))
         };

@@ -44,14 +44,16 @@ fn run_batch(
     // The serial group of each running test.
     let mut running: Vec<Option<usize>> = Vec::new();
     let (sender, finished) = mpsc::channel();
-    let (mut load, capacity) = (Load::default(), f64::from(u32::try_from(cpus)?));
+    let mut load = Load::default();
+    let capacity = f64::from(u32::try_from(cpus)?);
     std::thread::scope(|scope| {
         while !(running.is_empty() && (queue.is_empty() || interrupted())) {
             let load = load.sample();
             let has_room = running.len() < max_parallel && (running.len() <= cpus || load < capacity);
             let next = queue.iter().position(|(group, _)| group.is_none() || !running.contains(group));
             if let Some(next) = next.filter(|_| has_room && !interrupted()) {
-                let ((group, test), sender) = (queue.remove(next), sender.clone());
+                let (group, test) = queue.remove(next);
+                let sender = sender.clone();
                 running.push(group);
                 scope.spawn(move || {
                     let stopwatch = Stopwatch::start();

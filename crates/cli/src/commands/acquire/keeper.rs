@@ -75,7 +75,8 @@ impl Keeper {
         let mut child = command(plan, watched, global)
             .and_then(|mut command| command.spawn())
             .map_err(|error| failed(&error.to_string()))?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let keeper = Self(Some(child));
         let ticket = ticket.to_bytes();
         // This blocks on the store, so run it on another thread and keep handling signals.

@@ -15,7 +15,8 @@ use crate::output::printer::print;
 impl Breaker<'_> {
     pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, confirm: bool) -> Result<u8, Failure> {
         let Self { client, name, printer, .. } = self;
-        let (left, started_by) = (humanize(cooldown.left), cooldown.by.id());
+        let left = humanize(cooldown.left);
+        let started_by = cooldown.by.id();
         if confirm {
             let note = cooldown.note.text().map_or_else(String::new, |note| format!(" ({note})"));
             self.confirm(&[

@@ -172,7 +172,8 @@ impl FromStr for BackoffRange {
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         let (min, max) = text.split_once("..").unwrap_or((text, text));
-        let (min, max) = (parse_duration(min)?, parse_duration(max)?);
+        let min = parse_duration(min)?;
+        let max = parse_duration(max)?;
         if min.is_zero() || max < min {
             let message =
                 format!("invalid range {}..{}: expected 0 < minimum <= maximum", exact(min), exact(max));

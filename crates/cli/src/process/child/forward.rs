@@ -17,7 +17,8 @@ impl Child {
         received: ReceivedSignal,
         scope: Option<SignalScope>,
     ) -> Option<Recipients> {
-        let (number, main) = (received.number, self.main_process());
+        let number = received.number;
+        let main = self.main_process();
         // The kernel discards a stop that no shell could end, but the guard's presence hides that case from it.
         if signals::STOPPING.contains(&number)
             && !main.is_some_and(|pid| processes::handles(pid, number))

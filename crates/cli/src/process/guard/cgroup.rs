@@ -132,7 +132,8 @@ mod tests {
     #[test]
     fn a_leftover_cgroup_with_the_same_pid_does_not_prevent_a_new_one() {
         let parent = tempfile::tempdir().unwrap();
-        let (leftover, new) = (create_below(parent.path()).unwrap(), create_below(parent.path()).unwrap());
+        let leftover = create_below(parent.path()).unwrap();
+        let new = create_below(parent.path()).unwrap();
         assert!(new != leftover && new.is_dir() && leftover.is_dir());
         assert_eq!(create_below(&parent.path().join("missing")), None);
     }

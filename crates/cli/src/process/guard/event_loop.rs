@@ -332,7 +332,8 @@ impl Guard {
             return if self.all_exited && tracking::is_subreaper() { Flow::Exit } else { Flow::Continue };
         }
         if term.is_some_and(|term| now >= term.after(TERM_DELAY)) && !self.term_sent {
-            (self.term_sent, self.ever_sent_term) = (true, true);
+            self.term_sent = true;
+            self.ever_sent_term = true;
             if let Some(Guarded { pid, .. }) = self.guarded.filter(|_| !self.all_exited) {
                 self.roots().signal_group(pid, Signal::TERM);
                 self.roots().signal_group(pid, Signal::CONT);

@@ -38,8 +38,11 @@ pub(crate) struct KilledRun {
 impl KilledRun {
     /// Encodes a run of `owner` for the guard. `text` has the details that are known already.
     pub(crate) fn encode(attempt: &Attempt, owner: &Owner, started: BootTime, text: RecordText) -> String {
-        let (names, attempt) = (attempt.names().map(ToString::to_string).collect(), attempt.save());
-        let (started, pid, tag) = (started.as_nanos(), owner.pid, owner.tag.clone());
+        let names = attempt.names().map(ToString::to_string).collect();
+        let attempt = attempt.save();
+        let started = started.as_nanos();
+        let pid = owner.pid;
+        let tag = owner.tag.clone();
         serde_json::to_string(&Self { names, attempt, started, pid, tag, text }).unwrap_or_default()
     }
 

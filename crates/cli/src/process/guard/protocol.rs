@@ -206,7 +206,8 @@ impl Connection {
     /// Reports that the child is ready and waits for permission to exec. Runs between fork and exec, so it
     /// must not allocate.
     pub(super) fn wait_for_exec(&self) -> io::Result<bool> {
-        let (mut buffer, mut expected) = ([0; 64], [0; 64]);
+        let mut buffer = [0; 64];
+        let mut expected = [0; 64];
         let ready = GuardEvent::Ready { command: rustix::process::getpid().as_raw_nonzero().get() };
         (&self.0).write_all(frame::encode_into(&mut buffer, &ready)?)?;
         let mut header = [0; HEADER_LEN];
@@ -235,7 +236,8 @@ mod tests {
         let at = BootTime::from_nanos;
         let deadline = Deadline { term: Some(at(1)), kill: at(2) };
         let variables = vec![("A".to_owned(), Some("b".to_owned())), ("C".to_owned(), None)];
-        let (deadlines, before) = (Some(deadline), Some(at(9)));
+        let deadlines = Some(deadline);
+        let before = Some(at(9));
         let lease = LeaseTransfer {
             store: Some("sqlite:x".to_owned()),
             config: None,

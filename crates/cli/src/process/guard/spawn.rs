@@ -32,7 +32,8 @@ pub(super) fn spawn(
         Placement::Background | Placement::Foreground => 0,
     };
     command.process_group(group);
-    let (connection, clock) = (connection.try_clone()?, clock.clone());
+    let connection = connection.try_clone()?;
+    let clock = clock.clone();
     ffi::before_exec(&mut command, placement == Placement::Foreground, move || {
         let refuse = |number| Err(io::Error::from_raw_os_error(number));
         // `run` learns the pid here, so no signal is lost: it either cancels the start or forwards the

@@ -41,8 +41,8 @@ impl Takeover {
 
     /// Takes over the lease, giving up at `deadline`.
     pub(super) fn resume(self, transfer: &LeaseTransfer, deadline: BootTime) -> Self {
-        let (limit, resume) =
-            (deadline.since(self.client.clock().now()), Leases::resume(&self.client, &transfer.ticket));
+        let limit = deadline.since(self.client.clock().now());
+        let resume = Leases::resume(&self.client, &transfer.ticket);
         let lease = self.runtime.block_on(async { tokio::time::timeout(limit, resume).await.ok()?.ok() });
         Self { lease, ..self }
     }

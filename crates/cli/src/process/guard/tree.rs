@@ -60,7 +60,9 @@ impl Roots {
     pub(super) fn live_pids(self) -> Vec<i32> {
         let Self { below, command, except } = self;
         let raw = |pid: Option<Pid>| pid.map(|pid| pid.as_raw_nonzero().get());
-        let (below, command, except) = (raw(below), raw(command), raw(except));
+        let below = raw(below);
+        let command = raw(command);
+        let except = raw(except);
         let mut queue = VecDeque::new();
         if let Some(command) = command {
             queue.push_back(command);

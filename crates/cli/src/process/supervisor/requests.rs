@@ -16,7 +16,8 @@ const COPY_WINDOW: Duration = Duration::from_secs(1);
 
 impl Supervisor<'_> {
     pub(super) fn on_signal(&self, signal: ReceivedSignal, child: &mut Child, state: &mut State) {
-        let (now, number) = (self.clock.now(), signal.number);
+        let now = self.clock.now();
+        let number = signal.number;
         if self.is_leader && number == libc::SIGUSR1 {
             if state.stopped.is_none() {
                 self.printer.info(format_args!("{}: stepping down, stopping the command", self.name));

@@ -38,7 +38,8 @@ impl Bookkeeper<'_> {
     pub(super) fn report_done(&self, marker: &Marker) {
         self.skip(Skipped::Done);
         let Some(slot) = self.attempt.slot() else { return };
-        let (name, command) = (&self.plan.name, self.forget_command());
+        let name = &self.plan.name;
+        let command = self.forget_command();
         if let Some((warning, remedy)) = self.attempt.skip_warning(marker, self.clock.wall_micros()) {
             let remedy = match remedy {
                 Remedy::LocalZone => "Use --tz local to follow this host's clock",
@@ -48,7 +49,8 @@ impl Bookkeeper<'_> {
                 .printer
                 .warn(format_args!("{name} was skipped: {warning}. {remedy}\n  reset    {command}"));
         }
-        let (by, ago) = (format::sanitize(host_of(&marker.by)), format::humanize(marker.age));
+        let by = format::sanitize(host_of(&marker.by));
+        let ago = format::humanize(marker.age);
         let key = format::sanitize(slot.key());
         self.printer
             .info(format_args!("skipped, {name} is done for {key}, by {by} {ago} ago\n  reset    {command}"));
@@ -58,8 +60,8 @@ impl Bookkeeper<'_> {
     pub(super) fn forget_command(&self) -> String {
         let mut line = self.plan.command_line("forget", None);
         if let Some(once) = &self.plan.options.job.once {
-            let (period, flag) =
-                (once.spec.period(), if once.spec.is_literal() { "once-key" } else { "once" });
+            let period = once.spec.period();
+            let flag = if once.spec.is_literal() { "once-key" } else { "once" };
             line.push_str(&format!(" --{flag} {}", format::quoted(period.to_string().as_ref())));
             let needs_zone = match period {
                 Period::Text(_) => false,

@@ -110,7 +110,8 @@ impl ControlSocket {
                     tokio::time::sleep(IO_TIMEOUT / 20).await;
                     continue;
                 };
-                let (query_sender, renewal_sender) = (query_sender.clone(), renewal_sender.clone());
+                let query_sender = query_sender.clone();
+                let renewal_sender = renewal_sender.clone();
                 tokio::spawn(async move {
                     // Ignore a client that disconnects early.
                     drop(handle_connection(stream, query_sender, renewal_sender).await);

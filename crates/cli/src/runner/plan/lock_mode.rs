@@ -107,7 +107,8 @@ pub(crate) fn check(
         let failure = Failure::new(Code::FLAG, exit_code_for(&origin), message);
         return Err(failure.hint("this option needs an exclusive lock; give the job its own lock"));
     }
-    (file.once, file.at_least) = (None, None);
+    file.once = None;
+    file.at_least = None;
     Ok(file)
 }
 

@@ -105,7 +105,8 @@ impl RunReport {
             exit,
             once: attempt.and_then(|attempt| {
                 let slot = attempt.slot()?;
-                let (period, slot) = (Some(slot.period().to_string()), slot.key().to_owned());
+                let period = Some(slot.period().to_string());
+                let slot = slot.key().to_owned();
                 Some(ReportedSlot {
                     period,
                     slot,

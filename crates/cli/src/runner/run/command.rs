@@ -35,7 +35,8 @@ impl Run<'_> {
         store: &str,
         signals: &mut Signals,
     ) -> Result<CommandResult, Failure> {
-        let (plan, clock) = (self.plan, &self.clock);
+        let plan = self.plan;
+        let clock = &self.clock;
         let (client, liveness_fd) = client.unzip();
         let socket = lease.as_ref().and_then(|_| open_socket(self.printer));
         let transfer_context = client.map(|client| {
@@ -73,7 +74,8 @@ impl Run<'_> {
                 return other.map(|_| CommandResult::Signalled(signal));
             }
         };
-        let (leases, leftovers) = (LeaseCell::new(lease), SetOnce::new());
+        let leases = LeaseCell::new(lease);
+        let leftovers = SetOnce::new();
         let supervisor = Supervisor {
             name: plan.name.as_str(),
             lease: &leases,
@@ -124,7 +126,8 @@ impl Run<'_> {
     /// Lets others see which processes keep the lock once the command has ended. Never returns.
     async fn show_leftovers(&self, client: Option<&Leasehold>, leftovers: &SetOnce<Leftovers>) {
         let Some(client) = client else { return std::future::pending().await };
-        let (leftovers, names) = (leftovers.wait().await, Vec::from_iter(self.plan.names()));
+        let leftovers = leftovers.wait().await;
+        let names = Vec::from_iter(self.plan.names());
         self.published.publish_leftovers(client, &names, leftovers).await;
     }
 
@@ -150,7 +153,8 @@ impl Run<'_> {
         liveness_fd: Option<&OwnedFd>,
         signals: &Signals,
     ) -> Result<Option<Started>, Failure> {
-        let (plan, clock) = (self.plan, &self.clock);
+        let plan = self.plan;
+        let clock = &self.clock;
         let variables = variables(plan, lease, self.bookkeeper.variables(lease), socket, clock);
         // Before the capture replaces stdout and stderr.
         if plan.options.only_errors {

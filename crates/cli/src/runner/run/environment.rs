@@ -78,7 +78,8 @@ pub(super) fn variables(
 /// The TTL of a lease that was just granted or renewed. ZooKeeper may grant less than was requested, which shows
 /// only in the time that remains: the TTL less the library's 1% clock margin.
 fn granted_ttl(plan: &Plan, lease: &Leases) -> Duration {
-    let (requested, remaining) = (lease.primary().ttl(), lease.remaining());
+    let requested = lease.primary().ttl();
+    let remaining = lease.remaining();
     if !matches!(plan.store.url.scheme, Scheme::Zookeeper | Scheme::Zookeepers)
         || remaining > requested / 10 * 9
     {

@@ -29,7 +29,8 @@ pub(crate) async fn under_outer_lease(
         return Box::pin(from_script::run(plan, config, argv, global, signals, printer)).await;
     };
     if plan.options.dry_run {
-        let (name, holder) = (plan.title(), outer.holder());
+        let name = plan.title();
+        let holder = outer.holder();
         printer.notice("", format_args!("{name} is held by an outer run ({holder}), so --nested applies"));
         return None;
     }

@@ -68,7 +68,8 @@ impl Run<'_> {
         lease: Leases,
         signals: &mut Signals,
     ) -> Result<u8, Failure> {
-        let (plan, printer) = (self.plan, self.printer);
+        let plan = self.plan;
+        let printer = self.printer;
         let store = format::store(client.store());
         let local_note = if client.capabilities().reach < Reach::Fleet && plan.store.is_default() {
             " · locks on this machine only"

@@ -64,7 +64,8 @@ pub(super) fn own_pid(shown: i32) -> Option<i32> {
 pub(super) fn translate(mut stat: Stat) -> Option<Stat> {
     if *DEPTH > 0 {
         let status = Status::read(&listed(stat.pid));
-        (stat.pid, stat.ppid) = (status.own_id("NSpid")?, own_pid(stat.ppid).unwrap_or(0));
+        stat.pid = status.own_id("NSpid")?;
+        stat.ppid = own_pid(stat.ppid).unwrap_or(0);
         (stat.pgrp, stat.session) = (status.own_id("NSpgid")?, status.own_id("NSsid")?);
     }
     Some(stat)

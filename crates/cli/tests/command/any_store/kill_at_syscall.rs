@@ -222,7 +222,8 @@ fn kill_at(point: &Point) -> Result<Phase, String> {
             queued.attach_strace(&[*thread], Some(inject)).ok_or("strace may not attach any more")?;
         // Use pidfds, because pids can be reused after the processes exit.
         let pidfd = |pid: u32| pidfd_open(Pid::from_raw(pid as i32).unwrap(), PidfdFlags::empty()).unwrap();
-        let (run, guard) = (pidfd(queued.run.pid()), pidfd(queued.guard));
+        let run = pidfd(queued.run.pid());
+        let guard = pidfd(queued.guard);
         queued.release_lock();
         let hit = || {
             let trace = env.read("trace");

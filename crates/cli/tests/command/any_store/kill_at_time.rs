@@ -95,7 +95,8 @@ fn points(count: usize, seed: u64) -> Vec<Point> {
     let each = count.div_ceil(3);
     let mut points = Vec::new();
     for number in 0..count {
-        let (step, kind) = (number / 3, number % 3);
+        let step = number / 3;
+        let kind = number % 3;
         let lingers = if kind == 2 { step % 2 == 0 } else { rng.flip() };
         let (origin, max) = match (kind, lingers) {
             (0, _) => (Origin::Fork, 1_500),
@@ -147,7 +148,8 @@ fn kill_at(point: Point, tries: usize) -> Result<Phase, String> {
     let pidfd = pidfd_open(Pid::from_raw(guard as i32).unwrap(), PidfdFlags::empty()).unwrap();
     let kill_guard = || _ = pidfd_send_signal(&pidfd, Signal::KILL);
     let clock = Clock::system();
-    let (mut polled, mut stalled) = (clock.now(), Duration::ZERO);
+    let mut polled = clock.now();
+    let mut stalled = Duration::ZERO;
     let forks = spin_until("the guard has forked", || {
         let now = clock.now();
         stalled = stalled.max(now.since(std::mem::replace(&mut polled, now)));

@@ -188,7 +188,8 @@ pub(crate) fn in_pid_namespace(test: impl FnOnce()) {
     let thread = std::thread::current();
     command.arg(std::env::current_exe().unwrap()).args(["--exact", thread.name().unwrap(), "--nocapture"]);
     let output = command.env(IN_NAMESPACE, "1").output().unwrap();
-    let (printed, errors) = (stdout(&output), stderr(&output));
+    let printed = stdout(&output);
+    let errors = stderr(&output);
     println!("{printed}");
     assert!(output.status.success() && printed.contains("running 1 test"), "{errors}");
     // Forwards any skip message.

@@ -150,8 +150,8 @@ fn campaigns_again_after_lease_loss() {
 fn on_demoted_runs_before_the_next_on_elected() {
     let env = TestEnv::new();
     let switch = |name: &str, extra: &[&str]| {
-        let (on, off) =
-            (format!("echo {name} on >> switch"), format!("sleep 0.3; echo {name} off >> switch"));
+        let on = format!("echo {name} on >> switch");
+        let off = format!("sleep 0.3; echo {name} off >> switch");
         let args = ["lead", "demo", "--ttl", "6s", "--on-elected", &on, "--on-demoted", &off];
         Running::spawn(env.leasehold(args.iter().chain(extra)))
     };

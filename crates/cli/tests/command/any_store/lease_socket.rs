@@ -40,7 +40,8 @@ fn get_lease_returns_one_json_line() {
     let (holder, path) = start(&env, &["--ttl", "1m"], "while [ ! -e done ]; do sleep 0.02; done");
     let response = send(&path, b"GET /lease HTTP/1.1\r\nHost: x\r\n\r\n");
     assert!(response.starts_with("HTTP/1.1 200 OK\r\n") && response.ends_with("}\n"), "{response}");
-    let (status, lease) = (env.status("demo"), body(&response));
+    let status = env.status("demo");
+    let lease = body(&response);
     assert_eq!(lease["token"], status["token"]);
     assert_eq!(lease["holder"], status["holders"][0]["id"]);
     assert_eq!((&lease["name"], &lease["state"]), (&"demo".into(), &"held".into()));
@@ -102,7 +103,8 @@ fn check_left_renews_through_the_socket() {
     let (holder, path) = start(&env, &["--ttl", ttl], &script);
     let left = || body(&send(&path, b"GET /lease HTTP/1.1\r\n\r\n"))["left_ms"].as_u64().unwrap();
     wait_until("part of the TTL has passed", || left() < min_left);
-    let (before, left_before) = (env.expires_at("demo"), left());
+    let before = env.expires_at("demo");
+    let left_before = left();
     let clock = leasehold::Clock::system();
     let start = clock.now();
     env.write("go", "");
@@ -187,7 +189,8 @@ fn malformed_requests_are_rejected() {
 fn stale_socket_is_removed() {
     let env = TestEnv::new();
     let (holder, path) = start(&env, &[], "exec sleep 5");
-    let (pid, command) = (holder.pid(), env.read("sock"));
+    let pid = holder.pid();
+    let command = env.read("sock");
     signal(pid, "KILL");
     drop(holder);
     assert!(!command.is_empty() && path.exists());

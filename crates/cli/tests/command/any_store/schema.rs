@@ -43,8 +43,9 @@ impl Validator {
         let mut schema: Schema =
             serde_json::from_str(&text).unwrap_or_else(|error| panic!("{name}: {error}"));
         RecursiveTransform(reject_unknown_keys).transform(&mut schema);
-        let (mut compiler, mut schemas, url) =
-            (Compiler::new(), Schemas::new(), format!("urn:leasehold:{name}"));
+        let mut compiler = Compiler::new();
+        let mut schemas = Schemas::new();
+        let url = format!("urn:leasehold:{name}");
         compiler.enable_format_assertions();
         compiler.add_resource(&url, schema.to_value()).unwrap();
         let root = compiler.compile(&url, &mut schemas).unwrap();

@@ -50,8 +50,9 @@ fn unknown_key_type_does_not_hide_other_locks_on_redis() {
 fn store_text_is_escaped_and_hints_are_quoted_on_redis() {
     let Some(server) = start(&[]) else { return };
     let env = TestEnv::uninitialized_sqlite();
-    let (id, time, owner) =
-        ("3b85cee5429f7c6ff372a47eb5f5b41e", "1798230517955775", "vm\u{1b}[2J\u{9b}/root/9/job/5i56");
+    let id = "3b85cee5429f7c6ff372a47eb5f5b41e";
+    let time = "1798230517955775";
+    let owner = "vm\u{1b}[2J\u{9b}/root/9/job/5i56";
     redis_command(
         &server,
         &format!("SET lock:a;b {id}|1|{time}|1|600000|{time}|0|{owner}|{time}|1|x EX 600"),

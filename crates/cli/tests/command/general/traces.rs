@@ -34,7 +34,8 @@ impl TraceService for Collector {
 
 impl Collector {
     fn start() -> (Self, SocketAddr) {
-        let (collector, listener) = (Self::default(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let collector = Self::default();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
         listener.set_nonblocking(true).unwrap();
         let service = TraceServiceServer::new(collector.clone());
@@ -71,7 +72,8 @@ fn hex(bytes: &[u8]) -> String {
 fn run_span_links_the_caller_and_the_command() {
     let env = TestEnv::sqlite();
     let (collector, address) = Collector::start();
-    let (trace, caller) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let trace = "0af7651916cd43dd8448eb211c80319c";
+    let caller = "b7ad6b7169203331";
     let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
     run.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
     run.env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
@@ -139,7 +141,8 @@ fn exporter_starts_only_with_an_endpoint() {
         run.env(variable, "http://127.0.0.1:1").env("TRACEPARENT", "theirs");
         stdout(&run.output().unwrap())
     };
-    let (without, with) = (threads("OTEL_NOTHING"), threads("OTEL_EXPORTER_OTLP_ENDPOINT"));
+    let without = threads("OTEL_NOTHING");
+    let with = threads("OTEL_EXPORTER_OTLP_ENDPOINT");
     assert!(!without.contains("leasehold-trace"), "{without}");
     assert!(with.contains("leasehold-trace"), "{with}");
 }

@@ -120,7 +120,8 @@ async fn acquire_and_release(url: &str) {
 #[test]
 fn a_job_runs_once_over_a_slow_link() {
     let Some((nodes, direct)) = three_nodes() else { return };
-    let ((_proxies, url), home) = (far_away(&nodes), Fixture::sqlite());
+    let (_proxies, url) = far_away(&nodes);
+    let home = Fixture::sqlite();
     for (url, output) in [(&url, "ran\n"), (&url, ""), (&direct, "")] {
         let run =
             home.run(&["-s", url, "run", "job", "--once", "key", "--timeout", "30s", "--", "echo", "ran"]);

@@ -16,7 +16,8 @@ fn every_spelling_reaches_the_same_lock() {
     let redis = Redis::default().without_login().line("user locks on >hunter2 ~* &* +@all");
     let Some(env) = TestEnv::redis_with(redis) else { return };
     let server = env.redis_store().server();
-    let (address, socket) = (server.address(), socket(server));
+    let address = server.address();
+    let socket = socket(server);
     let socket = socket.display();
     let _holder = env.start(&["-s", &format!("redis://{address}/3")], "sleep 60");
     let status = |store: &str| {
@@ -76,7 +77,8 @@ fn libpq_jdbc_and_sqlalchemy_strings_log_in_to_postgres() {
 #[test]
 fn jdbc_rails_and_sqlalchemy_strings_log_in_to_mysql() {
     let Some(server) = or_skip(Mysqld::new(Flavor::MariaDb).start()) else { return };
-    let (login, address) = (server.login(), server.address());
+    let login = server.login();
+    let address = server.address();
     let escaped = PASSWORD.replace('%', "%25").replace('/', "%2F");
     for store in [
         format!(

@@ -118,7 +118,8 @@ fn what_the_layout_lacks_is_refused_on_redis() {
 fn a_pair_holds_one_name_in_both_layouts_on_redis() {
     let Some(env) = Env::start() else { return };
     let connect = |url: String| leasehold::blocking::Leasehold::connect(&url).unwrap();
-    let (old, new) = (connect(env.url()), connect(env.0.url()));
+    let old = connect(env.url());
+    let new = connect(env.0.url());
     for pair in [old.lock("a").and(new.lock("a")), new.lock("a").and(old.lock("a"))] {
         let checked = pair.run(|both| {
             assert!(env.redis("EXISTS a lock:a").contains(":2"));

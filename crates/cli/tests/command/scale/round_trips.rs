@@ -41,7 +41,8 @@ impl RoundTrips {
     /// Starts the proxy. Its threads end with the process.
     pub(super) fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, state) = (listener.local_addr().unwrap(), Arc::<State>::default());
+        let address = listener.local_addr().unwrap();
+        let state = Arc::<State>::default();
         let (traffic, seen) = channel();
         let shared = state.clone();
         spawn(move || release_replies(&seen, &shared));
@@ -60,9 +61,13 @@ impl RoundTrips {
 }
 
 fn connect(client: TcpStream, server: SocketAddr, traffic: &Sender<Traffic>) {
-    let (client, server) = (Arc::new(client), Arc::new(TcpStream::connect(server).unwrap()));
+    let client = Arc::new(client);
+    let server = Arc::new(TcpStream::connect(server).unwrap());
     [&client, &server].iter().for_each(|stream| stream.set_nodelay(true).unwrap());
-    let (from, to, requests, replies) = (client.clone(), server.clone(), traffic.clone(), traffic.clone());
+    let from = client.clone();
+    let to = server.clone();
+    let requests = traffic.clone();
+    let replies = traffic.clone();
     spawn(move || {
         each_piece(&from, |piece| drop((requests.send(None), (&*to).write_all(piece))));
         drop(to.shutdown(Shutdown::Both));
@@ -78,7 +83,8 @@ fn each_piece(mut stream: &TcpStream, each: impl Fn(&[u8])) {
 }
 
 fn release_replies(seen: &Receiver<Traffic>, state: &State) {
-    let (mut held, mut has_request) = (Vec::new(), false);
+    let mut held = Vec::new();
+    let mut has_request = false;
     loop {
         match seen.recv_timeout(QUIET) {
             Ok(None) => has_request = true,

@@ -148,7 +148,8 @@ fn database(scheme: Scheme, parts: &mut Parts) -> Result<(), UrlError> {
         None if named.is_some() && parts.path.parse::<u16>().is_ok() => ("", parts.path.as_str()),
         None => (parts.path.as_str(), ""),
     };
-    let (mut master, mut database) = (master.to_owned(), database.to_owned());
+    let mut master = master.to_owned();
+    let mut database = database.to_owned();
     merge(&mut master, named, "master name")?;
     merge(&mut database, number, "database")?;
     parts.path = if database.is_empty() { master } else { format!("{master}/{database}") };

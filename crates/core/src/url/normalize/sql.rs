@@ -51,7 +51,8 @@ fn bracketed(host: &str) -> Result<String, UrlError> {
 
 /// Applies `port=`, which has one port for all hosts or one for each.
 fn with_ports(hosts: &str, ports: &str) -> Result<String, UrlError> {
-    let (hosts, ports): (Vec<_>, Vec<_>) = (hosts.split(',').collect(), ports.split(',').collect());
+    let hosts: Vec<_> = hosts.split(',').collect();
+    let ports: Vec<_> = ports.split(',').collect();
     let are_numbers = ports.iter().all(|port| port.chars().all(|c| c.is_ascii_digit()));
     if !are_numbers || (ports.len() != 1 && ports.len() != hosts.len()) {
         return invalid("invalid port=", "write one port, or one for each host");

@@ -38,7 +38,8 @@ fn lease(name: &str, token: u64) -> HeaderMap {
 
 #[tokio::test]
 async fn stale_request_does_not_reach_the_service() {
-    let (layer, stored) = (FenceLayer::default().required(), Stored::default());
+    let layer = FenceLayer::default().required();
+    let stored = Stored::default();
     let put = async |name, token, text| send(&layer, &stored, "PUT", lease(name, token), text).await;
     assert_eq!(put("report", 41, "old").await.0, StatusCode::OK);
     assert_eq!(put("report", 42, "new").await.0, StatusCode::OK);
@@ -69,7 +70,8 @@ impl Keeper for FailingKeeper {
 
 #[tokio::test]
 async fn keeper_failure_is_a_503_without_details() {
-    let (layer, stored) = (FenceLayer::new(FailingKeeper), Stored::default());
+    let layer = FenceLayer::new(FailingKeeper);
+    let stored = Stored::default();
     let (status, problem) = send(&layer, &stored, "PUT", lease("report", 41), "x").await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(!problem.contains("10.0.0.7"), "{problem}");

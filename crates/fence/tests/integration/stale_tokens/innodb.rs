@@ -83,7 +83,8 @@ async fn accepts_text_tokens_and_other_character_sets(flavor: Flavor) {
 /// Presents the second token while the first transaction is open, then ends the first with `end`. Returns
 /// whether the second token was accepted and the balance that its transaction then reads.
 async fn race(server: &Server, name: &str, tokens: [i64; 2], end: &'static str) -> (bool, i64) {
-    let (mut one, mut other) = (connect(server).await, connect(server).await);
+    let mut one = connect(server).await;
+    let mut other = connect(server).await;
     execute(&mut one, "BEGIN").await;
     execute(&mut other, "BEGIN").await;
     assert!(is_admitted(&mut one, name, tokens[0]).await.unwrap());

@@ -49,7 +49,8 @@ async fn rejects_lower_tokens_and_compares_names_as_bytes() {
 /// Presents the second token while the first transaction is open, then ends the first with `end`. Returns the
 /// result for the second token.
 async fn race(server: &Server, level: &str, name: &str, tokens: [i64; 2], end: &str) -> Result<bool, Error> {
-    let (one, other) = (connect(server).await, connect(server).await);
+    let one = connect(server).await;
+    let other = connect(server).await;
     let begin = format!("BEGIN ISOLATION LEVEL {level}");
     one.batch_execute(&begin).await.unwrap();
     other.batch_execute(&begin).await.unwrap();

@@ -43,7 +43,8 @@ fn compares_names_as_bytes_and_rejects_invalid_tokens() {
 fn stale_snapshot_fails() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Connection::open(folder.path().join("bank.db")).unwrap();
-    let (mut old, mut new) = (open(), open());
+    let mut old = open();
+    let mut new = open();
     new.pragma_update(None, "journal_mode", "WAL").unwrap();
     new.execute_batch(TABLE).unwrap();
     new.execute_batch("CREATE TABLE account (balance); INSERT INTO account VALUES (100)").unwrap();

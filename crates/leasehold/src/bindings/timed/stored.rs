@@ -74,7 +74,8 @@ impl Stored {
     /// Releases the lease, even if the future is never polled.
     pub(super) fn end(&self, client: &Leasehold) -> impl Future<Output = Result<()>> + use<> {
         self.stop_renewing();
-        let (claim, ttl) = (&self.ticket.claim, self.expiry().ttl);
+        let claim = &self.ticket.claim;
+        let ttl = self.expiry().ttl;
         client.client.release_by_id(claim.name.clone(), claim.id, ttl, ReleaseMode::Open)
     }
 
@@ -118,7 +119,8 @@ impl Stored {
 
     /// Gives the store as much of `left` as it takes, and plans a renewal for the rest.
     async fn set(self: &Arc<Self>, engine: &Rc<Engine>, left: Duration) -> Result<()> {
-        let (ends, ttl) = (engine.clock.now().after(left), left.min(self.longest_ttl).max(MIN_TTL));
+        let ends = engine.clock.now().after(left);
+        let ttl = left.min(self.longest_ttl).max(MIN_TTL);
         {
             let mut expiry = self.expiry();
             expiry.ttl = expiry.ttl.max(ttl);
@@ -143,7 +145,8 @@ impl Stored {
 /// Makes one renewal, with retries. That plans the next.
 fn renew_later(engine: Rc<Engine>, stored: Weak<Stored>, ttl: Duration) -> LocalBoxFuture<'static, ()> {
     let task = async move {
-        let (clock, mut delay) = (&engine.clock, renew_after(ttl));
+        let clock = &engine.clock;
+        let mut delay = renew_after(ttl);
         for failures in 0..u32::MAX {
             clock.sleep_until(clock.now().after(delay)).await;
             let Some(stored) = stored.upgrade() else { return };

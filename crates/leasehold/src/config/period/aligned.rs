@@ -25,7 +25,8 @@ pub(super) fn start(now: Timestamp, length: Duration, zone: &TimeZone) -> Timest
     let mut time = now.as_millisecond();
     for change in zone.preceding(instant(time + 1)).map(|change| change.timestamp().as_millisecond()) {
         let into_slot = on_clock(time).rem_euclid(length);
-        let (boundary, clock_before) = (on_clock(time) - into_slot, on_clock(change - 1));
+        let boundary = on_clock(time) - into_slot;
+        let clock_before = on_clock(change - 1);
         let repeated = boundary <= clock_before;
         if time - into_slot >= change {
             if !repeated || length < DAY_MILLIS {

@@ -24,7 +24,8 @@ pub(crate) struct ClaimLatency {
 impl ClaimLatency {
     pub(crate) fn record(&mut self, took: Duration) {
         self.previous = self.measured.then_some(self.last);
-        (self.last, self.measured) = (took, true);
+        self.last = took;
+        self.measured = true;
     }
 
     /// Returns the lifetime to request for a queue entry and a grant, or `None` on a fast link.

@@ -81,7 +81,8 @@ impl World {
         };
         let ttl = ms(rng.choice([1000, 3000, 60_000]).unwrap());
         let free_at = START.after(ms(rng.u64(..12_000).saturating_sub(4000)));
-        let (faults, faulty) = (&[Fault::None][..], START..START.after(ms(60_000)));
+        let faults = &[Fault::None][..];
+        let faulty = START..START.after(ms(60_000));
         Self {
             seed,
             rng,
@@ -98,7 +99,8 @@ impl World {
     }
 
     fn execute(&mut self, is_renewal: bool) -> Input {
-        let (now, full) = (self.now, self.ttl);
+        let now = self.now;
+        let full = self.ttl;
         self.stored = match self.stored {
             Stored::Held { until, .. } if until <= now => Stored::Spent,
             Stored::Held { .. } if is_renewal => Stored::Held { until: now.after(full), is_full: true },
@@ -154,7 +156,9 @@ impl World {
 
     /// Runs one acquire to its end, and checks what must hold at every step.
     fn run(&mut self) -> Result<(), Failure> {
-        let (mut machine, mut input, seed) = (Machine::new(self.policy), Input::Time, self.seed);
+        let mut machine = Machine::new(self.policy);
+        let mut input = Input::Time;
+        let seed = self.seed;
         // Whether the store may have no record of the id.
         let mut is_fresh = self.policy.kind == Kind::Single && self.rng.bool();
         if is_fresh && self.policy.deadline.is_none() {
@@ -207,7 +211,8 @@ impl World {
                 Step::NewId { .. } => {
                     assert!(!matches!(input, Input::Failed(_)), "seed {seed}: a retry must use the same id");
                     assert!(self.policy.kind.can_change_id(), "seed {seed}");
-                    (self.stored, is_fresh) = (Stored::Nothing, false);
+                    self.stored = Stored::Nothing;
+                    is_fresh = false;
                     Input::Time
                 }
                 Step::Deliver { sent, .. } => {
@@ -260,7 +265,8 @@ fn only_valid_full_leases_are_delivered_and_no_claim_is_left_behind() {
 fn a_wait_gets_a_lock_that_is_free_by_its_deadline_and_otherwise_ends_then() {
     for mut world in worlds() {
         let deadline = START.after(ms(world.rng.u64(..8000)));
-        (world.policy.on_busy, world.policy.deadline) = (OnBusy::Wait, Some(deadline));
+        world.policy.on_busy = OnBusy::Wait;
+        world.policy.deadline = Some(deadline);
         let result = world.run();
         // The last request may have been sent up to one round trip before the deadline.
         assert!(result.is_ok() || world.free_at.after(ms(5)) > deadline, "seed {}: {result:?}", world.seed);

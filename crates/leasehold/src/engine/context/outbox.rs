@@ -61,7 +61,8 @@ impl<T> Outbox<T> {
     }
 
     fn take(&self) -> Vec<T> {
-        let (size, mut queued) = (self.len().min(MAX_BATCH), self.queued.borrow_mut());
+        let size = self.len().min(MAX_BATCH);
+        let mut queued = self.queued.borrow_mut();
         let batch = queued.drain(..size).collect();
         if queued.is_empty() {
             queued.shrink_to(MAX_BATCH * 4);

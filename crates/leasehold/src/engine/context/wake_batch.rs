@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn pending_wakeups_are_delivered_on_drop() {
-        let (tasks, (reply, mut response)) = (tokio::task::LocalSet::new(), oneshot::channel());
+        let tasks = tokio::task::LocalSet::new();
+        let (reply, mut response) = oneshot::channel();
         let entered = tasks.enter();
         let batch = WakeBatch::new();
         batch.push(Wakeup::Released(reply, Ok(())));

@@ -118,7 +118,8 @@ impl Entry {
     /// Extends the current holder's lease.
     pub(crate) fn extend(&self, queues: &LocalQueues, until: BootTime, granted: Duration) -> Extended {
         let extended = queues.with_handoff(&self.lease, |handoff| {
-            (handoff.granted, handoff.failing) = (granted, false);
+            handoff.granted = granted;
+            handoff.failing = false;
             handoff.lease.extend(until)
         });
         extended.unwrap_or_else(|| self.lease.extend(until))
@@ -169,7 +170,10 @@ impl Watchdog {
     /// Registers a lease for renewal.
     pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) {
         let renew_at = renewal.sent.after(options::renew_after(renewal.granted)).max(lease.since);
-        let (lost, in_flight, loss_suspected, expiring) = (false, false, false, false);
+        let lost = false;
+        let in_flight = false;
+        let loss_suspected = false;
+        let expiring = false;
         let mut entry =
             Entry { lease, renewal, renew_at, check_at: renew_at, lost, in_flight, loss_suspected, expiring };
         entry.check_at = entry.limit(renew_at, entry.lease.since);
@@ -192,7 +196,8 @@ impl Watchdog {
 
     /// Schedules an immediate check of these leases or their successors, because their state has changed.
     pub(crate) fn recheck(&self, leases: &[Arc<LeaseInner>]) {
-        let (now, mut inner) = (self.clock.now(), self.inner.borrow_mut());
+        let now = self.clock.now();
+        let mut inner = self.inner.borrow_mut();
         for lease in leases {
             if let Some((entry, schedule)) = inner.entry(Key::of(lease)).filter(|(entry, _)| !entry.lost) {
                 schedule.plan(entry, Some(now));
@@ -245,7 +250,8 @@ impl Watchdog {
     /// Returns the live leases for which `wanted` is true. Yields during a long scan so
     /// that renewals continue.
     pub(crate) async fn leases(&self, wanted: impl Fn(&LeaseInner) -> bool) -> Vec<Arc<LeaseInner>> {
-        let (mut found, slots) = (Vec::new(), self.inner.borrow().entries.capacity());
+        let mut found = Vec::new();
+        let slots = self.inner.borrow().entries.capacity();
         for slot in 0..slots {
             if let Some(entry) =
                 self.inner.borrow_mut().entries.get_mut(slot).filter(|entry| wanted(&entry.lease))
@@ -332,7 +338,8 @@ impl Watchdog {
 
     /// Renews a lease now, and sends the result to `reply`.
     pub(crate) fn ensure(&self, lease: &LeaseInner, reply: oneshot::Sender<Result<()>>) {
-        let (now, mut inner) = (self.clock.now(), self.inner.borrow_mut());
+        let now = self.clock.now();
+        let mut inner = self.inner.borrow_mut();
         let Some((entry, schedule)) = inner.entry_of(lease).filter(|(entry, _)| !entry.lost) else {
             send_reply(reply, lease.check().map(drop).map_err(Error::from));
             return;

@@ -38,7 +38,8 @@ pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted, first: Option<FirstAt
 
 /// Creates a claim, with spare tokens for the tasks that wait behind it. Fails if the store does not support it.
 pub(super) fn new_claim(engine: &Engine, options: &AcquireOptions) -> Result<Claim> {
-    let (mut claim, capabilities) = (engine.shared.claims.new_claim(options)?, engine.store.capabilities());
+    let mut claim = engine.shared.claims.new_claim(options)?;
+    let capabilities = engine.store.capabilities();
     if options.occupies_name()
         && let Some((tokens, had_handoffs)) = engine.shared.queues.reservation(&options.name)
     {
@@ -68,7 +69,8 @@ pub(crate) fn check_supported(
 }
 
 fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
-    let (options, deadline) = (waiter.options(), waiter.deadline());
+    let options = waiter.options();
+    let deadline = waiter.deadline();
     let AcquireOptions { is_job, has_fallback, .. } = **options;
     let kind = match options.sharing() {
         Some(Sharing::Held) => Kind::Repeat,
@@ -97,7 +99,8 @@ fn policy(engine: &Engine, waiter: &Waiter) -> Policy {
 
 /// Returns whether this client's own release could refuse the waiter's only attempt.
 pub(super) fn may_follow_release(engine: &Engine, waiter: &Waiter) -> bool {
-    let (options, is_brief) = (waiter.options(), waiter.request.wait.is_some_and(|wait| wait < REFRESH));
+    let options = waiter.options();
+    let is_brief = waiter.request.wait.is_some_and(|wait| wait < REFRESH);
     let may_fail = options.policy == QueuePolicy::Now || is_brief;
     waiter.stall_allowance.is_some()
         || is_brief && options.policy == QueuePolicy::Fifo
@@ -183,7 +186,8 @@ fn report_outage(engine: &Engine, waiter: &Waiter, outage: &Outage) {
     if !matches!(outage.error, Error::Store(_)) {
         return;
     }
-    let (queues, now) = (&engine.shared.queues, engine.clock.now());
+    let queues = &engine.shared.queues;
+    let now = engine.clock.now();
     let gives_up = |other: &Waiter| {
         policy(engine, other).gives_up_at(outage, engine.shared.timeout).is_some_and(|at| at <= now)
     };

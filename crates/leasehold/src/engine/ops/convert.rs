@@ -156,7 +156,8 @@ impl<'a> Conversion<'a> {
         };
         // The claim succeeds itself, so a store that has lost the lease reports that. An ordinary claim would
         // be granted again or queued, and a lost lease would seem to have been held throughout.
-        let (succeeds, seen) = (Some(claim.id), engine.shared.claims.highest_token());
+        let succeeds = Some(claim.id);
+        let seen = engine.shared.claims.highest_token();
         // A lease that was taken with a try must still queue its upgrade, or new readers would overtake it.
         let must_queue = policy.on_busy == OnBusy::Wait && claim.turn == QueuePolicy::Now;
         let turn = if must_queue { QueuePolicy::Any } else { claim.turn };
@@ -206,7 +207,8 @@ impl<'a> Conversion<'a> {
     /// Records the lease's new mode locally.
     fn apply_mode(&self, mode: LockMode, token: Option<Token>) {
         let occupied = self.engine.watchdog.set_mode(self.lease, mode, token);
-        let (name, token) = (self.lease.name.clone(), self.lease.token());
+        let name = self.lease.name.clone();
+        let token = self.lease.token();
         self.engine.emit(&Event::Reshaped { name, token, share: mode });
         // Local waiters move to the store's queue, where they keep new claims from overtaking them.
         if occupied {

@@ -54,10 +54,12 @@ enum Node<'a> {
 pub(crate) async fn run(engine: Rc<Engine>) {
     loop {
         engine.shared.queues.waiter_added.notified().await;
-        let (mut interval, mut reported) = (MIN_WAIT, Reported::default());
+        let mut interval = MIN_WAIT;
+        let mut reported = Reported::default();
         loop {
             engine.clock.sleep_until(engine.clock.now().after(interval)).await;
-            let (began, mut waiting) = (engine.clock.now(), engine.shared.queues.waiting());
+            let began = engine.clock.now();
+            let mut waiting = engine.shared.queues.waiting();
             waiting.extend(engine.blocked.borrow().values().cloned());
             if waiting.is_empty() {
                 break;
@@ -79,7 +81,8 @@ async fn detect(engine: &Engine, waiting: &[Arc<Waiter>], reported: &mut Reporte
     }
     let leases = engine.watchdog.leases(|lease| wanted.contains(&lease.name)).await;
     waiters.retain(|waiter| waiter.reply.is_waiting());
-    let (mut by_id, mut by_name) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
+    let mut by_id = HashMap::new();
+    let mut by_name = HashMap::<_, Vec<_>>::new();
     for lease in &leases {
         by_id.insert(lease.id, lease);
         by_name.entry(&lease.name).or_default().push(lease);
@@ -87,11 +90,13 @@ async fn detect(engine: &Engine, waiting: &[Arc<Waiter>], reported: &mut Reporte
     reported.cycles.retain(|cycle| cycle.iter().all(|id| by_id.contains_key(id)));
 
     // The leases that block each lock, by their id, scope and task.
-    let (mut graph, mut blockers) = (Graph::default(), HashMap::new());
+    let mut graph = Graph::default();
+    let mut blockers = HashMap::new();
     for (index, waiter) in waiters.iter().enumerate() {
-        let (name, mode) = (&waiter.options().name, waiter.options().mode);
-        let (lock, Nesting { scope, within, perhaps_within }) =
-            (Node::Lock(name, mode), waiter.caller.nesting());
+        let name = &waiter.options().name;
+        let mode = waiter.options().mode;
+        let lock = Node::Lock(name, mode);
+        let Nesting { scope, within, perhaps_within } = waiter.caller.nesting();
         let blockers = &*blockers.entry(lock).or_insert_with(|| {
             // Ignore leases that only fill a semaphore together, since any one of them could make room.
             let leases = by_name.get(name).into_iter().flatten().filter(|lease| lease.mode().excludes(mode));

@@ -59,7 +59,8 @@ impl Granted {
         options: &Arc<AcquireOptions>,
     ) -> (Arc<LeaseInner>, RenewalState) {
         let Self { ref claim, grant, sent, renewals, record } = *self;
-        let (validity, occupies_name) = (Validity { sent, ttl: grant.ttl }, options.occupies_name());
+        let validity = Validity { sent, ttl: grant.ttl };
+        let occupies_name = options.occupies_name();
         // Others are likely to want a lock that was busy.
         let has_waited = waiter.has_reached.load(Ordering::Relaxed);
         let offer_for = waiter.max_stall(if has_waited { SHORT_GRANT.min(claim.ttl) } else { claim.ttl });

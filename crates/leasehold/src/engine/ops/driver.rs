@@ -49,7 +49,8 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(engine: &Rc<Engine>, claims: PerLock<Claim>, policy: Policy) -> Self {
-        let (machine, busy) = (Machine::new(policy), Box::new(Busy::unknown(claims[0].name.clone(), None)));
+        let machine = Machine::new(policy);
+        let busy = Box::new(Busy::unknown(claims[0].name.clone(), None));
         let (step, grants, is_inspected, cursor) = Default::default();
         Self {
             engine: engine.clone(),
@@ -150,7 +151,8 @@ impl Driver {
 
     async fn send(&mut self, persist: bool, kind: ClaimKind, timeout: Duration) -> Input {
         let Self { engine, claims, held, .. } = self;
-        let (store, name) = (&engine.store, claims[0].name.clone());
+        let store = &engine.store;
+        let name = claims[0].name.clone();
         let request = async {
             if let Some(claim) = held.as_deref().or(persist.then_some(&claims[0])) {
                 store.persist(claim).await?;
@@ -209,7 +211,9 @@ impl Driver {
                 _ => break,
             };
             *self.busy = Busy::unknown(self.claims[index.min(self.claims.len() - 1)].name.clone(), ahead);
-            (self.busy.closed, self.cursor, self.is_inspected) = (closed, cursor, false);
+            self.busy.closed = closed;
+            self.cursor = cursor;
+            self.is_inspected = false;
             return input;
         }
         if self.grants.len() != self.claims.len() {

@@ -35,7 +35,8 @@ pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted) {
 pub(crate) async fn serve_queues(engine: Rc<Engine>) {
     let queues = &engine.shared.queues;
     loop {
-        let (now, timing) = (engine.clock.now(), engine.timing());
+        let now = engine.clock.now();
+        let timing = engine.timing();
         let extended = now.after(timing.attempt).after(timing.extra);
         let Due { admitted, timed_out, next } = queues.take_due(now, extended);
         admitted.into_iter().for_each(|waiter| start(&engine, waiter));
@@ -57,8 +58,10 @@ async fn sleep_until(engine: &Engine, time: Option<BootTime>) {
 
 /// Sends one batch of first attempts.
 pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
-    let (not_after, is_closing) = (engine.not_after(), engine.closing.is_cancelled());
-    let (mut members, mut claims) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
+    let not_after = engine.not_after();
+    let is_closing = engine.closing.is_cancelled();
+    let mut members = Vec::with_capacity(batch.len());
+    let mut claims = Vec::with_capacity(batch.len());
     for waiter in batch {
         match acquire::new_claim(&engine, waiter.options()) {
             Ok(claim) if !is_closing && waiter.reply.is_waiting() => {
@@ -71,7 +74,8 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
     if claims.is_empty() {
         return;
     }
-    let (members, sent) = (Members::new(members), engine.clock.now());
+    let members = Members::new(members);
+    let sent = engine.clock.now();
     let on_result = |index: usize, response| {
         let waiter = members.borrow_mut()[index].take();
         if let Some(waiter) = waiter {
@@ -118,8 +122,10 @@ fn settle(
 async fn time_out(engine: &Rc<Engine>, members: &Members, sent: BootTime) {
     let mut reported = Vec::new();
     loop {
-        let (now, timing) = (engine.clock.now(), engine.timing());
-        let (mut timed_out, mut next) = (Vec::new(), None::<BootTime>);
+        let now = engine.clock.now();
+        let timing = engine.timing();
+        let mut timed_out = Vec::new();
+        let mut next = None::<BootTime>;
         for waiter in members.borrow().iter().flatten() {
             match waiter.deadline().map(|deadline| timing.wait_ends(deadline, sent).after(timing.extra)) {
                 Some(end) if end > now => next = Some(next.map_or(end, |next| next.min(end))),

@@ -39,7 +39,8 @@ impl Refusal {
             Self::Unanswered(_, error) | Self::Error(error) => return error,
         };
         if let Some(found) = snapshot.map(|snapshot| Busy::from_snapshot(snapshot, busy.ahead, me)) {
-            (busy.holder, busy.closed) = (found.holder, found.closed.or(busy.closed));
+            busy.holder = found.holder;
+            busy.closed = found.closed.or(busy.closed);
         }
         match wait {
             Some(waited) => Error::TimedOut { waited, busy },
@@ -81,7 +82,8 @@ pub(super) fn report_timeouts(engine: &Rc<Engine>, all: Vec<TimedOut>) {
 }
 
 async fn report_lock(engine: Rc<Engine>, name: LockName, waiters: Vec<TimedOut>) {
-    let (snapshot, now) = (look_up(&engine, &name).await, engine.clock.now());
+    let snapshot = look_up(&engine, &name).await;
+    let now = engine.clock.now();
     for TimedOut { waiter, ahead, status } in waiters {
         let silence = match status {
             Status::Held(_) => None,

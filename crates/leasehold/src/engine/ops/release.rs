@@ -73,8 +73,9 @@ pub(crate) fn keep(engine: &Rc<Engine>, lease: &LeaseInner) {
     let Some(renewal) = engine.watchdog.remove(lease) else { return };
     lease.end(LostReason::Released);
     if renewal.record != Record::Kept {
-        let (owned, claim, tracked) =
-            (engine.clone(), lease.to_claim(&renewal), engine.cleanup.track_until_exit());
+        let owned = engine.clone();
+        let claim = lease.to_claim(&renewal);
+        let tracked = engine.cleanup.track_until_exit();
         // A failure only makes the lease end sooner, and there is no caller to report it to.
         engine.spawn(async move { drop((owned.persist(&claim).await, tracked)) });
     }
@@ -92,8 +93,8 @@ fn send_reply(engine: &Engine, reply: Reply, result: Result<()>) {
 impl Ending {
     /// Ends a lease that is no longer renewed.
     pub(crate) fn new(lease: Arc<LeaseInner>, mut renewal: RenewalState, shared: &Shared) -> Self {
-        let (lost, ended_at) =
-            (lease.reason().or(lease.is_gone().then_some(LostReason::StoreForgot)), shared.clock.now());
+        let lost = lease.reason().or(lease.is_gone().then_some(LostReason::StoreForgot));
+        let ended_at = shared.clock.now();
         lease.end(lost.unwrap_or(LostReason::Released));
         // The holder may have noticed a loss before the watchdog. Local waiters need not wait for that release.
         if lost.is_some() && std::mem::take(&mut renewal.occupies_name) {
@@ -112,7 +113,8 @@ impl Ending {
         first: Option<Result<Release>>,
         reply: Reply,
     ) {
-        let (lease, mode) = (&self.lease, self.with_min_cooldown(mode));
+        let lease = &self.lease;
+        let mode = self.with_min_cooldown(mode);
         let is_settled = self.renewal.record == Record::Fresh && mode == ReleaseMode::Open;
         let pending =
             PendingRelease::new(engine, &lease.name, self.renewal.claim_id, lease.ttl(), self.ended_at);
@@ -139,7 +141,9 @@ impl Ending {
     pub(crate) fn finish(&self, shared: &Shared, is_acknowledged: bool) {
         let lease = &self.lease;
         if is_acknowledged && self.lost.is_none() && lease.is_received() {
-            let (name, token, held) = (lease.name.clone(), lease.token(), self.ended_at.since(lease.since));
+            let name = lease.name.clone();
+            let token = lease.token();
+            let held = self.ended_at.since(lease.since);
             shared.events.emit(&Event::Released { name, token, held, handed_on: false });
         }
         if self.renewal.occupies_name {

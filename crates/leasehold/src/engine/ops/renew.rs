@@ -125,8 +125,10 @@ fn check_lease(engine: &Engine, key: Key, now: BootTime) -> Due {
     let mut due = Due::Nothing;
     if !entry.in_flight && entry.renew_at <= now.after(BATCH_WINDOW) && !fault!("renew_on_user_thread") {
         if entry.lease.should_renew(granted / 2) {
-            (entry.in_flight, entry.loss_suspected) = (true, false);
-            let (claim, renewals) = (Arc::new(entry.lease.to_claim(&entry.renewal)), entry.renewal.renewals);
+            entry.in_flight = true;
+            entry.loss_suspected = false;
+            let claim = Arc::new(entry.lease.to_claim(&entry.renewal));
+            let renewals = entry.renewal.renewals;
             due = Due::Renew(Renew { claim, tenure: entry.lease.tenure(), renewals }, granted);
         } else {
             // A future that holds part of a set and is never polled again must not hold it forever.
@@ -179,7 +181,8 @@ pub(crate) async fn watch_data_loss(engine: Rc<Engine>) {
 
 /// Sends renewals once. Returns for each the new TTL, or `None` if its lease is lost.
 pub(super) async fn send(engine: &Engine, renews: &[Renew]) -> Vec<Result<Option<Duration>>> {
-    let (mut responses, mut last_server_time) = (engine.store.renew(renews).await.into_iter(), None);
+    let mut responses = engine.store.renew(renews).await.into_iter();
+    let mut last_server_time = None;
     let result = |renew: &Renew| match responses.next() {
         Some(Ok(Renewal::Kept { ttl, server_time })) => {
             if last_server_time.replace(server_time) != Some(server_time) {
@@ -269,11 +272,13 @@ pub(super) fn on_lost(engine: &Rc<Engine>, key: Key) {
 }
 
 fn on_renewed(engine: &Engine, key: Key, validity: Validity) {
-    let (Validity { sent, ttl }, now) = (validity, engine.clock.now());
+    let Validity { sent, ttl } = validity;
+    let now = engine.clock.now();
     let mut inner = engine.watchdog.inner.borrow_mut();
     let Some((entry, schedule)) = inner.entry(key) else { return };
     entry.in_flight = false;
-    let (lease, left) = (entry.lease.clone(), entry.lease.valid_until().since(now));
+    let lease = entry.lease.clone();
+    let left = entry.lease.valid_until().since(now);
     let extended = entry.extend(&engine.shared.queues, validity.until(), ttl);
     if !extended.valid && entry.lease.is_past_deadline() {
         return schedule.plan(entry, Some(now));
@@ -284,16 +289,21 @@ fn on_renewed(engine: &Engine, key: Key, validity: Validity) {
         return engine.lose(key, LostReason::Expired);
     }
     let state = &mut entry.renewal;
-    (state.failures, state.granted, state.sent) = (0, ttl, sent);
+    state.failures = 0;
+    state.granted = ttl;
+    state.sent = sent;
     state.renewals = state.renewals.wrapping_add(1);
     entry.renew_at = if entry.loss_suspected { now } else { validity.renew_at() };
     schedule.plan(entry, Some(entry.limit(entry.renew_at, now)));
     drop(inner);
     engine.watchdog.reply_to_ensure(key, &Ok(()));
     extended.send();
-    lease
-        .reports()
-        .inspect(|reports| reports.send_modify(|report| (report.validity, report.error) = (validity, None)));
+    lease.reports().inspect(|reports| {
+        reports.send_modify(|report| {
+            report.validity = validity;
+            report.error = None;
+        })
+    });
     if engine.shared.events.is_observed() {
         let remaining = lease.remaining();
         engine.emit_for(
@@ -322,13 +332,15 @@ fn on_failed(engine: &Engine, key: Key, error: Error) {
     engine.shared.queues.with_handoff(&entry.lease, |handoff| handoff.failing = true);
     entry.renew_at = now.after(options::retry_after(state.granted, state.failures));
     state.failures = state.failures.saturating_add(1);
-    let (lease, silent) = (entry.lease.clone(), now.since(state.sent));
+    let lease = entry.lease.clone();
+    let silent = now.since(state.sent);
     // Check again immediately: the lease may already be endangered.
     schedule.plan(entry, Some(now));
     drop(inner);
     engine.watchdog.reply_to_ensure(key, &Err(error.clone()));
     lease.reports().inspect(|reports| reports.send_modify(|report| report.error = Some(error.clone())));
     let remaining = lease.remaining();
-    let (name, token) = (lease.name.clone(), lease.token());
+    let name = lease.name.clone();
+    let token = lease.token();
     engine.emit_for(&lease, &Event::RenewalFailed { name, token, error, silent, remaining });
 }

@@ -33,7 +33,8 @@ impl Engine {
     /// of a cluster, are no backlog, and give up their room.
     pub(super) async fn with_room_for<T>(&self, claims: usize, send: impl Future<Output = T>) -> T {
         let permits = self.claim_permits.acquire_many(u32::try_from(claims).unwrap_or(1)).await;
-        let (sent, mut send) = (self.clock.now(), pin!(send));
+        let sent = self.clock.now();
+        let mut send = pin!(send);
         while !self.latency.has_overtaken(sent) {
             if let Some(response) = self.clock.within(STUCK_AFTER, send.as_mut()).await {
                 return response;
@@ -112,8 +113,10 @@ impl Engine {
         name: Option<&LockName>,
         send: impl Fn() -> F,
     ) -> Result<T> {
-        let (deadline, mut backoff) = (self.clock.now().after(self.shared.timeout), STORE_BACKOFF);
-        let (left, mut previous) = (|| deadline.since(self.clock.now()), None);
+        let deadline = self.clock.now().after(self.shared.timeout);
+        let mut backoff = STORE_BACKOFF;
+        let left = || deadline.since(self.clock.now());
+        let mut previous = None;
         loop {
             let error = match self.call(op, name, left(), send()).await {
                 // The last attempt may have been cut short by the deadline, so prefer the previous error.
@@ -156,7 +159,8 @@ impl Engine {
         call: impl AsyncFnOnce(OnResult<'_, T>),
         mut on_result: impl FnMut(usize, Result<T>),
     ) {
-        let (sent, timeout) = (self.clock.now(), self.shared.timeout);
+        let sent = self.clock.now();
+        let timeout = self.shared.timeout;
         let mut answered = [false; MAX_BATCH];
         let mut report = |index: usize, result: Result<T>| {
             self.shared.report_request(op, Some(name(&requests[index])), sent, result.as_ref().err());

@@ -36,7 +36,8 @@ pub(crate) enum Pass {
 
 /// Sweeps whenever that is due, until the client ends.
 pub(crate) async fn run(engine: Rc<Engine>) {
-    let (sweeps, clock) = (&engine.shared.sweeps, &engine.clock);
+    let sweeps = &engine.shared.sweeps;
+    let clock = &engine.clock;
     let Some(sweep) = Sweep::new(&engine) else { return };
     let passes = [
         (Pass::Expired, sweep.sweeper.needs_sweeping()),
@@ -95,13 +96,15 @@ impl<'a> Sweep<'a> {
 
     /// Continues a pass for a while. Returns its position, unless it has ended.
     async fn round(&self, pass: Pass) -> Result<Option<String>> {
-        let (clock, ending) = (&self.engine.clock, &self.engine.ending);
+        let clock = &self.engine.clock;
+        let ending = &self.engine.ending;
         let name = match pass {
             Pass::Expired => LockName::parse("lh:sweep")?,
             Pass::History => self.engine.shared.sweeps.retention.name("lh:prune")?,
         };
         let stored = self.request(self.ledger.marks(MarkerKind::Job, &name)).await?;
-        let (started, mut seen) = (clock.now(), BTreeSet::new());
+        let started = clock.now();
+        let mut seen = BTreeSet::new();
         let mut position = Some(stored.first().map(|marker| marker.text.clone()).unwrap_or_default());
         let mut failure = None;
         while let Some(from) = &position {

@@ -16,7 +16,8 @@ use crate::engine::state::renewal::RenewalState;
 pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> Result<Arc<LeaseInner>> {
     let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
     // After a process was stopped, its first request often fails on a dead connection or an expired session.
-    let (validity, claim) = (renew::now(engine, &renew).await?, &renew.claim);
+    let validity = renew::now(engine, &renew).await?;
+    let claim = &renew.claim;
     if engine.closing.is_cancelled() {
         return Err(engine.shared.queues.rejection());
     }
@@ -39,7 +40,9 @@ pub(crate) fn begin_transfer(
     let released = || Error::from(Lost::new(LostReason::Released));
     let renewal = engine.watchdog.remove(lease).ok_or_else(released)?;
     let renewal = RenewalState { transferring: true, ..renewal };
-    let (claim, tenure, until) = (lease.to_claim(&renewal), lease.tenure(), lease.until());
+    let claim = lease.to_claim(&renewal);
+    let tenure = lease.tenure();
+    let until = lease.until();
     if !fault!("giver_believes_on") {
         lease.end(LostReason::Superseded);
     }

@@ -53,8 +53,9 @@ impl<'a> Trial<'a> {
     /// not woken, and got the lock by asking again.
     pub(crate) async fn wait(&mut self) -> Result<Result<()>> {
         self.hold(self.driver(LockMode::EXCLUSIVE)?.run().await)?;
-        let (engine, name, mut waiter) =
-            (self.engine, self.options.name.clone(), self.driver(LockMode::EXCLUSIVE)?);
+        let engine = self.engine;
+        let name = self.options.name.clone();
+        let mut waiter = self.driver(LockMode::EXCLUSIVE)?;
         let cursor = loop {
             if let Some(result) = waiter.step().await {
                 self.hold(result)?;

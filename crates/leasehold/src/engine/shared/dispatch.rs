@@ -78,7 +78,8 @@ impl Dispatcher {
         if self.observers.is_empty() && !log::may_be_traced(event) {
             return deliver(&[], event);
         }
-        let (mut state, started) = (self.backlog.lock(), self.clock.now());
+        let mut state = self.backlog.lock();
+        let started = self.clock.now();
         let queued = state.sent - state.delivered;
         let Some(queue) = state.queue.get_or_insert_with(|| self.start()) else {
             drop(state);
@@ -90,7 +91,8 @@ impl Dispatcher {
         state.sent += 1;
         state.is_behind &= queued > 0;
         if started >= state.window_ends {
-            (state.window_ends, state.budget) = (started.after(WINDOW), BUDGET);
+            state.window_ends = started.after(WINDOW);
+            state.budget = BUDGET;
         }
         let budget = state.budget;
         if !state.is_behind && !budget.is_zero() {
@@ -116,7 +118,8 @@ impl Dispatcher {
 
     fn start(&self) -> Option<mpsc::Sender<Event>> {
         let (queue, events) = mpsc::channel();
-        let (observers, backlog) = (self.observers.clone(), self.backlog.clone());
+        let observers = self.observers.clone();
+        let backlog = self.backlog.clone();
         let serve = move || {
             for event in events {
                 deliver(&observers, &event);

@@ -48,7 +48,8 @@ impl ExpiryTimer {
         }
         state.leases.push(Arc::downgrade(lease));
         if !state.started {
-            let (timer, clock) = (self.clone(), lease.clock().clone());
+            let timer = self.clone();
+            let clock = lease.clock().clone();
             let thread = std::thread::Builder::new().name("leasehold-timer".to_owned());
             state.started = thread.spawn(move || timer.run(&clock)).is_ok();
         }
@@ -98,7 +99,8 @@ impl ExpiryTimer {
 impl State {
     /// Drops the leases that have ended, returns those that have expired, and schedules the next scan.
     fn take_expired(&mut self, now: BootTime) -> Vec<Arc<LeaseInner>> {
-        let (mut expired, mut next) = (Vec::new(), None::<BootTime>);
+        let mut expired = Vec::new();
+        let mut next = None::<BootTime>;
         self.leases.retain(|lease| {
             let Some(lease) = lease.upgrade() else { return false };
             let until = lease.valid_until();

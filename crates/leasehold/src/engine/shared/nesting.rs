@@ -35,7 +35,9 @@ impl Caller {
         let task = TaskId::of(waker);
         let frames = RUNS.try_with(|runs| runs.borrow().clone()).unwrap_or_default();
 
-        let (mut within, mut perhaps_within, mut self_deadlock) = (Vec::new(), Vec::new(), false);
+        let mut within = Vec::new();
+        let mut perhaps_within = Vec::new();
+        let mut self_deadlock = false;
         for Frame { client: theirs, lease, task: polled } in frames {
             if theirs != client || lease.reason().is_some() {
                 continue;

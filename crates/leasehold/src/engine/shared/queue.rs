@@ -52,8 +52,9 @@ impl Key {
         {
             return None;
         }
-        let (take, of, is_fair) =
-            (options.mode.take(), options.mode.of(), options.policy == QueuePolicy::Fifo);
+        let take = options.mode.take();
+        let of = options.mode.of();
+        let is_fair = options.policy == QueuePolicy::Fifo;
         let limit = match (is_fair, options.detached.is_some()) {
             (true, true) => MAX_FAIR_DETACHED,
             (true, false) => MAX_CLAIMS,

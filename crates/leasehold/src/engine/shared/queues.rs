@@ -92,7 +92,8 @@ impl LocalQueues {
         let Some(key) = keys().find(|key| !inner.try_admit(key, waiter.seq)) else {
             return Ok(Some(Admitted(waiter.clone())));
         };
-        let (deadline, queue) = (waiter.deadline(), inner.queue(&key));
+        let deadline = waiter.deadline();
+        let queue = inner.queue(&key);
         if matches!(queue.status, Status::Blocked(_) | Status::Held(_)) {
             waiter.mark_reached();
         }
@@ -121,7 +122,8 @@ impl LocalQueues {
         let Some(key) = Key::of(options) else { return };
         self.update(self.lock(), &key, |queue| {
             queue.submitting.take_if(|other| *other == seq && matches!(status, Status::Blocked(_)));
-            (queue.status, queue.grants) = (status, 0);
+            queue.status = status;
+            queue.grants = 0;
         });
     }
 
@@ -166,13 +168,15 @@ impl LocalQueues {
         self.update(inner, key, |queue| {
             queue.submitting.take_if(|other| Some(*other) == seq);
             queue.grants = queue.grants.wrapping_add(is_granted.into());
-            (queue.admitted, queue.status) = (queue.admitted.saturating_sub(1), Status::Unknown);
+            queue.admitted = queue.admitted.saturating_sub(1);
+            queue.status = Status::Unknown;
         });
     }
 
     /// Like [`finish`](Self::finish), but only if the next waiter can continue a claim with these options.
     pub(crate) fn take_successor(&self, options: &AcquireOptions) -> Option<Admitted> {
-        let (key, mut inner) = (Key::of(options).filter(|key| key.class == Class::Mutex)?, self.lock());
+        let key = Key::of(options).filter(|key| key.class == Class::Mutex)?;
+        let mut inner = self.lock();
         let seq = inner.queues.get(&key)?.head().filter(|head| head.options().is_compatible(options))?.seq;
         inner.remove(&key, seq).map(Admitted)
     }
@@ -267,7 +271,8 @@ impl LocalQueues {
         let mut inner = lease.has_spare_tokens().then(|| self.lock())?;
         let queue = inner.queues.get_mut(&Key::mutex(&lease.name))?;
         let handoff = queue.handoff.take_if(|handoff| handoff.lease.renewal_id == lease.renewal_id)?;
-        (queue.had_handoffs, queue.reserve) = (true, handoff.next_reserve(queue.reserve));
+        queue.had_handoffs = true;
+        queue.reserve = handoff.next_reserve(queue.reserve);
         Some(handoff.lease)
     }
 
@@ -289,7 +294,8 @@ impl LocalQueues {
         from: &LeaseInner,
         now: BootTime,
     ) -> Option<(Arc<Waiter>, Arc<LeaseInner>, Option<PendingNotification>)> {
-        let (key, mut inner) = (Key::mutex(&from.name), self.lock());
+        let key = Key::mutex(&from.name);
+        let mut inner = self.lock();
         let queue = inner.queues.get_mut(&key)?;
         let waiter = queue.head()?.clone();
         let next = queue.handoff.as_mut()?.advance(from, &waiter, now)?;
@@ -347,7 +353,8 @@ impl Inner {
 
     fn time_out(&mut self, key: &Key, seq: u64) {
         let queue = self.queue(key);
-        let (ahead, status) = (queue.ahead_of(seq), queue.status.clone());
+        let ahead = queue.ahead_of(seq);
+        let status = queue.status.clone();
         let timed_out =
             self.remove(key, seq).map(|waiter| TimedOut { waiter: Admitted(waiter), ahead, status });
         self.due.timed_out.extend(timed_out);

@@ -173,7 +173,8 @@ impl ReplySlot {
         if let Some(reply) = slot.reply.take() {
             return Poll::Ready(reply);
         }
-        (slot.probed, slot.waker) = (None, Some(context.waker().clone()));
+        slot.probed = None;
+        slot.waker = Some(context.waker().clone());
         Poll::Pending
     }
 
@@ -181,7 +182,9 @@ impl ReplySlot {
     pub(crate) fn abandon(&self) -> Option<Reply> {
         let mut slot = self.lock();
         slot.is_over = true;
-        let (reply, engine_task, _waker) = (slot.reply.take(), slot.engine_task.take(), slot.waker.take());
+        let reply = slot.reply.take();
+        let engine_task = slot.engine_task.take();
+        let _waker = slot.waker.take();
         drop(slot);
         engine_task.into_iter().for_each(Waker::wake);
         reply
@@ -208,7 +211,8 @@ impl ReplySlot {
             return Err(value);
         }
         slot.reply = Some(reply(value));
-        let (waker, engine_task) = (slot.waker.take(), slot.engine_task.take());
+        let waker = slot.waker.take();
+        let engine_task = slot.engine_task.take();
         drop(slot);
         engine_task.into_iter().for_each(Waker::wake);
         Ok(waker)
@@ -228,7 +232,8 @@ impl ReplySlot {
     /// stalled and returns `false`.
     pub(crate) fn probe(&self, now: BootTime, limit: Duration) -> bool {
         let mut slot = self.lock();
-        let (since, waker) = (*slot.probed.get_or_insert(now), slot.waker.clone());
+        let since = *slot.probed.get_or_insert(now);
+        let waker = slot.waker.clone();
         drop(slot);
         let is_polled = now.since(since) < limit;
         let waker = if is_polled { waker } else { self.set(since, Reply::Stalled).ok().flatten() };

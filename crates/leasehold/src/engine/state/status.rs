@@ -137,7 +137,8 @@ mod tests {
     use super::*;
 
     fn lose(status: &mut Status) -> bool {
-        (status.state, status.reason) = (LeaseState::Lost, Some(LostReason::Expired));
+        status.state = LeaseState::Lost;
+        status.reason = Some(LostReason::Expired);
         true
     }
 

@@ -45,9 +45,10 @@ impl Epoch {
 
     fn begin(number: u32, signal_socket: Option<SignalSocket>) -> Box<Self> {
         let restored = signal_socket.map(SignalSocket::restore);
-        let (signal_socket, taken_number) =
-            (restored.and_then(Result::ok).or(signal_socket), restored.and_then(Result::err));
-        let (process, witness) = (Process::this(), Witness::new());
+        let signal_socket = restored.and_then(Result::ok).or(signal_socket);
+        let taken_number = restored.and_then(Result::err);
+        let process = Process::this();
+        let witness = Witness::new();
         Box::new(Self {
             number,
             process,

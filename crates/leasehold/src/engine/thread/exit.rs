@@ -81,7 +81,8 @@ pub(super) fn register(handle: &Handle) -> Option<Registration> {
     if !HOOKED.swap(true, Ordering::SeqCst) {
         sys::at_exit(at_exit);
     }
-    let (process, commands) = (Process::this(), handle.downgrade());
+    let process = Process::this();
+    let commands = handle.downgrade();
     let flush = Arc::new(Flush { process, commands, done: Mutex::new(false), changed: Condvar::new() });
     engines()?.push(flush.clone());
     Some(Registration(flush))

@@ -46,7 +46,8 @@ pub(crate) fn let_expire(engine: &Engine, lease: &LeaseInner) {
 
 /// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.
 pub(crate) async fn close(engine: &Rc<Engine>, timeout: Duration) -> Result<()> {
-    let (clock, timeout) = (&engine.clock, timeout.max(MIN_CLEANUP));
+    let clock = &engine.clock;
+    let timeout = timeout.max(MIN_CLEANUP);
     let deadline = clock.now().after(timeout);
     let drain = async {
         stop_acquiring(engine).await;

@@ -151,7 +151,8 @@ impl Attempt {
         let Some(marker) = self.marker(client, runner, remembered)? else { return Ok(None) };
         {
             let mut state = self.state();
-            (state.marker, state.is_writing) = (Some(marker.clone()), true);
+            state.marker = Some(marker.clone());
+            state.is_writing = true;
         }
         let mut retries = Retries::new(self, client, runner.retry_for);
         let retry = |error: &Error| retries.allow(error) && may_retry() && !(has_result && is_full(error));
@@ -159,8 +160,9 @@ impl Attempt {
         let written = within(client, runner.retry_for, Box::pin(write)).await;
         let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
         let mut state = self.state();
-        (state.is_writing, state.is_done, state.has_failed_to_mark) =
-            (false, written.is_ok(), written.is_err());
+        state.is_writing = false;
+        state.is_done = written.is_ok();
+        state.has_failed_to_mark = written.is_err();
         match written {
             Ok(Written::Made) => Ok(None),
             Ok(Written::WithoutAlias(error)) => Ok(Some(Warning::WithoutAlias(error))),

@@ -112,7 +112,8 @@ impl Attempt {
         text: RecordText,
     ) -> Result<Option<Overdue>> {
         let Some(read) = self.past_read(client)? else { return Ok(None) };
-        let (settings, ahead) = (self.settings.clone(), Arc::new(Mutex::new(self.state().past.take())));
+        let settings = self.settings.clone();
+        let ahead = Arc::new(Mutex::new(self.state().past.take()));
         client.client.shared.sweeps.count_write();
         let also =
             self.also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
@@ -126,7 +127,8 @@ impl Attempt {
             ..text
         };
         let is_retried = kind == RecordKind::Run && text.token.is_some();
-        let (name, now) = (Names::new(client, &self.name)?, client.clock().wall_micros());
+        let name = Names::new(client, &self.name)?;
+        let now = client.clock().wall_micros();
         let request = WriteRecord {
             kind,
             name,

@@ -49,7 +49,8 @@ pub(crate) struct Names {
 impl Names {
     pub(crate) fn new(client: &Leasehold, name: &LockName) -> Result<Self, NameError> {
         let key = digest(name.as_str());
-        let (full, index) = (name.within(client.namespace())?, index_name(client, &key[key.len() - 1..])?);
+        let full = name.within(client.namespace())?;
+        let index = index_name(client, &key[key.len() - 1..])?;
         Ok(Self { short: name.clone(), full, index, key })
     }
 }
@@ -89,8 +90,9 @@ impl Definition {
     /// of another period no longer applies.
     pub(super) fn over(mut self, old: &Self) -> Self {
         if self.period.is_none() {
-            (self.period, self.tz, self.tolerance_ms) =
-                (old.period.clone(), old.tz.clone(), old.tolerance_ms);
+            self.period = old.period.clone();
+            self.tz = old.tz.clone();
+            self.tolerance_ms = old.tolerance_ms;
         }
         self.overdue_ms =
             self.overdue_ms.or_else(|| if self.keeps_period_of(old) { old.overdue_ms } else { Some(0) });
@@ -205,7 +207,8 @@ impl Entry {
             };
         match fact {
             Fact::Known(definition) => {
-                (self.definition, self.first_seen) = (Some(definition), self.first_seen.max(Some(ago)));
+                self.definition = Some(definition);
+                self.first_seen = self.first_seen.max(Some(ago));
             }
             Fact::Started { host, run } => {
                 self.started = Some((ago, host));
@@ -305,7 +308,8 @@ pub(crate) struct Write {
 
 impl Write {
     fn marker(&self, name: &LockName, key: String, text: String) -> Marker {
-        let (name, by) = (name.clone(), self.by.clone());
+        let name = name.clone();
+        let by = self.by.clone();
         Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
     }
 
@@ -325,7 +329,8 @@ impl Write {
 impl AsyncLedger<Entry> for Write {
     fn run(mut self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
         Box::pin(async move {
-            let (mut facts, mut entry) = (std::mem::take(&mut self.facts), std::mem::take(&mut self.known));
+            let mut facts = std::mem::take(&mut self.facts);
+            let mut entry = std::mem::take(&mut self.known);
             let has = |is_wanted: fn(&Fact) -> bool| facts.iter().any(|dated| is_wanted(&dated.fact));
             // First, so that a job with a definition is always in the index.
             if has(|fact| matches!(fact, Fact::Known(_))) {
@@ -336,7 +341,8 @@ impl AsyncLedger<Entry> for Write {
                 let replaced =
                     entry.keys.iter().filter(|(kind, _)| is_retired || *kind == discriminant(&dated.fact));
                 dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
-                let (key, text) = (format!("{:016x}", fastrand::u64(..)), serde_json::to_string(dated));
+                let key = format!("{:016x}", fastrand::u64(..));
+                let text = serde_json::to_string(dated);
                 self.marker(&self.name.full, key, text.unwrap_or_default())
             };
             let markers: Vec<_> = facts.iter_mut().map(marker).collect();

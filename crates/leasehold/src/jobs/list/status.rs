@@ -124,7 +124,8 @@ impl JobStatus {
             if definition.is_inferred { recorded.1.or(recorded.0) } else { recorded.0.or(recorded.1) };
         let overdue_limit =
             file.overdue.as_ref().map(|limit| limit.value).or(recorded).filter(|limit| !limit.is_zero());
-        let (schedule, first_seen) = (schedule(definition), history.first_ago.unwrap_or_default());
+        let schedule = schedule(definition);
+        let first_seen = history.first_ago.unwrap_or_default();
         let before = |age: Duration| at.saturating_sub(micros(age));
         let next_start = |after: u64| {
             let OnceSettings { spec, zone, .. } = schedule.as_ref()?;

@@ -166,7 +166,8 @@ mod tests {
             ("daily", "weekly", Relation::Other),
             ("order-1", "order-2", Relation::Other),
         ] {
-            let (one, other) = (slot(one, "UTC", now), slot(other, "UTC", now));
+            let one = slot(one, "UTC", now);
+            let other = slot(other, "UTC", now);
             assert_eq!(one.relation_to(&other.work()), expected, "{one:?} {other:?}");
             assert_eq!(other.relation_to(&one.work()), expected, "{other:?} {one:?}");
         }

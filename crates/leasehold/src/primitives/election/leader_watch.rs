@@ -86,8 +86,10 @@ impl LeaderWatch {
 /// Publishes leader changes until all receivers are dropped.
 async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observation>) {
     let follows = async {
-        let (mut published, mut failing_since, mut error_reported, mut backoff) =
-            (None, None, false, options::STORE_BACKOFF);
+        let mut published = None;
+        let mut failing_since = None;
+        let mut error_reported = false;
+        let mut backoff = options::STORE_BACKOFF;
         loop {
             let watched = match engine.inspect(&name, engine.shared.timeout).await {
                 Ok(snapshot) => {
@@ -95,7 +97,8 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
                     let leader = leader(&engine, &snapshot);
                     let now = Some(leader.as_ref().map(|leader| (leader.id.clone(), leader.token)));
                     if published != now || error_reported {
-                        (published, error_reported) = (now, false);
+                        published = now;
+                        error_reported = false;
                         sender.send_replace(Observation { leader, last_error: None });
                     }
                     engine

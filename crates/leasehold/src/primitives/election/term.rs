@@ -43,7 +43,8 @@ impl Term {
     pub(crate) fn begin(lease: Lease, client: &Arc<Client>) -> Result<Self> {
         // Losing the lease ends the term even if the task below does not run.
         let lost = lease.cancelled();
-        let (warned, ended) = (lost.child_token(), lost.child_token());
+        let warned = lost.child_token();
+        let ended = lost.child_token();
         let shared = lease.shared().clone();
         let parts = (shared.clone(), (warned.clone(), ended.clone()));
         let drive = |engine: Rc<Engine>| drive(engine, parts.0, parts.1).boxed_local();
@@ -54,7 +55,8 @@ impl Term {
     /// Returns a view of this term that does not own the lease.
     pub(crate) fn view(&self) -> Self {
         let Self { shared, lease: _, client, warned, ended } = self;
-        let (shared, client) = (shared.clone(), client.clone());
+        let shared = shared.clone();
+        let client = client.clone();
         Self { shared, lease: None, client, warned: warned.clone(), ended: ended.clone() }
     }
 

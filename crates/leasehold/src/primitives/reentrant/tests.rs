@@ -63,7 +63,8 @@ fn concurrent_readers_in_a_scope_share_one_lease() {
         let me = client.scope("me");
         let lock = me.lock("x").with_mode(Ok(LockMode::SHARED));
         let (one, other) = futures_util::future::join(lock.acquire(), lock.acquire()).await;
-        let (one, other) = (one.unwrap(), other.unwrap());
+        let one = one.unwrap();
+        let other = other.unwrap();
         assert_eq!(one.token(), other.token());
         one.release().await.unwrap();
         other.check().unwrap();

@@ -21,8 +21,10 @@ use super::release::NodeRelease;
 
 impl Quorum {
     pub(super) async fn claim_batch(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-        let (lowest, now) = (self.proposal(None), self.0.clock.now());
-        let (mut by_timeout, mut alone) = (BTreeMap::<Duration, Vec<_>>::new(), Vec::new());
+        let lowest = self.proposal(None);
+        let now = self.0.clock.now();
+        let mut by_timeout = BTreeMap::<Duration, Vec<_>>::new();
+        let mut alone = Vec::new();
         for (at, claim) in claims.iter().enumerate() {
             match self.first_proposal(claim, lowest) {
                 Some(proposal) => {
@@ -77,7 +79,8 @@ impl Quorum {
         on_result: OnResult<'_, Release>,
     ) {
         let (senders, receivers): (Vec<_>, Vec<_>) = leases.iter().map(|_| mpsc::unbounded_channel()).unzip();
-        let (all, ttl) = (Arc::<[_]>::from(leases), *self.0.capabilities.ttl.end());
+        let all = Arc::<[_]>::from(leases);
+        let ttl = *self.0.capabilities.ttl.end();
         let mut by_node: Vec<Vec<NodeRelease>> =
             self.0.nodes.iter().map(|_| Vec::with_capacity(leases.len())).collect();
         for ((name, id), sender) in leases.iter().zip(senders) {

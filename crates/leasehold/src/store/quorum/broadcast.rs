@@ -102,7 +102,9 @@ impl Quorum {
         mut responses: Responses<T>,
         grace: impl Fn() -> Duration,
     ) -> Result<Vec<T>> {
-        let (mut results, mut report, mut deadline) = (Vec::new(), Report::default(), None);
+        let mut results = Vec::new();
+        let mut report = Report::default();
+        let mut deadline = None;
         let mut pending: Vec<&Arc<Node>> = self.0.nodes.iter().collect();
         let clock = &self.0.clock;
         loop {
@@ -155,7 +157,8 @@ impl Quorum {
     /// Builds the error for a request that did not reach a majority.
     pub(super) fn no_majority(&self, op: Op, name: Option<&LockName>, report: &Report) -> Error {
         let Report { result, ok, failures, helps, unknown, restart_delays: _ } = report;
-        let (nodes, needed) = (self.0.nodes.len(), self.majority_size());
+        let nodes = self.0.nodes.len();
+        let needed = self.majority_size();
         if let Some(error) = self.started_recently(op, report) {
             return name.map_or(error.clone(), |name| error.about(name)).into();
         }

@@ -67,7 +67,8 @@ impl Quorum {
     /// boxed, because a batch holds this future for each claim.
     pub(super) async fn vote(&self, claim: &Claim, mut sent: Option<Ballot>) -> Result<ClaimStatus> {
         let name = &claim.name;
-        let (mut above, mut in_flight) = (claim.seen, Vec::new());
+        let mut above = claim.seen;
+        let mut in_flight = Vec::new();
         for number in 0..MAX_ROUNDS {
             let Some(ballot) = sent.take().or_else(|| self.send_proposal(claim, above)) else { break };
             let proposal = ballot.proposal;
@@ -98,7 +99,8 @@ impl Quorum {
                         // Withdraw in the background, so that the caller does not wait for unresponsive nodes
                         // again.
                         self.mark_spent(claim);
-                        let (quorum, claim) = (self.clone(), claim.clone());
+                        let quorum = self.clone();
+                        let claim = claim.clone();
                         let cleanup = self.0.cleanup.subscribe();
                         tokio::spawn(async move {
                             quorum.withdraw(&claim, round).await;
@@ -255,7 +257,9 @@ impl Quorum {
             return cursors;
         }
         self.0.spent.open(claim.id, self.0.clock.now(), id_lifetime(claim.ttl));
-        let (quorum, late, cleanup) = (self.clone(), claim.clone(), self.0.cleanup.subscribe());
+        let quorum = self.clone();
+        let late = claim.clone();
+        let cleanup = self.0.cleanup.subscribe();
         tokio::spawn(async move {
             // Skip nodes that hold nothing, because a release would mark the ID as spent there.
             while let Some(response) = rest.next().await {

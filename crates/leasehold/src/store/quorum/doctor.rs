@@ -16,7 +16,8 @@ impl Doctor for Quorum {
                 None => Ok(store.to_string()),
             })
         });
-        let (mut greetings, mut report) = (Vec::new(), Report::default());
+        let mut greetings = Vec::new();
+        let mut report = Report::default();
         while let Some((response, greeting)) = responses.next_ok(&mut report).await {
             greetings.push((response.index, greeting));
         }
@@ -35,7 +36,8 @@ impl Doctor for Quorum {
                 None => Ok(None),
             })
         });
-        let (mut count, mut report) = (0, Report::default());
+        let mut count = 0;
+        let mut report = Report::default();
         while let Some((response, time)) = responses.next_ok(&mut report).await {
             response.node.record_time(response.sent, time);
             count += 1;

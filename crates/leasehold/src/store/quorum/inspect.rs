@@ -82,7 +82,8 @@ impl Quorum {
             let name = name.clone();
             node_request(node, async move |store| store.inspect(&name).await)
         });
-        let (mut snapshots, mut report) = (Vec::new(), Report::default());
+        let mut snapshots = Vec::new();
+        let mut report = Report::default();
         while let Some((response, snapshot)) = responses.next_ok(&mut report).await {
             snapshots.push((response.index, snapshot));
             if snapshots.len() >= self.majority_size()
@@ -146,7 +147,8 @@ impl Quorum {
     ) -> Result<(Vec<LockName>, Option<LockName>)> {
         let started = self.0.clock.now();
         let responses = self.request(Op::List, None, LIST_TIMEOUT, |node| {
-            let (prefix, after) = (prefix.to_owned(), after.cloned());
+            let prefix = prefix.to_owned();
+            let after = after.cloned();
             node_request(node, async move |store| store.list(&prefix, after.as_ref()).await)
         });
         // The remaining nodes probably have as many keys to scan as the majority had.

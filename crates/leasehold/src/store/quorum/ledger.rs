@@ -57,7 +57,8 @@ impl Ledger for Quorum {
         let request = (kind, name.clone(), key.to_owned());
         let mut responses =
             self.on_ledgers(Some(name), request, |ledger, (kind, name, key)| ledger.unmark(*kind, name, key));
-        let (mut existed, mut report) = (false, Report::default());
+        let mut existed = false;
+        let mut report = Report::default();
         let mut missed: Vec<_> = self.0.nodes.iter().collect();
         while let Some((response, was_there)) = responses.next_ok(&mut report).await {
             existed |= was_there;

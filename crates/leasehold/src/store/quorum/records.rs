@@ -97,7 +97,8 @@ mod tests {
     #[tokio::test]
     async fn skips_on_a_lagging_node_do_not_hide_a_run() {
         let nodes = Vec::from([(); 3].map(|()| Arc::new(MemoryStore::new()) as Arc<dyn Store>));
-        let (name, limit) = (LockName::parse("job").unwrap(), retention::MAX_RECORDS);
+        let name = LockName::parse("job").unwrap();
+        let limit = retention::MAX_RECORDS;
         // The first node missed the last 500 skips.
         for (node, count) in nodes.iter().zip([limit, limit + 500, limit + 500]) {
             for id in 1..=count {

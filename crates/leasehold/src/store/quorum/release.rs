@@ -111,7 +111,8 @@ impl Quorum {
         ttl: Duration,
         sender: mpsc::UnboundedSender<Response<Release>>,
     ) -> impl Iterator<Item = NodeRelease> {
-        let (now, timeout) = (self.0.clock.now(), self.timeout_for(ttl));
+        let now = self.0.clock.now();
+        let timeout = self.timeout_for(ttl);
         let ends = now.after(ttl);
         let expires = self.0.unreleased.ttl(id).map_or(ends, |ttl| now.after(ttl));
         nodes.map(move |index| NodeRelease {
@@ -136,12 +137,17 @@ impl Quorum {
         id: ClaimId,
         mut responses: mpsc::UnboundedReceiver<Response<Release>>,
     ) -> Result<Release> {
-        let (mut released, mut not_held, mut outcome, mut report) =
-            (0, 0, Release::NotHeld, Report::default());
+        let mut released = 0;
+        let mut not_held = 0;
+        let mut outcome = Release::NotHeld;
+        let mut report = Report::default();
         while let Some(response) = responses.recv().await {
             match response.result {
                 Ok(Release::NotHeld) => not_held += 1,
-                Ok(result) => (released, outcome) = (released + 1, result),
+                Ok(result) => {
+                    released = released + 1;
+                    outcome = result;
+                }
                 Err(error) => {
                     report.failed(&response.node, &error);
                     continue;

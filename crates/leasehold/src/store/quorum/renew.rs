@@ -92,7 +92,9 @@ impl Quorum {
     /// The holder's token does not change.
     fn restore(&self, renew: &Renew, index: usize) {
         let Some(node) = self.0.nodes.get(index).filter(|_| !fault!("quorum_mends_nothing")) else { return };
-        let (node, claim, timeout) = (node.clone(), renew.claim.clone(), self.timeout_for(renew.claim.ttl));
+        let node = node.clone();
+        let claim = renew.claim.clone();
+        let timeout = self.timeout_for(renew.claim.ttl);
         let mut proposal = renew.tenure.token;
         tokio::spawn(async move {
             for _ in 0..MAX_ROUNDS {

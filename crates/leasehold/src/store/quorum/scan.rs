@@ -60,7 +60,9 @@ impl Quorum {
         // A repeated step has no task any more. It waits for the caller's timeout, or an outage would never end a listing.
         let is_repeated = number != NOT_STARTED && pending.is_none();
         let mut page = pending.unwrap_or_else(|| {
-            let (quorum, prefix, after) = (self.clone(), prefix.to_owned(), name_at(&Cursor::new(after)));
+            let quorum = self.clone();
+            let prefix = prefix.to_owned();
+            let after = name_at(&Cursor::new(after));
             tokio::spawn(async move { quorum.names(&prefix, after.as_ref()).await })
         });
         let names = if is_repeated {

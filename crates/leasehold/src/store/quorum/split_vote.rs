@@ -63,10 +63,14 @@ impl Quorum {
     }
 
     async fn obstacle(&self, claim: &Claim, silent: usize) -> Result<Obstacle> {
-        let (clock, nodes, needed) = (&self.0.clock, self.0.nodes.len(), self.majority_size());
+        let clock = &self.0.clock;
+        let nodes = self.0.nodes.len();
+        let needed = self.majority_size();
         // After this long, a contender has received every response and has withdrawn.
         let settled = self.timeout_for(claim.ttl) * 2;
-        let (started, mut backoff, mut before) = (clock.now(), POLL_BACKOFF, None);
+        let started = clock.now();
+        let mut backoff = POLL_BACKOFF;
+        let mut before = None;
         loop {
             let snapshots = self.snapshots(&claim.name, nodes - silent).await?;
             let claims = others(&snapshots, claim.id);

@@ -51,7 +51,8 @@ pub(crate) fn process_info(pid: Option<u32>) -> Option<ProcessInfo> {
     // The kernel is process 0, and its own parent.
     let pid = Some(pid.unwrap_or_else(std::process::id)).filter(|pid| *pid != 0)?;
     let mut info = std::mem::MaybeUninit::<libc::proc_bsdshortinfo>::uninit();
-    let (id, size) = (i32::try_from(pid).ok()?, i32::try_from(size_of_val(&info)).ok()?);
+    let id = i32::try_from(pid).ok()?;
+    let size = i32::try_from(size_of_val(&info)).ok()?;
     // SAFETY: the buffer has this size.
     let written =
         unsafe { libc::proc_pidinfo(id, libc::PROC_PIDT_SHORTBSDINFO, 0, info.as_mut_ptr().cast(), size) };

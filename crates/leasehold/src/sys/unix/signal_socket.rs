@@ -24,7 +24,8 @@ impl SignalSocket {
     /// Makes Tokio open the pair. Returns `None` if it needs none, or has it already.
     pub(crate) fn open() -> Option<Self> {
         let limit = getrlimit(Resource::Nofile).current.and_then(|limit| RawFd::try_from(limit / 2).ok());
-        let (floor, (source, _)) = (limit.map_or(FLOOR, |limit| limit.min(FLOOR)), std::io::pipe().ok()?);
+        let floor = limit.map_or(FLOOR, |limit| limit.min(FLOOR));
+        let (source, _) = std::io::pipe().ok()?;
         // Grow the descriptor table in one step. Each is slow in a process with threads.
         drop(fcntl_dupfd_cloexec(&source, floor + SPAN));
         let below = std::iter::from_fn(|| {

@@ -34,14 +34,17 @@ const PROCESS_TOKEN: HANDLE = -4_isize as HANDLE;
 
 pub(crate) fn access(file: &File) -> io::Result<Access> {
     // A `TOKEN_USER`, followed by the SID that it points to, which has at most 68 bytes.
-    let (mut token, mut size) = ([0_u64; 16], 0);
+    let mut token = [0_u64; 16];
+    let mut size = 0;
     // SAFETY: the buffer has this size.
     if unsafe { GetTokenInformation(PROCESS_TOKEN, TokenUser, token.as_mut_ptr().cast(), 128, &raw mut size) }
         == 0
     {
         return Err(io::Error::last_os_error());
     }
-    let (mut owner, mut list, mut descriptor) = (null_mut(), null_mut(), null_mut());
+    let mut owner = null_mut();
+    let mut list = null_mut();
+    let mut descriptor = null_mut();
     // SAFETY: the handle is open, and the pointers are valid for a write.
     let code = unsafe {
         GetSecurityInfo(
@@ -84,7 +87,8 @@ unsafe fn evaluate(user: PSID, owner: PSID, list: *const ACL) -> Access {
         let is_trusted = |sid| EqualSid(sid, user) != 0 || is_any(sid, &TRUSTED);
         let mut access =
             Access { is_trusted: !owner.is_null() && is_trusted(owner), is_world_readable: false };
-        let (mut index, mut entry) = (0, null_mut());
+        let mut index = 0;
+        let mut entry = null_mut();
         while GetAce(list, index, &raw mut entry) != 0 {
             index += 1;
             let header = *entry.cast::<ACE_HEADER>();
@@ -92,7 +96,8 @@ unsafe fn evaluate(user: PSID, owner: PSID, list: *const ACL) -> Access {
                 [ACCESS_ALLOWED_ACE_TYPE, ACCESS_ALLOWED_CALLBACK_ACE_TYPE].contains(&header.AceType.into());
             if allows && u32::from(header.AceFlags) & INHERIT_ONLY_ACE == 0 {
                 let entry = entry.cast::<ACCESS_ALLOWED_ACE>();
-                let (rights, sid): (u32, PSID) = ((*entry).Mask, (&raw mut (*entry).SidStart).cast());
+                let rights: u32 = (*entry).Mask;
+                let sid: PSID = (&raw mut (*entry).SidStart).cast();
                 access.is_trusted &= rights & CHANGE == 0 || is_trusted(sid);
                 access.is_world_readable |= rights & READ != 0 && is_any(sid, &WORLD);
             }
@@ -116,9 +121,12 @@ mod tests {
             let text = text.replace("ME", "S-1-5-21-1-2-3-1001").replace("OTHER", "S-1-5-21-1-2-3-1002");
             text.encode_utf16().chain([0]).collect::<Vec<_>>()
         };
-        let (mut user, mut descriptor, mut owner, mut list) =
-            (null_mut(), null_mut(), null_mut(), null_mut());
-        let (mut is_present, mut is_default) = (0, 0);
+        let mut user = null_mut();
+        let mut descriptor = null_mut();
+        let mut owner = null_mut();
+        let mut list = null_mut();
+        let mut is_present = 0;
+        let mut is_default = 0;
         // SAFETY: the strings end with a zero, the pointers are valid for a write, and nothing is freed.
         let access = unsafe {
             assert_ne!(ConvertStringSidToSidW(wide("ME").as_ptr(), &raw mut user), 0);

@@ -49,7 +49,8 @@ struct Available(ChildStdout);
 
 impl Read for Available {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (pipe, mut waiting) = (self.0.as_raw_handle(), 0);
+        let pipe = self.0.as_raw_handle();
+        let mut waiting = 0;
         // SAFETY: the handle is open, and the only pointer that is not null is valid for a write.
         let is_open =
             unsafe { PeekNamedPipe(pipe, null_mut(), 0, null_mut(), &raw mut waiting, null_mut()) } != 0;

@@ -14,7 +14,8 @@ use crate::blocking::{TTL, advance};
 fn with_clock_running<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let work = scope.spawn(work);
-        let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(20)));
+        let clock = Clock::system();
+        let soon = Clock::system().now().after(Duration::from_secs(20));
         while !work.is_finished() {
             assert!(clock.now() < soon, "the work did not finish");
             advance(sim, Duration::from_secs(1));
@@ -80,7 +81,8 @@ fn lock_all_is_all_or_nothing() {
 #[test]
 fn lock_pair_is_held_as_one() {
     let client = Leasehold::memory();
-    let (old, new) = (client.lock("old"), client.lock("new"));
+    let old = client.lock("old");
+    let new = client.lock("new");
     let both = old.clone().and(new.clone());
     let pair = both.acquire().unwrap();
     assert_eq!(pair.check().unwrap(), (pair.first().token(), pair.second().token()));
@@ -106,8 +108,10 @@ fn lock_pair_is_held_as_one() {
 #[test]
 fn fail_open_and_fallback() {
     let sim = Sim::new();
-    let (client, other) = (Leasehold::from(sim.client()), Leasehold::memory());
-    let (open, backed) = (client.lock("x").fail_open(), client.lock("x").or_else(other.lock("x")));
+    let client = Leasehold::from(sim.client());
+    let other = Leasehold::memory();
+    let open = client.lock("x").fail_open();
+    let backed = client.lock("x").or_else(other.lock("x"));
     assert!(open.run(|held| held.lease().is_some()).unwrap());
     assert!(backed.run(|backed| matches!(backed, FallbackLease::First(_))).unwrap());
     assert!(matches!(open.acquire().unwrap().into_async(), leasehold::Held::Lease(_)));
@@ -261,8 +265,8 @@ fn scope_is_reentrant_across_threads() {
 #[test]
 fn transfer_is_taken_or_released() {
     let store = Arc::new(MemoryStore::new());
-    let (old_owner, new_owner) =
-        (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
+    let old_owner = Leasehold::builder().store(store.clone());
+    let new_owner = Leasehold::builder().store(store.clone());
     let lease = old_owner.lock("x").acquire().unwrap();
     let old = lease.token();
     let given = lease.hand_over().unwrap();

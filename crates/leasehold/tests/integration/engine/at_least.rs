@@ -8,7 +8,8 @@ use leasehold::{Clock, Leasehold, MemoryStore, Outcome};
 
 #[tokio::test]
 async fn hosts_with_skewed_clocks_run_a_task_once() {
-    let (store, ran) = (Arc::new(MemoryStore::new()), AtomicU32::new(0));
+    let store = Arc::new(MemoryStore::new());
+    let ran = AtomicU32::new(0);
     let interval = TTL * 2;
     let first = store_client(&store, 0).clock().now();
     for offset in [0, 3, 8, -3, -8] {

@@ -11,7 +11,8 @@ use crate::engine::common::ms;
 #[tokio::test]
 async fn returns_without_the_store_and_arrives_later() {
     let sim = Sim::new();
-    let (client, other) = (sim.client(), sim.host("b"));
+    let client = sim.client();
+    let other = sim.host("b");
     let lease = client.lock("a").release_in_background().acquire().await.unwrap();
     let set = client.lock_all(["b", "c"]).release_in_background().acquire().await.unwrap();
     let awaited = client.lock("d").acquire().await.unwrap();
@@ -29,7 +30,8 @@ async fn returns_without_the_store_and_arrives_later() {
 #[tokio::test]
 async fn run_takes_one_round_trip_and_its_client_can_try_again_at_once() {
     let sim = Sim::new();
-    let (lock, start) = (sim.client().lock("a").release_in_background(), sim.clock().now());
+    let lock = sim.client().lock("a").release_in_background();
+    let start = sim.clock().now();
     sim.delay(ms(10));
     sim.until(lock.run(async |_| ())).await.unwrap();
     assert_eq!(sim.clock().now().since(start), ms(10));

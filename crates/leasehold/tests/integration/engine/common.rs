@@ -241,8 +241,9 @@ impl leasehold_core::wrapper::Wrapper for FaultyStore {
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         if let Some(Fault::ArriveLate(millis)) = self.peek_fault(Op::Claim) {
-            let (inner, claim, late_arrivals) =
-                (self.inner.clone(), claim.clone(), self.late_arrivals.clone());
+            let inner = self.inner.clone();
+            let claim = claim.clone();
+            let late_arrivals = self.late_arrivals.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(ms(millis)).await;
                 drop(inner.claim(&claim).await);

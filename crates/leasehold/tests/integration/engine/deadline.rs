@@ -19,7 +19,8 @@ async fn is_free(client: &Leasehold) -> bool {
 async fn lease_is_renewed_until_its_deadline_and_then_released() {
     for (deadline, ttl) in [(ms(1), ms(30_000)), (ms(100_000), ms(30_000)), (DAY * 21, DAY)] {
         let sim = Sim::new();
-        let (client, other) = (sim.host("a"), sim.host("b"));
+        let client = sim.host("a");
+        let other = sim.host("b");
         let lease = client.lock("x").ttl(ttl).acquire().await.unwrap();
         lease.set_deadline(Some(deadline)).unwrap();
         sim.advance(deadline - Duration::from_micros(1)).await;
@@ -66,7 +67,8 @@ async fn deadline_keeps_at_least_and_covers_a_whole_scope() {
     let sim = Sim::new();
     let client = sim.client();
     let lock = client.scope("me").lock("x").at_least(ms(5000));
-    let (outer, inner) = (lock.acquire().await.unwrap(), lock.acquire().await.unwrap());
+    let outer = lock.acquire().await.unwrap();
+    let inner = lock.acquire().await.unwrap();
     inner.set_deadline(Some(ms(1000))).unwrap();
     sim.advance(ms(1000)).await;
     assert_eq!(outer.check().unwrap_err().reason, LostReason::HeldTooLong);
@@ -90,7 +92,8 @@ async fn local_waiters_get_the_lock_and_no_deadline() {
         let _old = if released { lease.release().await.map(|()| None).unwrap() } else { Some(lease) };
         sim.advance(ms(10)).await;
         let (next, _, rest) = futures_util::future::select_all(waiters).await;
-        (lease, waiters) = (next.unwrap().unwrap(), rest);
+        lease = next.unwrap().unwrap();
+        waiters = rest;
         assert_eq!(lease.deadline(), None);
     }
     sim.advance(ms(100_000)).await;
@@ -100,7 +103,8 @@ async fn local_waiters_get_the_lock_and_no_deadline() {
 #[tokio::test]
 async fn lease_ends_at_its_deadline_while_the_store_is_unreachable() {
     let sim = Sim::new();
-    let (client, other) = (sim.host("a"), sim.host("b"));
+    let client = sim.host("a");
+    let other = sim.host("b");
     let lease = client.lock("x").acquire().await.unwrap();
     lease.set_deadline(Some(ms(1000))).unwrap();
     sim.cut_off(&client);

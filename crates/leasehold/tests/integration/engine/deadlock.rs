@@ -230,7 +230,8 @@ async fn deadlock_between_scopes_is_reported_once() {
 #[tokio::test]
 async fn deadlock_between_nested_runs_is_reported() {
     let (log, client) = client();
-    let (x, y) = (client.lock("x"), client.lock("y"));
+    let x = client.lock("x");
+    let y = client.lock("y");
     let nested = async |outer: Lock, inner: Lock, met: Arc<tokio::sync::Barrier>| {
         outer
             .run(async |_| {
@@ -254,7 +255,8 @@ async fn deadlock_between_nested_runs_is_reported() {
 #[tokio::test]
 async fn wait_chain_without_a_cycle_is_not_reported() {
     let (log, client) = client();
-    let (one, two) = (client.scope("one"), client.scope("two"));
+    let one = client.scope("one");
+    let two = client.scope("two");
     let x = one.lock("x").acquire().await.unwrap();
     let y = two.lock("y").acquire().await.unwrap();
     let lock = two.lock("x");

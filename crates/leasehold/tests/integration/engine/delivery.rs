@@ -17,7 +17,8 @@ const KINDS: [&str; 10] =
 
 /// Waits for the lock `x` through one primitive, and returns the validity that its block starts with.
 async fn enter(client: &Leasehold, kind: &str) -> Duration {
-    let (lock, remaining) = (client.lock("x").ttl(TTL), async |lease: &Lease| lease.remaining());
+    let lock = client.lock("x").ttl(TTL);
+    let remaining = async |lease: &Lease| lease.remaining();
     match kind {
         "mutex" => lock.run(remaining).await,
         "fair" => lock.fair().run(remaining).await,
@@ -42,9 +43,10 @@ async fn enter(client: &Leasehold, kind: &str) -> Duration {
 #[tokio::test]
 async fn a_stalled_waiter_does_not_start_beside_the_next_holder() {
     for kind in KINDS {
-        let (sim, log) = (Sim::new(), Arc::new(Log::default()));
-        let (client, other) =
-            (sim.host_with("me", |it| it.observer(log.clone())), sim.host("other").lock("x"));
+        let sim = Sim::new();
+        let log = Arc::new(Log::default());
+        let client = sim.host_with("me", |it| it.observer(log.clone()));
+        let other = sim.host("other").lock("x");
         let first = other.acquire().await.unwrap();
         let waiting = queued(&sim, enter(&client, kind)).await;
         first.release().await.unwrap();
@@ -65,8 +67,10 @@ async fn a_stalled_waiter_does_not_start_beside_the_next_holder() {
 #[tokio::test]
 async fn a_stalled_waiter_keeps_its_deadline() {
     let sim = Sim::new();
-    let (lock, other) = (sim.client().lock("x"), sim.host("other").lock("x"));
-    let (first, started) = (other.acquire().await.unwrap(), sim.clock().now());
+    let lock = sim.client().lock("x");
+    let other = sim.host("other").lock("x");
+    let first = other.acquire().await.unwrap();
+    let started = sim.clock().now();
     let waiting = queued(&sim, lock.acquire_within(ms(5000))).await;
     first.release().await.unwrap();
     sim.advance(ms(3000)).await;
@@ -78,7 +82,8 @@ async fn a_stalled_waiter_keeps_its_deadline() {
 #[tokio::test]
 async fn a_lease_from_the_queue_survives_a_stall_of_the_store() {
     let sim = Sim::new();
-    let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let client = sim.client();
+    let first = sim.host("other").lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(TTL);
     let waiting = queued(&sim, lock.acquire()).await;
     first.release().await.unwrap();
@@ -121,7 +126,8 @@ async fn an_offer_that_is_about_to_expire_is_not_delivered() {
 #[tokio::test]
 async fn an_unpolled_waiter_does_not_block_the_tasks_behind_it() {
     let sim = Sim::new();
-    let (lock, first) = (sim.client().lock("x"), sim.host("other").lock("x").acquire().await.unwrap());
+    let lock = sim.client().lock("x");
+    let first = sim.host("other").lock("x").acquire().await.unwrap();
     let unpolled = queued(&sim, lock.acquire()).await;
     let release = sim.sleep(ms(5000)).then(|()| first.release());
     let ((lease, released), took) = timed(&sim, join(lock.acquire_within(TTL), release)).await;
@@ -133,8 +139,8 @@ async fn an_unpolled_waiter_does_not_block_the_tasks_behind_it() {
 #[tokio::test]
 async fn a_set_is_renewed_if_its_caller_stalled_while_it_held_a_part() {
     let sim = Sim::new();
-    let (locks, first) =
-        (sim.client().lock_all(["a", "b"]).ttl(TTL), sim.host("other").lock("b").acquire().await.unwrap());
+    let locks = sim.client().lock_all(["a", "b"]).ttl(TTL);
+    let first = sim.host("other").lock("b").acquire().await.unwrap();
     let waiting = queued(&sim, locks.acquire()).await;
     sim.advance(TTL + ms(15_000)).await;
     first.release().await.unwrap();
@@ -144,7 +150,8 @@ async fn a_set_is_renewed_if_its_caller_stalled_while_it_held_a_part() {
 #[tokio::test]
 async fn a_cancelled_resume_stops_renewing_and_does_not_release() {
     let sim = Sim::new();
-    let (client, other) = (sim.client(), sim.host("other"));
+    let client = sim.client();
+    let other = sim.host("other");
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let ticket = lease.ticket().await.unwrap();
     lease.keep();
@@ -159,7 +166,8 @@ async fn a_cancelled_resume_stops_renewing_and_does_not_release() {
 #[tokio::test]
 async fn a_break_is_reported_as_one_by_a_renewal_and_by_a_release() {
     let sim = Sim::new();
-    let (client, admin) = (sim.client(), sim.host("admin"));
+    let client = sim.client();
+    let admin = sim.host("admin");
     let lease = client.lock("x").acquire().await.unwrap();
     admin.break_lease("x", lease.token()).await.unwrap().unwrap();
     assert_eq!(sim.until(lease.lost()).await.reason, LostReason::Broken);
@@ -182,8 +190,10 @@ async fn a_lease_is_invalid_while_the_reason_for_its_loss_is_looked_up() {
 #[tokio::test]
 async fn closing_releases_a_lease_that_was_not_received() {
     let sim = Sim::new();
-    let (client, other) = (sim.client(), sim.host("other"));
-    let (first, lock) = (other.lock("x").acquire().await.unwrap(), client.lock("x"));
+    let client = sim.client();
+    let other = sim.host("other");
+    let first = other.lock("x").acquire().await.unwrap();
+    let lock = client.lock("x");
     let waiting = queued(&sim, lock.acquire()).await;
     first.release().await.unwrap();
     sim.advance(ms(10)).await;
@@ -194,9 +204,11 @@ async fn closing_releases_a_lease_that_was_not_received() {
 #[tokio::test]
 async fn an_inherited_claim_shows_the_note_of_its_holder() {
     let sim = Sim::new();
-    let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let client = sim.client();
+    let first = sim.host("other").lock("x").acquire().await.unwrap();
     let [leaves, stays] = ["leaves", "stays"].map(|note| client.lock("x").note(note));
-    let (cancelled, waiting) = (queued(&sim, leaves.acquire()).await, queued(&sim, stays.acquire()).await);
+    let cancelled = queued(&sim, leaves.acquire()).await;
+    let waiting = queued(&sim, stays.acquire()).await;
     drop(cancelled);
     first.release().await.unwrap();
     let _lease = sim.until(waiting).await.unwrap();

@@ -53,7 +53,8 @@ fn the_engine_renews_a_direct_lease() {
 fn a_dropped_direct_lease_is_released_and_a_local_waiter_follows() {
     let (_, client) = client();
     let first = client.lock("x").acquire().unwrap();
-    let (token, lock) = (first.token(), client.lock("x"));
+    let token = first.token();
+    let lock = client.lock("x");
     let waiter = std::thread::spawn(move || lock.acquire().unwrap().token());
     drop(first);
     assert!(waiter.join().unwrap() > token);

@@ -85,12 +85,14 @@ impl Drop for HealOnDrop<'_> {
 #[tokio::test]
 async fn terms_never_overlap() {
     let shared = MemoryStore::new();
-    let (steps, lost) = (Arc::new(Mutex::new(Vec::<Token>::new())), Arc::new(AtomicU32::new(0)));
+    let steps = Arc::new(Mutex::new(Vec::<Token>::new()));
+    let lost = Arc::new(AtomicU32::new(0));
     let leaders: Vec<_> = (0..4)
         .map(|number| {
             let store = Arc::new(FaultyStore::wrap(shared.clone()));
             let client = Leasehold::builder().store(store.clone());
-            let (steps, lost) = (steps.clone(), lost.clone());
+            let steps = steps.clone();
+            let lost = lost.clone();
             tokio::spawn(async move {
                 let election = client.election("x").ttl(secs(2));
                 loop {
@@ -176,8 +178,10 @@ async fn lead_repeats_until_break() {
 #[tokio::test]
 async fn resigned_leader_queues_behind_others() {
     let store = Arc::new(MemoryStore::new());
-    let (one, two) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
-    let (first, second) = (one.election("x"), two.election("x"));
+    let one = Leasehold::builder().store(store.clone());
+    let two = Leasehold::builder().store(store);
+    let first = one.election("x");
+    let second = two.election("x");
     let term = first.campaign().await.unwrap();
     let campaigns = tokio::spawn(async move { second.campaign().await });
     until("the waiter is queued", async || one.inspect("x").await.unwrap().waiters.len() == 1).await;
@@ -196,7 +200,8 @@ async fn lead_survives_store_errors_and_broken_leases() {
     store.inject(Op::Claim, Fault::Refuse, 8);
     let terms = Arc::new(AtomicU32::new(0));
     let leads = tokio::spawn({
-        let (election, terms) = (client.election("x").ttl(TTL), terms.clone());
+        let election = client.election("x").ttl(TTL);
+        let terms = terms.clone();
         async move {
             election
                 .lead(async |_| {
@@ -224,7 +229,8 @@ async fn lead_survives_store_errors_and_broken_leases() {
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
-    let (client, other) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
+    let client = Leasehold::builder().store(store.clone());
+    let other = Leasehold::builder().store(store);
     for polls in 0..8 {
         for held in [false, true] {
             let name = format!("x:{polls}:{held}");
@@ -277,8 +283,8 @@ async fn followers_see_each_change_promptly() {
 async fn follower_inspects_only_on_change() {
     let shared = MemoryStore::new();
     let store = Arc::new(FaultyStore::wrap(shared.clone()));
-    let (leads, follows) =
-        (Leasehold::builder().store(Arc::new(shared)), Leasehold::builder().store(store.clone()));
+    let leads = Leasehold::builder().store(Arc::new(shared));
+    let follows = Leasehold::builder().store(store.clone());
     let mut leader = follows.election("x").watch();
     assert!(leader.changed().await.unwrap().is_none());
     let before = store.asked(Op::Inspect);

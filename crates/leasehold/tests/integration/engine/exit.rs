@@ -49,7 +49,8 @@ fn client(release: InjectedFault) -> Leasehold {
 #[test]
 fn exit_waits_for_dropped_leases_and_leaves_held_ones() {
     let output = in_child("engine::exit::exit_waits_for_dropped_leases_and_leaves_held_ones", async || {
-        let (alive, dropped) = (client(InjectedFault::Late(ms(100))), client(InjectedFault::Late(ms(200))));
+        let alive = client(InjectedFault::Late(ms(100)));
+        let dropped = client(InjectedFault::Late(ms(200)));
         std::mem::forget(alive.lock("held").acquire().await.unwrap());
         drop(alive.lock("one").acquire().await.unwrap());
         drop(dropped.lock("two").acquire().await.unwrap());

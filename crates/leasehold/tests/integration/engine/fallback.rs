@@ -7,7 +7,8 @@ use leasehold::{Clock, Error, Event, FallbackLease, Held, Leasehold, MemoryStore
 use leasehold::{Op, StoreErrorKind};
 
 fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
-    let (store, log) = (Arc::new(FaultyStore::new()), Arc::new(Log::default()));
+    let store = Arc::new(FaultyStore::new());
+    let log = Arc::new(Log::default());
     let builder = Leasehold::builder().timeout(TTL).observer(log.clone());
     (store.clone(), log, builder.store(store))
 }
@@ -159,7 +160,8 @@ async fn cancellation_leaves_nothing() {
 fn futures_are_send() {
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();
-    let (open, backed) = (client.lock("x").fail_open(), client.lock("x").or_else(client.lock("y")));
+    let open = client.lock("x").fail_open();
+    let backed = client.lock("x").or_else(client.lock("y"));
     send(&open.acquire());
     send(&open.run(async |held| held.lease().is_some()));
     send(&backed.acquire());

@@ -9,7 +9,8 @@ use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemorySt
 use leasehold_core::{ReleaseMode, SHORT_GRANT, SuspectedLoss};
 
 fn client() -> (Arc<FaultStore>, Arc<Log>, Leasehold) {
-    let (store, log) = (Arc::new(FaultStore::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
+    let store = Arc::new(FaultStore::around(Arc::new(MemoryStore::new())));
+    let log = Arc::new(Log::default());
     let builder = Leasehold::builder().timeout(TTL).observer(log.clone());
     (store.clone(), log, builder.store(store))
 }
@@ -111,7 +112,8 @@ async fn transient_renewal_failures_keep_the_lease() {
 #[tokio::test]
 async fn short_grant_survives_an_unanswered_renewal() {
     let sim = Sim::new();
-    let (client, first) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let client = sim.client();
+    let first = sim.host("other").lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(Duration::from_secs(60));
     let waiting = queued(&sim, lock.acquire()).await;
     sim.faults(&client).next(Op::Renew, InjectedFault::Silent, 1);
@@ -216,7 +218,9 @@ async fn suspected_losses_do_not_bypass_backoff() {
 
 #[tokio::test]
 async fn late_renewal_does_not_revive_a_lease() {
-    let (sim, ttl, late) = (Sim::new(), Duration::from_secs(60), ms(200));
+    let sim = Sim::new();
+    let ttl = Duration::from_secs(60);
+    let late = ms(200);
     let client = sim.client();
     let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();
     sim.faults(&client).always(Op::Renew, InjectedFault::Refused);
@@ -232,8 +236,11 @@ async fn late_renewal_does_not_revive_a_lease() {
 
 #[tokio::test]
 async fn validity_counts_from_before_the_request_was_sent() {
-    let (sim, ttl, late) = (Sim::new(), Duration::from_secs(20), ms(700));
-    let (client, lock) = (sim.client(), sim.client().lock("x").ttl(ttl));
+    let sim = Sim::new();
+    let ttl = Duration::from_secs(20);
+    let late = ms(700);
+    let client = sim.client();
+    let lock = sim.client().lock("x").ttl(ttl);
     sim.faults(&client).next(Op::Claim, InjectedFault::Late(late), 1);
     let lease = sim.until(lock.acquire()).await.unwrap();
     assert_eq!(
@@ -249,7 +256,8 @@ async fn validity_counts_from_before_the_request_was_sent() {
 
 #[tokio::test]
 async fn late_grant_does_not_block_its_own_try() {
-    let (sim, ttl) = (Sim::new(), Duration::from_secs(2));
+    let sim = Sim::new();
+    let ttl = Duration::from_secs(2);
     let client = sim.client();
     // The grant arrives after it has expired for the client, but before it expires in the store.
     let late = ttl - ms(5);
@@ -266,7 +274,8 @@ fn lease_end(ttl: Duration) -> Duration {
 
 #[tokio::test]
 async fn repeated_grant_is_renewed_before_delivery() {
-    let (sim, ttl) = (Sim::new(), Duration::from_secs(2));
+    let sim = Sim::new();
+    let ttl = Duration::from_secs(2);
     let client = sim.client();
     sim.faults(&client).next(Op::Claim, InjectedFault::ReplyLost, 4);
     let lease = sim.until(client.lock("x").ttl(ttl).acquire()).await.unwrap();

@@ -60,7 +60,8 @@ async fn members_of_a_stalled_batch_time_out_and_cancel_separately() {
         // A client that has had a response allows 2 s for a first attempt.
         client.inspect("a").await.unwrap();
         store.inject(Op::Claim, Fault::Hang, 2);
-        let (a, b) = (client.lock("a"), client.lock("b"));
+        let a = client.lock("a");
+        let b = client.lock("b");
         let mut patient = Box::pin(b.acquire());
         assert!((&mut patient).now_or_never().is_none());
         let error = a.acquire_within(ms(1)).await.unwrap_err();
@@ -142,7 +143,8 @@ async fn anchored_leases_and_cooldowns_use_the_ordinary_methods() {
 
 #[tokio::test]
 async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
-    let (sim, short) = (Sim::new(), Duration::from_secs(6));
+    let sim = Sim::new();
+    let short = Duration::from_secs(6);
     let client = sim.client();
     let wire = sim.faults(&client);
     let first = client.lock("a").ttl(Duration::from_secs(60)).acquire().await.unwrap();
@@ -157,8 +159,10 @@ async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
 
 #[tokio::test]
 async fn a_lease_that_is_kept_after_a_wait_lasts_for_its_ttl() {
-    let (sim, ttl) = (Sim::new(), Duration::from_secs(60));
-    let (client, other) = (sim.client(), sim.host("other"));
+    let sim = Sim::new();
+    let ttl = Duration::from_secs(60);
+    let client = sim.client();
+    let other = sim.host("other");
     let held = other.lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(ttl);
     let mut waiting = pin!(lock.acquire());

@@ -53,7 +53,8 @@ async fn tokens_rise_with_each_local_handoff() {
     let inside = Arc::new(Mutex::new(Vec::<Token>::new()));
     let tasks: Vec<_> = (0..50)
         .map(|_| {
-            let (lock, inside) = (client.lock("busy").ttl(ms(5000)), inside.clone());
+            let lock = client.lock("busy").ttl(ms(5000));
+            let inside = inside.clone();
             tokio::spawn(async move {
                 lock.run(async |lease| {
                     let alone = inside.try_lock().is_ok();
@@ -89,10 +90,12 @@ async fn local_handoffs_do_not_starve_other_clients() {
     let busy = Leasehold::builder().observer(log.clone()).store(store.clone());
     let other = Leasehold::builder().store(store);
     let handed = || log.count(|event| matches!(event, Event::Released { handed_on: true, .. }));
-    let (ttl, stop) = (Duration::from_secs(60), Arc::new(AtomicBool::new(false)));
+    let ttl = Duration::from_secs(60);
+    let stop = Arc::new(AtomicBool::new(false));
     let tasks: Vec<_> = (0..4)
         .map(|_| {
-            let (lock, stop) = (busy.lock("x").ttl(ttl), stop.clone());
+            let lock = busy.lock("x").ttl(ttl);
+            let stop = stop.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::SeqCst) {
                     lock.run(async |_| tokio::time::sleep(ms(50)).await).await.unwrap();
@@ -322,7 +325,8 @@ async fn resume_retries_a_failed_renewal() {
     let client = Leasehold::builder().store(store.clone());
     for fault in [Fault::Refuse, Fault::LoseReply] {
         let lease = client.lock("x").acquire().await.unwrap();
-        let (token, ticket) = (lease.token(), lease.ticket().await.unwrap());
+        let token = lease.token();
+        let ticket = lease.ticket().await.unwrap();
         lease.keep();
         store.inject(Op::Renew, fault, 2);
         let resumed = client.resume(ticket).await.unwrap();
@@ -359,7 +363,8 @@ async fn names_are_listed_within_their_namespace() {
     let store = Arc::new(MemoryStore::new());
     let prod = Leasehold::builder().namespace("prod").store(store.clone());
     let test = Leasehold::builder().namespace("test").store(store);
-    let (one, two) = (prod.lock("a").acquire().await.unwrap(), test.lock("a").acquire().await.unwrap());
+    let one = prod.lock("a").acquire().await.unwrap();
+    let two = test.lock("a").acquire().await.unwrap();
     assert_eq!(one.name().as_str(), "prod:a");
     let names = prod.list("").await.unwrap();
     assert_eq!(names, [one.name().clone()]);
@@ -369,7 +374,9 @@ async fn names_are_listed_within_their_namespace() {
 #[tokio::test]
 async fn busy_reports_holder_age_note_and_position() {
     let sim = Sim::new();
-    let (a, b, c) = (sim.client(), sim.host("b"), sim.host("c"));
+    let a = sim.client();
+    let b = sim.host("b");
+    let c = sim.host("c");
     let lease = a.lock("import").note("import of June").acquire().await.unwrap();
     sim.advance(Duration::from_secs(72)).await;
     let mut waits = Vec::new();

@@ -48,7 +48,8 @@ async fn run_reports_a_break_that_only_its_release_finds() {
 #[tokio::test]
 async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
     for leads in [false, true] {
-        let (jumped, resumed) = (Arc::new(AtomicBool::new(false)), AtomicBool::new(false));
+        let jumped = Arc::new(AtomicBool::new(false));
+        let resumed = AtomicBool::new(false);
         let started = AtomicBool::new(false);
         let clock = Clock::kept({
             let jumped = jumped.clone();

@@ -14,7 +14,8 @@ fn client() -> (Arc<FaultyStore>, Leasehold) {
 
 #[tokio::test]
 async fn acquires_and_releases_both() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     let lock = old.lock("cron:report").and(new.lock("report:daily"));
     let pair = lock.acquire().await.unwrap();
     assert_eq!(pair.first().name().as_str(), "cron:report", "the pair keeps its order");
@@ -35,7 +36,8 @@ async fn acquires_and_releases_both() {
 
 #[tokio::test]
 async fn an_incomplete_pair_starts_no_cooldown() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     let hour = Duration::from_secs(3600);
     let lock = old.lock("x").at_least(hour).and(new.lock("y").at_least(hour));
     for ((client, name), (other, free)) in [((&old, "x"), (&new, "y")), ((&new, "y"), (&old, "x"))] {
@@ -50,7 +52,8 @@ async fn an_incomplete_pair_starts_no_cooldown() {
 
 #[tokio::test]
 async fn acquires_both_or_neither_within_one_deadline() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     let lock = old.lock("x").and(new.lock("y"));
     for (client, name) in [(&old, "x"), (&new, "y")] {
         let blocker = client.lock(name).acquire().await.unwrap();
@@ -71,10 +74,12 @@ async fn acquires_both_or_neither_within_one_deadline() {
 
 #[tokio::test]
 async fn opposite_orders_do_not_deadlock() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     let tasks: Vec<_> = (0..40)
         .map(|n| {
-            let (one, other) = (old.lock("x"), new.lock("x"));
+            let one = old.lock("x");
+            let other = new.lock("x");
             let lock = if n % 2 == 0 { one.and(other) } else { other.and(one) };
             tokio::spawn(async move { lock.run_within(TTL * 50, async |pair| pair.check().is_ok()).await })
         })
@@ -88,7 +93,8 @@ async fn opposite_orders_do_not_deadlock() {
 #[tokio::test]
 async fn losing_one_loses_both() {
     for first in [true, false] {
-        let ((_, old), (_, new)) = (client(), client());
+        let (_, old) = client();
+        let (_, new) = client();
         let lock = old.lock("x").ttl(TTL).and(new.lock("y").ttl(TTL));
         let ran = lock
             .run(async |pair| {
@@ -108,7 +114,8 @@ async fn losing_one_loses_both() {
 
 #[tokio::test]
 async fn lock_lost_while_waiting_is_reacquired() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     // Block both locks, since either may be acquired first.
     let blockers = [old.lock("x").acquire().await.unwrap(), new.lock("x").acquire().await.unwrap()];
     let lock = old.lock("x").ttl(TTL).and(new.lock("x").ttl(TTL));
@@ -136,7 +143,8 @@ async fn lock_lost_while_waiting_is_reacquired() {
 #[tokio::test]
 async fn store_failure_leaves_neither_held() {
     for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
-        let ((old_store, old), (new_store, new)) = (client(), client());
+        let (old_store, old) = client();
+        let (new_store, new) = client();
         let lock = old.lock("x").and(new.lock("y"));
         for store in [&old_store, &new_store] {
             store.inject(Op::Claim, fault, u32::MAX);
@@ -145,7 +153,8 @@ async fn store_failure_leaves_neither_held() {
             until("both locks are free", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
         }
     }
-    let ((old_store, old), (_, new)) = (client(), client());
+    let (old_store, old) = client();
+    let (_, new) = client();
     old_store.inject(Op::Claim, Fault::LoseReply, 2);
     old_store.inject(Op::Release, Fault::LoseReply, 2);
     let pair = old.lock("x").and(new.lock("y")).acquire().await.unwrap();
@@ -154,7 +163,8 @@ async fn store_failure_leaves_neither_held() {
 
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
-    let ((_, old), (_, new)) = (client(), client());
+    let (_, old) = client();
+    let (_, new) = client();
     for polls in 0..10 {
         for held in [false, true] {
             let name = format!("x:{polls}:{held}");

@@ -14,7 +14,8 @@ const TASKS: usize = 300;
 #[tokio::test]
 async fn only_a_few_claims_of_each_kind_wait_in_the_store() {
     let sim = Sim::new();
-    let (client, other) = (sim.client(), sim.host("other"));
+    let client = sim.client();
+    let other = sim.host("other");
     let locks = [
         (client.lock("x"), 1),
         (client.semaphore("x", 5), 5),
@@ -33,7 +34,8 @@ async fn only_a_few_claims_of_each_kind_wait_in_the_store() {
 #[tokio::test]
 async fn sets_do_not_ask_the_store_for_a_lock_that_the_client_is_waiting_for() {
     let sim = Sim::new();
-    let (client, held) = (sim.client(), sim.host("other").lock("a").acquire().await.unwrap());
+    let client = sim.client();
+    let held = sim.host("other").lock("a").acquire().await.unwrap();
     let locks = client.lock_all(["a", "b"]);
     let tasks = queued(&sim, try_join_all((0..TASKS).map(|_| locks.run(async |_| ())))).await;
     let before = sim.faults(&client).requests(Op::Claim);
@@ -59,7 +61,9 @@ async fn a_long_queue_for_a_free_lock_does_not_time_out_on_a_slow_link() {
 async fn a_fair_lock_keeps_the_order_of_sixteen_waiters_of_each_client() {
     let sim = Sim::new();
     let locks = ["a", "b"].map(|host| sim.host(host).lock("x").fair());
-    let (held, order, mut tasks) = (locks[0].acquire().await.unwrap(), &RefCell::new(Vec::new()), Vec::new());
+    let held = locks[0].acquire().await.unwrap();
+    let order = &RefCell::new(Vec::new());
+    let mut tasks = Vec::new();
     for number in 0..32 {
         tasks.push(
             queued(&sim, locks[number / 2 % 2].run(async move |_| order.borrow_mut().push(number))).await,

@@ -67,10 +67,12 @@ async fn runs_once_and_returns_the_remembered_value() {
 
 #[tokio::test]
 async fn one_of_many_waiters_runs() {
-    let (store, ran) = (Arc::new(MemoryStore::new()), Arc::new(AtomicU32::new(0)));
+    let store = Arc::new(MemoryStore::new());
+    let ran = Arc::new(AtomicU32::new(0));
     let all: Vec<_> = (0..20)
         .map(|_| {
-            let (client, ran) = (Leasehold::builder().store(store.clone()), ran.clone());
+            let client = Leasehold::builder().store(store.clone());
+            let ran = ran.clone();
             tokio::spawn(async move {
                 let done = async |run: &OnceRun| {
                     tokio::time::sleep(ms(20)).await;
@@ -178,7 +180,8 @@ async fn marker_from_another_client_is_an_error() {
 
 #[tokio::test]
 async fn loss_stops_the_work_and_leaves_no_marker() {
-    let (clock, store) = (Clock::system(), MemoryStore::new());
+    let clock = Clock::system();
+    let store = MemoryStore::new();
     let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store.clone()));
     let stopped = client
         .once("x")
@@ -208,10 +211,12 @@ async fn after_start_never_starts_twice() {
 
 #[tokio::test]
 async fn period_follows_the_wall_clock_and_zone() {
-    let (store, clock) = (MemoryStore::new(), Clock::frozen());
+    let store = MemoryStore::new();
+    let clock = Clock::frozen();
     let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store));
     // The frozen clock starts at midnight, UTC, on 2026-01-01.
-    let (utc, berlin) = (client.once_per("daily", "x"), client.once_per("daily", "x").tz("Europe/Berlin"));
+    let utc = client.once_per("daily", "x");
+    let berlin = client.once_per("daily", "x").tz("Europe/Berlin");
     let all = async |expected: [&str; 2]| {
         for (once, expected) in [&utc, &berlin].into_iter().zip(expected) {
             assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), expected);
@@ -254,10 +259,8 @@ async fn invalid_options_fail_before_running() {
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
     let store = MemoryStore::new();
-    let (client, other) = (
-        Leasehold::builder().store(Arc::new(store.clone())),
-        Leasehold::builder().store(Arc::new(store.clone())),
-    );
+    let client = Leasehold::builder().store(Arc::new(store.clone()));
+    let other = Leasehold::builder().store(Arc::new(store.clone()));
     for polls in 0..12 {
         for held in [false, true] {
             let name = format!("x:{polls}:{held}");

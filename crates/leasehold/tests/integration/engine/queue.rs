@@ -23,10 +23,8 @@ async fn flush_engine(client: &Leasehold) {
 async fn next_waiter_inherits_a_cancelled_claim() {
     let clock = Clock::frozen();
     let store = Arc::new(MemoryStore::with_clock(clock.clone()));
-    let (host, other) = (
-        Leasehold::builder().clock(clock.clone()).store(store.clone()),
-        Leasehold::builder().clock(clock.clone()).store(store),
-    );
+    let host = Leasehold::builder().clock(clock.clone()).store(store.clone());
+    let other = Leasehold::builder().clock(clock.clone()).store(store);
     let held = host.lock("x").acquire().await.unwrap();
     let lock = other.lock("x");
     let first = tokio::spawn({
@@ -76,8 +74,8 @@ async fn waiter_behind_an_expired_lease_acquires() {
 /// Returns a client, a lease that it acquired by waiting, and `waits` local tasks queued behind that lease.
 async fn with_local_waiters(waits: usize) -> (Leasehold, Lease, Vec<JoinHandle<Result<Lease>>>) {
     let store = Arc::new(MemoryStore::new());
-    let (other, client) =
-        (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
+    let other = Leasehold::builder().store(store.clone());
+    let client = Leasehold::builder().store(store.clone());
     let first = other.lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(ms(30_000));
     let mut waiters = Vec::new();

@@ -7,7 +7,8 @@ use crate::engine::common::{Fault, FaultyStore, Log, TTL, is_free, ms, until};
 use leasehold::{Clock, Code, Error, Event, Leasehold, LostReason, MemoryStore, Op, Scope};
 
 fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
-    let (store, log) = (Arc::new(FaultyStore::new()), Arc::new(Log::default()));
+    let store = Arc::new(FaultyStore::new());
+    let log = Arc::new(Log::default());
     let client = Leasehold::builder().timeout(TTL).observer(log.clone()).store(store.clone());
     (store, log, client)
 }
@@ -40,7 +41,8 @@ async fn reentry_shares_the_lease_until_the_last_release() {
 #[tokio::test]
 async fn scopes_exclude_each_other() {
     let client = Leasehold::memory();
-    let (one, other) = (client.scope("same"), client.scope("same"));
+    let one = client.scope("same");
+    let other = client.scope("same");
     let lease = one.lock("x").acquire().await.unwrap();
     for lock in [other.lock("x"), client.lock("x")] {
         let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("another scope holds the lock") };
@@ -84,7 +86,8 @@ async fn second_waiter_continues_after_the_first_times_out() {
     let me = client.scope("me");
     let blocker = client.lock("x").acquire().await.unwrap();
     let lock = me.lock("x");
-    let (first, second) = (lock.acquire_within(ms(30)), lock.acquire_within(TTL * 10));
+    let first = lock.acquire_within(ms(30));
+    let second = lock.acquire_within(TTL * 10);
     let (first, second) = tokio::join!(first, async {
         tokio::time::sleep(ms(100)).await;
         drop(blocker);
@@ -96,10 +99,12 @@ async fn second_waiter_continues_after_the_first_times_out() {
 
 #[tokio::test]
 async fn loss_affects_every_entry() {
-    let (store, clock) = (Arc::new(MemoryStore::new()), Clock::system());
+    let store = Arc::new(MemoryStore::new());
+    let clock = Clock::system();
     let client = Leasehold::builder().clock(clock.clone()).store(store);
     let me = client.scope("me");
-    let (first, second) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
+    let first = me.lock("x").acquire().await.unwrap();
+    let second = me.lock("x").acquire().await.unwrap();
     clock.advance(first.ttl());
     assert_eq!(first.lost().await.reason, LostReason::Expired);
     assert_eq!(second.check().unwrap_err().reason, LostReason::Expired);
@@ -176,7 +181,8 @@ async fn lost_replies_are_retried() {
     let lock = me.lock("x");
     store.inject(Op::Claim, Fault::LoseReply, 2);
     let (first, second) = tokio::join!(lock.acquire(), lock.acquire());
-    let (first, second) = (first.unwrap(), second.unwrap());
+    let first = first.unwrap();
+    let second = second.unwrap();
     assert_eq!(first.token(), second.token());
     store.inject(Op::Release, Fault::LoseReply, 2);
     first.release().await.unwrap();
@@ -193,12 +199,14 @@ async fn lost_replies_are_retried() {
 async fn last_release_applies_earlier_release_options() {
     let client = Leasehold::memory();
     let me = client.scope("me");
-    let (first, second) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
+    let first = me.lock("x").acquire().await.unwrap();
+    let second = me.lock("x").acquire().await.unwrap();
     first.release_with_cooldown(TTL * 100, "cooling").await.unwrap();
     second.check().expect("the lease is held until the last release");
     drop(second);
     until("the lock is in cooldown", async || client.inspect("x").await.unwrap().closed.is_some()).await;
-    let (first, second) = (me.lock("y").acquire().await.unwrap(), me.lock("y").acquire().await.unwrap());
+    let first = me.lock("y").acquire().await.unwrap();
+    let second = me.lock("y").acquire().await.unwrap();
     let token = first.token();
     first.keep();
     second.release().await.unwrap();

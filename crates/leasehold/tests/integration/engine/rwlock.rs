@@ -21,7 +21,8 @@ struct Clients {
 }
 
 fn clients() -> Clients {
-    let (store, log) = (Arc::new(FaultyStore::new()), Arc::new(Log::default()));
+    let store = Arc::new(FaultyStore::new());
+    let log = Arc::new(Log::default());
     let client = Leasehold::builder().timeout(TTL).observer(log.clone()).store(store.clone());
     let other = Leasehold::builder().store(store.clone());
     Clients { store, log, here: client.rwlock("x"), there: other.rwlock("x"), client, other }

@@ -11,7 +11,8 @@ use leasehold_conformance::drop_after;
 async fn limits_permits_and_gives_distinct_tokens() {
     let client = Leasehold::memory();
     let lock = client.semaphore("smtp", 3);
-    let (one, two) = (lock.acquire().await.unwrap(), lock.clone().permits(2).acquire().await.unwrap());
+    let one = lock.acquire().await.unwrap();
+    let two = lock.clone().permits(2).acquire().await.unwrap();
     assert_ne!(one.token(), two.token());
     assert!(lock.try_acquire().await.unwrap().is_none());
     let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else {
@@ -52,8 +53,8 @@ async fn invalid_permit_counts_are_rejected() {
 #[tokio::test]
 async fn dead_holders_permits_return_after_the_ttl() {
     let store = Arc::new(MemoryStore::new());
-    let (dies, lives) =
-        (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
+    let dies = Leasehold::builder().store(store.clone());
+    let lives = Leasehold::builder().store(store.clone());
     let smtp = |client: &Leasehold, permits| client.semaphore("smtp", 3).permits(permits).ttl(TTL);
     // Simulate a killed process: no renewals and no release.
     smtp(&dies, 2).acquire().await.unwrap().keep();
@@ -69,7 +70,8 @@ async fn large_request_is_not_starved() {
     let stop = Arc::new(AtomicBool::new(false));
     let few: Vec<_> = (0..4)
         .map(|_| {
-            let (lock, stop) = (client.semaphore("x", 3), stop.clone());
+            let lock = client.semaphore("x", 3);
+            let stop = stop.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::SeqCst) {
                     lock.run(async |_| tokio::time::sleep(ms(5)).await).await.unwrap();
@@ -95,7 +97,8 @@ async fn large_request_is_not_starved() {
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
-    let (client, other) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
+    let client = Leasehold::builder().store(store.clone());
+    let other = Leasehold::builder().store(store);
     for full in [false, true] {
         for polls in 0..8 {
             let full =

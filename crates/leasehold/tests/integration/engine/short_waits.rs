@@ -58,7 +58,8 @@ async fn a_zero_wait_takes_a_lock_that_this_client_has_just_dropped() {
 #[tokio::test]
 async fn a_zero_wait_on_a_held_lock_leaves_no_queue_entry() {
     let store = Arc::new(MemoryStore::new());
-    let (holder, other) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
+    let holder = Leasehold::builder().store(store.clone());
+    let other = Leasehold::builder().store(store);
     let lease = holder.lock("x").acquire().await.unwrap();
     for client in [&holder, &other] {
         let error = client.lock("x").acquire_within(ZERO).await.unwrap_err();
@@ -71,7 +72,8 @@ async fn a_zero_wait_on_a_held_lock_leaves_no_queue_entry() {
 #[tokio::test]
 async fn the_holder_is_named_at_one_second_round_trip() {
     let sim = Sim::new();
-    let (holder, other) = (sim.host("holder"), sim.host("other"));
+    let holder = sim.host("holder");
+    let other = sim.host("other");
     let lease = sim.until(holder.lock("x").acquire()).await.unwrap();
     sim.faults(&other).delay(ms(1000));
     let lock = other.lock("x");

@@ -41,7 +41,8 @@ async fn transfer_raises_the_token_and_never_frees_the_lock() {
 async fn hand_over_invalidates_the_old_lease() {
     let (_, old_owner, new_owner) = clients();
     let me = old_owner.scope("me");
-    let (lease, again) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
+    let lease = me.lock("x").acquire().await.unwrap();
+    let again = me.lock("x").acquire().await.unwrap();
     let given = lease.hand_over().await.unwrap();
     // The old lease is invalid before the takeover, so two owners never both consider it theirs.
     let lost = again.check().expect_err("a lease that was handed over must be invalid");

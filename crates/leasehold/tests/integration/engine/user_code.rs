@@ -68,7 +68,8 @@ async fn an_observer_that_panics_stops_neither_renewals_nor_other_observers() {
 
 #[tokio::test]
 async fn an_observer_that_blocks_stops_no_renewals_and_gets_its_events_later() {
-    let (log, (unblock, blocked)) = (Arc::new(Log::default()), mpsc::channel());
+    let log = Arc::new(Log::default());
+    let (unblock, blocked) = mpsc::channel();
     let builder = Leasehold::builder().observer(Arc::new(Blocks(Mutex::new(blocked))));
     let client = builder.observer(log.clone()).memory();
     assert_renews_and_reports(&client).await;
@@ -82,7 +83,8 @@ async fn a_waker_that_panics_stops_no_renewals() {
     let waker = Waker::from(Arc::new(Panics));
     let mut context = Context::from_waker(&waker);
     let lease = client.lock("lost").max_hold(ms(200)).acquire().await.unwrap();
-    let (free, token) = (client.lock("free"), lease.cancelled());
+    let free = client.lock("free");
+    let token = lease.cancelled();
     let mut futures = [
         lease.lost().map(drop).boxed(),
         token.cancelled().boxed(),

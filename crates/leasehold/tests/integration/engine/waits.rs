@@ -16,10 +16,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 async fn only_a_timed_wait_without_a_timeout_or_a_fallback_outlasts_an_outage() {
     for fault in [InjectedFault::Refused, InjectedFault::Silent] {
         let sim = Sim::new();
-        let (client, strict) = (sim.client(), sim.host_with("strict", |builder| builder.timeout(TIMEOUT)));
+        let client = sim.client();
+        let strict = sim.host_with("strict", |builder| builder.timeout(TIMEOUT));
         let held = sim.host("other").lock("x").acquire().await.unwrap();
-        let (lock, all, read) = (client.lock("x"), client.lock_all(["a", "x"]), client.rwlock("x").read());
-        let (open, strict_lock) = (client.lock("x").fail_open(), strict.lock("x"));
+        let lock = client.lock("x");
+        let all = client.lock_all(["a", "x"]);
+        let read = client.rwlock("x").read();
+        let open = client.lock("x").fail_open();
+        let strict_lock = strict.lock("x");
         let waits = join_all([
             lock.run_within(WAIT, async |_| true).boxed_local(),
             lock.run(async |_| true).boxed_local(),
@@ -50,7 +54,8 @@ async fn only_a_timed_wait_without_a_timeout_or_a_fallback_outlasts_an_outage() 
 #[tokio::test]
 async fn a_timed_wait_makes_a_last_attempt() {
     let sim = Sim::new();
-    let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let client = sim.client();
+    let held = sim.host("other").lock("x").acquire().await.unwrap();
     // No notification arrives, as when another library deletes its key.
     sim.faults(&client).always(Op::Wait, InjectedFault::Silent);
     let release = sim.sleep(ms(150)).then(|()| held.release());
@@ -67,7 +72,9 @@ async fn each_call_to_a_store_that_is_down_takes_one_timeout() {
         let mut reader = client.rwlock("read").upgradeable().acquire().await.unwrap();
         sim.faults(&client).always(Op::Claim, fault);
         sim.faults(&client).always(Op::Release, fault);
-        let (lock, open, all) = (client.lock("x"), client.lock("y").fail_open(), client.lock_all(["a", "b"]));
+        let lock = client.lock("x");
+        let open = client.lock("y").fail_open();
+        let all = client.lock_all(["a", "b"]);
         let calls = [
             lease.release().map(|result| result.is_err()).boxed_local(),
             lock.try_acquire().map(|result| result.is_err()).boxed_local(),
@@ -85,8 +92,10 @@ async fn each_call_to_a_store_that_is_down_takes_one_timeout() {
 #[tokio::test]
 async fn a_dead_waiter_refuses_a_try_but_does_not_skip_a_job() {
     let sim = Sim::new();
-    let (client, dead) = (sim.client(), sim.host("dead"));
-    let (held, lock) = (client.lock("x").acquire().await.unwrap(), dead.lock("x").fair());
+    let client = sim.client();
+    let dead = sim.host("dead");
+    let held = client.lock("x").acquire().await.unwrap();
+    let lock = dead.lock("x").fair();
     let job = async || timed(&sim, client.once("x").run(async |_| Ok::<_, ()>(()))).await;
     assert!(matches!(job().await, (Ok(OnceOutcome::InProgress(_)), Duration::ZERO)));
     let _waiting = queued(&sim, lock.acquire()).await;
@@ -100,7 +109,8 @@ async fn a_dead_waiter_refuses_a_try_but_does_not_skip_a_job() {
 async fn invalid_options_fail_only_their_own_waiter() {
     let sim = Sim::new();
     let lock = sim.client().lock("x");
-    let (held, invalid) = (lock.acquire().await.unwrap(), lock.clone().ttl(Duration::ZERO));
+    let held = lock.acquire().await.unwrap();
+    let invalid = lock.clone().ttl(Duration::ZERO);
     let waits = queued(&sim, join(invalid.acquire(), lock.acquire())).await;
     held.release().await.unwrap();
     let results = sim.until(waits).await;
@@ -110,7 +120,8 @@ async fn invalid_options_fail_only_their_own_waiter() {
 #[tokio::test]
 async fn a_caller_that_arrives_after_an_outage_does_not_fail_open() {
     let sim = Sim::new();
-    let (client, held) = (sim.client(), sim.host("other").lock("x").acquire().await.unwrap());
+    let client = sim.client();
+    let held = sim.host("other").lock("x").acquire().await.unwrap();
     let lock = client.lock("x");
     let ahead = queued(&sim, lock.run_within(WAIT, async |_| ())).await;
     sim.faults(&client).always(Op::Claim, InjectedFault::Refused);
@@ -127,8 +138,8 @@ async fn a_caller_that_arrives_after_an_outage_does_not_fail_open() {
 async fn the_upgrade_of_a_lease_from_a_try_keeps_new_readers_out() {
     let sim = Sim::new();
     let lock = sim.client().rwlock("x");
-    let (_reader, mut lease) =
-        (lock.read().attempt().await.unwrap(), lock.upgradeable().attempt().await.unwrap());
+    let _reader = lock.read().attempt().await.unwrap();
+    let mut lease = lock.upgradeable().attempt().await.unwrap();
     let _upgrade = queued(&sim, lease.upgrade()).await;
     assert!(lock.read().try_acquire().await.unwrap().is_none());
 }

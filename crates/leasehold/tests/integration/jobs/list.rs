@@ -14,7 +14,8 @@ impl World {
     }
 
     async fn lose_history(&self, of: &str) {
-        let (by, text) = (String::new(), "{}".to_owned());
+        let by = String::new();
+        let text = "{}".to_owned();
         let filler = Record { kind: RecordKind::Event, name: name(of), by, text, age: Duration::ZERO };
         for _ in 0..Record::MAX_PER_LOCK {
             self.store.record(&filler).await.unwrap();
@@ -185,8 +186,8 @@ async fn the_runs_of_older_versions_count_and_are_kept() {
     assert_eq!(world.state_after(HOUR).await, JobState::Overdue);
 
     // An older library writes only its marker.
-    let (by, text) =
-        ("old/1/a".to_owned(), r#"{"v":1,"period":"1m","tz":"UTC","token":7,"kind":"slot"}"#.to_owned());
+    let by = "old/1/a".to_owned();
+    let text = r#"{"v":1,"period":"1m","tz":"UTC","token":7,"kind":"slot"}"#.to_owned();
     let marker = Marker {
         kind: MarkerKind::Once,
         name: name("a"),

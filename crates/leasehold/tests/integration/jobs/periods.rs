@@ -87,7 +87,8 @@ async fn six_fields_are_a_period_that_older_versions_respect() {
     let text =
         json!({"v": 1, "period": "0 0 2 * * ?", "tz": "UTC", "kind": "slot", "at_ms": at_ms}).to_string();
     let key = "0 0 2 * * ?".to_owned();
-    let (kind, by) = (MarkerKind::Once, "old/1/a".to_owned());
+    let kind = MarkerKind::Once;
+    let by = "old/1/a".to_owned();
     let marker = Marker { kind, name: name("db"), key, by, text, lasting: DAY + HOUR, age: Duration::ZERO };
     world.store.mark(&marker).await.unwrap();
     assert_eq!(succeed(&job).await, "done");

@@ -25,7 +25,8 @@ async fn by_default_no_history_is_removed() {
 #[tokio::test]
 async fn a_job_keeps_its_last_success_and_all_that_follows() {
     let world = World::new();
-    let (job, never) = (world.client.job("a").period("daily"), world.client.job("never").period("daily"));
+    let job = world.client.job("a").period("daily");
+    let never = world.client.job("never").period("daily");
     for _ in 0..3 {
         assert_eq!((succeed(&job).await, fail(&never).await), ("ran", "failed"));
         world.old_run("unlisted", "ok", Some(DAY)).await;

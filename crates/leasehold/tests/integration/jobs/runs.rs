@@ -71,7 +71,8 @@ async fn at_most_cancels_the_job_and_frees_the_lock() {
 #[tokio::test]
 async fn a_replaced_job_reports_that_it_has_stopped() {
     let world = World::new();
-    let (job, other) = (world.client.job("a"), world.other_client());
+    let job = world.client.job("a");
+    let other = world.other_client();
     let replaced = job.run(async |run| {
         other.break_lease_with_cooldown("a", run.token(), HOUR, replace::NOTE).await.unwrap();
         world.clock.advance(Duration::from_secs(15));
@@ -131,8 +132,8 @@ async fn a_keyed_once_writes_only_its_marker() {
 #[tokio::test]
 async fn a_tolerance_counts_an_early_run_for_the_next_period() {
     let world = World::new();
-    let (strict, tolerant) =
-        (world.client.job("a").period("daily"), world.client.job("b").period("daily").tolerance(MINUTE));
+    let strict = world.client.job("a").period("daily");
+    let tolerant = world.client.job("b").period("daily").tolerance(MINUTE);
     assert_eq!((succeed(&strict).await, succeed(&tolerant).await), ("ran", "ran"));
     world.clock.advance(DAY - Duration::from_secs(3));
     assert_eq!((succeed(&strict).await, succeed(&tolerant).await), ("done", "ran"));

@@ -48,8 +48,8 @@ async fn edit<B: Backend, T>(
 
 pub(crate) async fn append<B: Backend>(client: &Client<B>, record: &Record) -> Result<RecordId> {
     let max_bytes = client.link.profile.max_bytes;
-    let (size, limit) =
-        (StoredRecord::new(record, 0).size(), row_limits::MAX_RECORD_BYTES.min(max_bytes / 8));
+    let size = StoredRecord::new(record, 0).size();
+    let limit = row_limits::MAX_RECORD_BYTES.min(max_bytes / 8);
     if size > limit {
         return Err(Failure::too_large("the history record", size, limit).help("write a shorter one"));
     }

@@ -36,7 +36,9 @@ fn position(kind: Kind, from: &str) -> String {
 pub(crate) async fn step<B: Backend>(client: &Client<B>, from: &str, dry_run: bool) -> Result<Swept> {
     let query = parse(from, &[Kind::Lock, Kind::Markers]);
     let (documents, next) = client.list(&query).await?;
-    let (kind, examined, mut sweeps) = (query.kind, documents.len() as u64, Vec::new());
+    let kind = query.kind;
+    let examined = documents.len() as u64;
+    let mut sweeps = Vec::new();
     for (name, loaded) in documents {
         sweeps.push(async move {
             let key = Key { kind, name };

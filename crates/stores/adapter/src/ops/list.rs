@@ -35,7 +35,8 @@ pub(crate) async fn list<B: Backend>(
     prefix: &str,
     after: Option<&LockName>,
 ) -> Result<Vec<LockName>> {
-    let (mut names, mut from) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut from = None;
     loop {
         let (page, next) = scan(client, prefix, from).await?;
         names.extend(page.into_iter().filter(|name| is_listed(name, prefix, after)));

@@ -27,7 +27,8 @@ impl StoredMarker {
 
     pub(crate) fn to_marker(&self, kind: MarkerKind, name: &LockName, now: BootTime) -> Marker {
         let Self { key, by, text, created, until } = self.clone();
-        let (age, lasting) = (now.since(time(created)), time(until).since(now.max(time(created))));
+        let age = now.since(time(created));
+        let lasting = time(until).since(now.max(time(created)));
         Marker { kind, name: name.clone(), key, by, text, lasting, age }
     }
 }
@@ -65,7 +66,8 @@ impl StoredRecord {
 
     /// Returns `None` for a kind from a later version.
     pub(crate) fn into_record(self, name: &LockName, now: BootTime) -> Option<(RecordId, Record)> {
-        let (kind, age) = (self.kind()?, now.since(time(self.id)));
+        let kind = self.kind()?;
+        let age = now.since(time(self.id));
         Some((RecordId(self.id), Record { kind, name: name.clone(), by: self.by, text: self.text, age }))
     }
 }

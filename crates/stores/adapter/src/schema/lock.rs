@@ -114,7 +114,8 @@ impl Lock {
         for waiter in self.claims.iter_mut().filter(|claim| claim.grant.is_none()) {
             let at = times.get(&waiter.id).filter(|at| (waiter.renewed..=micros(limit)).contains(at));
             if let Some(&at) = at {
-                (waiter.until, waiter.renewed) = (waiter.until.saturating_add(at - waiter.renewed), at);
+                waiter.until = waiter.until.saturating_add(at - waiter.renewed);
+                waiter.renewed = at;
             }
         }
     }

@@ -57,8 +57,8 @@ impl Observations {
         evidence: Evidence,
     ) -> Observation {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (is_own, confirmed) =
-            (evidence == Evidence::OwnWrite, (evidence != Evidence::StaleRead).then_some(sent));
+        let is_own = evidence == Evidence::OwnWrite;
+        let confirmed = (evidence != Evidence::StaleRead).then_some(sent);
         let first = Observation {
             renewal,
             latest: received,

@@ -46,7 +46,8 @@ impl View {
         name: &str,
         loaded: &Loaded<Version<B>>,
     ) -> Result<Self> {
-        let ((mut stored, mut written), now) = (schema::decode::<Lock>(loaded.text())?, loaded.now);
+        let (mut stored, mut written) = schema::decode::<Lock>(loaded.text())?;
+        let now = loaded.now;
         stored.forget_expired(now);
         // The store may have read its clock before a write that it then returned.
         let limit = now.after(loaded.received.since(loaded.sent)).after(CLOCK_TOLERANCE);
@@ -54,8 +55,8 @@ impl View {
         let (mut queue, counter) = stored.to_queue()?;
         let is_rewound = written > limit;
         queue.rewind(&mut written, limit);
-        let (at, timing) =
-            (Moment { boot: now, wall: ServerTime::from_micros(micros(now)) }, client.link.profile.timing);
+        let at = Moment { boot: now, wall: ServerTime::from_micros(micros(now)) };
+        let timing = client.link.profile.timing;
         let mut view = Self {
             queue,
             counter,

@@ -42,7 +42,8 @@ async fn a_sweep_removes_a_dead_holders_lock() {
 
 #[tokio::test]
 async fn a_frozen_stamp_ends_no_lease() {
-    let (database, held) = (Flawed::new(Timing::CoarseClock), claim());
+    let database = Flawed::new(Timing::CoarseClock);
+    let held = claim();
     database.flaws.lock().unwrap().is_stamp_frozen = true;
     let holder = database.client();
     let token = granted(&holder, &held).await.token;

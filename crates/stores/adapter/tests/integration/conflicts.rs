@@ -18,7 +18,8 @@ fn waiter() -> Claim {
 #[tokio::test(start_paused = true)]
 async fn a_claim_that_cannot_join_responds_in_time_and_joins_later() {
     let database = Flawed::new(Timing::StoreClock);
-    let (client, waiter) = (client(&database), waiter());
+    let client = client(&database);
+    let waiter = waiter();
     granted(&client, &claim()).await;
     database.flaws.lock().unwrap().delay = Duration::from_millis(10);
     database.flaws.lock().unwrap().conflicts = 1000;
@@ -35,7 +36,9 @@ async fn a_claim_that_cannot_join_responds_in_time_and_joins_later() {
 #[tokio::test(start_paused = true)]
 async fn the_first_waiter_repeats_its_grant_without_a_pause() {
     let database = Flawed::new(Timing::StoreClock);
-    let (client, held, waiter) = (client(&database), claim(), waiter());
+    let client = client(&database);
+    let held = claim();
+    let waiter = waiter();
     granted(&client, &held).await;
     client.claim(&waiter).await.unwrap();
     client.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
@@ -48,7 +51,8 @@ async fn the_first_waiter_repeats_its_grant_without_a_pause() {
 #[tokio::test]
 async fn only_a_few_waiters_of_a_long_queue_rewrite_it_for_a_longer_entry() {
     let database = Flawed::new(Timing::StoreClock);
-    let (client, revision) = (database.client(), || database.map.data.lock().unwrap().revision);
+    let client = database.client();
+    let revision = || database.map.data.lock().unwrap().revision;
     let waiters = [(); 40].map(|()| waiter());
     granted(&client, &claim()).await;
     for waiter in &waiters {

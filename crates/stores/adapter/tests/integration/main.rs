@@ -87,8 +87,10 @@ async fn a_dead_holder_is_watched_for_a_whole_ttl_whatever_the_wall_clock_says()
 
 #[tokio::test]
 async fn a_renewal_restarts_the_watch() {
-    let (map, held) = (database(Timing::Observed), claim());
-    let (holder, watcher) = (client(&map), client(&map));
+    let map = database(Timing::Observed);
+    let held = claim();
+    let holder = client(&map);
+    let watcher = client(&map);
     let token = granted(&holder, &held).await.token;
     map.clock.step_wall(HOUR_MICROS);
     assert_eq!(state(&watcher).await, State::Stale { left: TTL });
@@ -102,7 +104,8 @@ async fn a_renewal_restarts_the_watch() {
 
 #[tokio::test]
 async fn a_repeat_by_a_client_that_has_not_watched_renews_the_lease() {
-    let (map, held) = (database(Timing::Observed), claim());
+    let map = database(Timing::Observed);
+    let held = claim();
     let watcher = client(&map);
     let first = granted(&client(&map), &held).await;
     state(&watcher).await;
@@ -114,16 +117,18 @@ async fn a_repeat_by_a_client_that_has_not_watched_renews_the_lease() {
 
 #[tokio::test]
 async fn another_programs_holder_ends_ours_and_is_watched() {
-    let (map, held) = (database(Timing::Observed), claim());
-    let (holder, other) = (client(&map), client(&map));
+    let map = database(Timing::Observed);
+    let held = claim();
+    let holder = client(&map);
+    let other = client(&map);
     let token = granted(&holder, &held).await.token;
     {
         let mut data = map.data.lock().unwrap();
         data.revision += 1;
         let version = data.revision;
         let lock = data.documents.get_mut(&Key { kind: Kind::Lock, name: "a".to_owned() }).unwrap();
-        (lock.version, lock.foreign) =
-            (version, Some(Foreign { identity: "pod-1".to_owned(), ttl: TTL / 2, renewed: None }));
+        lock.version = version;
+        lock.foreign = Some(Foreign { identity: "pod-1".to_owned(), ttl: TTL / 2, renewed: None });
     }
     let shown = other.inspect(&name()).await.unwrap().holders;
     assert!(
@@ -137,8 +142,10 @@ async fn another_programs_holder_ends_ours_and_is_watched() {
 
 #[tokio::test]
 async fn a_client_that_has_seen_the_holder_of_a_deleted_lock_waits_for_a_ttl() {
-    let (map, held) = (database(Timing::Observed), claim());
-    let (holder, standby) = (client(&map), client(&map));
+    let map = database(Timing::Observed);
+    let held = claim();
+    let holder = client(&map);
+    let standby = client(&map);
     let token = granted(&holder, &held).await.token;
     assert!(matches!(state(&standby).await, State::Waiting { .. }));
     granted(&standby, &Claim { name: LockName::parse("new").unwrap(), ..claim() }).await;
@@ -157,8 +164,10 @@ async fn a_client_that_has_seen_the_holder_of_a_deleted_lock_waits_for_a_ttl() {
 
 #[tokio::test]
 async fn a_lock_that_was_swept_since_a_client_saw_its_holder_is_free() {
-    let (map, held) = (database(Timing::Observed), claim());
-    let (holder, other) = (client(&map), client(&map));
+    let map = database(Timing::Observed);
+    let held = claim();
+    let holder = client(&map);
+    let other = client(&map);
     granted(&holder, &held).await;
     state(&other).await;
     holder.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
@@ -185,8 +194,10 @@ async fn a_lock_in_use_costs_two_writes_and_its_tombstones_are_bounded() {
 
 #[tokio::test]
 async fn waiters_keep_their_places_without_rewriting_the_lock() {
-    let (map, held) = (database(Timing::StoreClock), claim());
-    let (client, revision) = (client(&map), || map.data.lock().unwrap().revision);
+    let map = database(Timing::StoreClock);
+    let held = claim();
+    let client = client(&map);
+    let revision = || map.data.lock().unwrap().revision;
     let waiters = [(); 6].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim() });
     let queued = async || client.inspect(&name()).await.unwrap().waiters.len();
     granted(&client, &held).await;
@@ -215,7 +226,8 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
 #[tokio::test]
 async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
     let map = database(Timing::StoreClock);
-    let (client, waiter) = (client(&map), Claim { turn: QueuePolicy::Fifo, ..claim() });
+    let client = client(&map);
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim() };
     granted(&client, &claim()).await;
     for _ in 0..2 {
         client.claim(&waiter).await.unwrap();
@@ -232,7 +244,8 @@ async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
 
 #[tokio::test]
 async fn a_clock_step_before_a_renewal_shortens_the_reported_lease() {
-    let (map, held) = (database(Timing::StoreClock), claim());
+    let map = database(Timing::StoreClock);
+    let held = claim();
     let holder = client(&map);
     let token = granted(&holder, &held).await.token;
     map.clock.step_wall(20_000_000);
@@ -256,7 +269,8 @@ async fn a_clock_step_back_does_not_prolong_a_dead_holder() {
 #[tokio::test]
 async fn tokens_rise_across_a_sweep_of_an_idle_lock() {
     for (timing, minutes) in [(Timing::StoreClock, 25 * 60), (Timing::Observed, 10)] {
-        let (map, held) = (database(timing), claim());
+        let map = database(timing);
+        let held = claim();
         let client = client(&map);
         let first = granted(&client, &held).await;
         client.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
@@ -272,7 +286,9 @@ async fn tokens_rise_across_a_sweep_of_an_idle_lock() {
 #[tokio::test]
 async fn oversized_markers_are_refused_and_history_stays_within_its_limit() {
     let map = database(Timing::Observed);
-    let (client, by, age) = (client(&map), String::new(), Duration::ZERO);
+    let client = client(&map);
+    let by = String::new();
+    let age = Duration::ZERO;
     let text = "x".repeat(600 << 10);
     let marker = |key: &str| Marker {
         kind: MarkerKind::Once,

@@ -20,7 +20,8 @@ pub(super) fn client(database: &Flawed) -> Adapter<Flawed> {
 #[tokio::test(start_paused = true)]
 async fn requests_that_exceed_the_timeout_succeed_on_one_connection() {
     for seconds in [2, 8] {
-        let (database, held) = (Flawed::new(Timing::StoreClock), claim());
+        let database = Flawed::new(Timing::StoreClock);
+        let held = claim();
         let client = client(&database);
         let token = granted(&client, &held).await.token;
         database.flaws.lock().unwrap().delay = seconds * SECOND;

@@ -94,7 +94,8 @@ fn endpoint(address: &str, target: Option<SocketAddr>, settings: &Settings) -> R
     let endpoint =
         endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(settings.patience.longest());
     let Some(tls) = &settings.tls else { return Ok(endpoint) };
-    let (loaded, mut config) = (tls.current(), ClientTlsConfig::new());
+    let loaded = tls.current();
+    let mut config = ClientTlsConfig::new();
     if let Some((cert, key)) = &loaded.identity {
         config = config.identity(Identity::from_pem(cert, key));
     }

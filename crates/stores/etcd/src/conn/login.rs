@@ -48,7 +48,8 @@ impl Login {
     ) -> Result<Token> {
         let mut pending = {
             // The token stays locked, so that a login cannot end between the two checks.
-            let (token, mut all) = (self.token.borrow(), lock(&self.pending));
+            let token = self.token.borrow();
+            let mut all = lock(&self.pending);
             if let Some(token) = &*token {
                 return Ok(token.clone());
             }

@@ -80,7 +80,8 @@ pub(crate) fn put(key: &[u8], value: Vec<u8>, lease: i64) -> RequestOp {
 
 /// Builds an operation that deletes a key range and returns the previous values.
 pub(crate) fn delete_range(first: &[u8], end: &[u8]) -> RequestOp {
-    let (key, range_end) = (first.to_vec(), end.to_vec());
+    let key = first.to_vec();
+    let range_end = end.to_vec();
     RequestOp {
         request: Some(OpRequest::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: true })),
     }

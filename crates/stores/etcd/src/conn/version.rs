@@ -18,7 +18,8 @@ impl Version {
     fn lacks_fix(self, fixed: &[Self]) -> bool {
         let series = fixed.iter().find(|fixed| (fixed.0, fixed.1) == (self.0, self.1));
         // Older series never got the fix, and newer ones have always had it.
-        let (last, first) = (fixed.last(), fixed.first());
+        let last = fixed.last();
+        let first = fixed.first();
         series
             .or(if last.is_some_and(|last| self > *last) { last } else { first })
             .is_some_and(|fixed| self < *fixed)

@@ -90,7 +90,8 @@ fn fullest(sizes: &[(&str, u64, Option<u64>)]) -> Check {
 }
 
 async fn quota_in_metrics(address: &str) -> Option<u64> {
-    let (mut stream, mut metrics) = (TcpStream::connect(address).await.ok()?, String::new());
+    let mut stream = TcpStream::connect(address).await.ok()?;
+    let mut metrics = String::new();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.ok()?;
     stream.take(MAX_METRICS_BYTES).read_to_string(&mut metrics).await.ok()?;
     let quota = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
@@ -105,7 +106,8 @@ mod tests {
 
     #[test]
     fn member_closest_to_its_quota_decides() {
-        let (roomy, tight) = (("a", 3 << 30, Some(8 << 30)), ("b", 1700 << 20, None));
+        let roomy = ("a", 3 << 30, Some(8 << 30));
+        let tight = ("b", 1700 << 20, None);
         assert_eq!(fullest(&[roomy]).health, Health::Ok);
         let check = fullest(&[roomy, tight]);
         assert_eq!(check.health, Health::Warning);

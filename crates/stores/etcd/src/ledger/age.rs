@@ -72,7 +72,8 @@ pub(crate) fn find_leases_ahead(cx: &Context, name: &LockName) {
             keys_only: true,
             ..key_range(&prefix, &prefix_end(&prefix))
         };
-        let (conn, known) = (cx.conn.clone(), cx.ledger_leases.clone());
+        let conn = cx.conn.clone();
+        let known = cx.ledger_leases.clone();
         tokio::spawn(async move {
             if let Ok(found) = conn.range(newest).await {
                 known.add(&prefix, found.kvs.iter().map(|kv| kv.lease));
@@ -108,8 +109,10 @@ async fn read_expecting(cx: &Context, range: RangeRequest, expected: Vec<i64>) -
         RangeRequest { key: mirrored(&range.key), range_end: mirrored(&range.range_end), ..range.clone() };
     let txn = TxnRequest { success: vec![get(range), get(timestamps)], ..TxnRequest::default() };
     let (result, ttls) = tokio::join!(cx.conn.txn(txn), lease_ttls(&cx.conn, expected));
-    let (mut result, mut ttls) = (result?, ttls.unwrap_or_default());
-    let (found, timestamps) = (result.read()?, result.read()?);
+    let mut result = result?;
+    let mut ttls = ttls.unwrap_or_default();
+    let found = result.read()?;
+    let timestamps = result.read()?;
     let written: HashMap<i64, Timestamp> =
         timestamps.iter().filter_map(|kv| Some((kv.lease, Timestamp::parse(&kv.value)?))).collect();
     // Only a response after the read proves that a key's lease has ended: a member that lags may not know a new one.

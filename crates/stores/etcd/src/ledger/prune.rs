@@ -46,7 +46,9 @@ pub(crate) async fn remove_records(
 
 async fn remove_of_lock(cx: &Context, name: &LockName, age: Duration, dry_run: bool) -> Result<u64> {
     let prefix = keys::records_prefix(&cx.settings.prefix, Some(name));
-    let (limit, mut min_create_revision, mut count) = (i64::try_from(PAGE).unwrap_or(i64::MAX), 0, 0);
+    let limit = i64::try_from(PAGE).unwrap_or(i64::MAX);
+    let mut min_create_revision = 0;
+    let mut count = 0;
     loop {
         let oldest = RangeRequest { limit, min_create_revision, ..key_range(&prefix, &prefix_end(&prefix)) };
         let page = read_with_age(cx, oldest).await?;

@@ -146,7 +146,9 @@ async fn evaluate(
 ) -> Result<Outcome> {
     let ClaimRequest { claim, keys, own, started, .. } = request;
     let Context { conn, claims, .. } = cx;
-    let (is_try, mut try_guard, mut has_lost_race) = (claim.turn == QueuePolicy::Now, None, false);
+    let is_try = claim.turn == QueuePolicy::Now;
+    let mut try_guard = None;
+    let mut has_lost_race = false;
     for attempt in 0..MAX_ATTEMPTS {
         let (ahead, position) = match view.find_claim(own, claim.id)? {
             Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
@@ -315,7 +317,8 @@ async fn acquire_free(
     let grant =
         async { if let Some(lease) = granted { Ok(lease) } else { conn.grant(own.lease, claim.ttl).await } };
     let (etcd_lease, tombstone_lease) = tokio::join!(grant, leases.for_tombstone(tombstone_ttl(claim.ttl)));
-    let (EtcdLease { id: lease, mut ttl, term, .. }, tombstone_lease) = (etcd_lease?, tombstone_lease?);
+    let EtcdLease { id: lease, mut ttl, term, .. } = etcd_lease?;
+    let tombstone_lease = tombstone_lease?;
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
     let value = ClaimValue::waiting(claim).granted();
     let txn = TxnRequest {
@@ -394,7 +397,8 @@ async fn acquire_queued(
         Result::Ok((id, ttl, term))
     };
     let (tombstone_lease, lease) = tokio::join!(leases.for_tombstone(tombstone_ttl(claim.ttl)), lease);
-    let (tombstone_lease, (lease, ttl, term)) = (tombstone_lease?, lease?);
+    let tombstone_lease = tombstone_lease?;
+    let (lease, ttl, term) = lease?;
     let deferred = prepare_deferred_cooldowns(cx, claim, keys, own, lease, ttl).await?;
     let mut compare = vec![created_at(&own.key, created)];
     compare.extend(no_new_cooldown(keys, view).into_iter().chain(conditions));

@@ -231,7 +231,8 @@ fn end_on_time(cx: &Context, lease: i64, lasting: Duration) {
     if margin(lasting) >= MAX_OVERRUN {
         return;
     }
-    let (conn, clock) = (Arc::downgrade(&cx.conn), cx.clock.clone());
+    let conn = Arc::downgrade(&cx.conn);
+    let clock = cx.clock.clone();
     let end = clock.now().after(lasting + margin(lasting));
     tokio::spawn(async move {
         clock.sleep_until(end).await;

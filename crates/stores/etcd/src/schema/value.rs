@@ -24,8 +24,11 @@ pub(crate) struct ClaimValue {
 impl ClaimValue {
     /// Creates the value of a waiting claim.
     pub(crate) fn waiting(claim: &Claim) -> Self {
-        let (held, renewals, tenure) = (Duration::ZERO, 0, 0);
-        let (note, owner) = (claim.note.clone(), Owner::clone(&claim.owner));
+        let held = Duration::ZERO;
+        let renewals = 0;
+        let tenure = 0;
+        let note = claim.note.clone();
+        let owner = Owner::clone(&claim.owner);
         Self { id: claim.id, tenure, mode: claim.share, ttl: claim.ttl, held, renewals, note, owner }
     }
 
@@ -50,7 +53,8 @@ impl ClaimValue {
         let Self { id, tenure, mode, ttl, held, renewals, note, owner } = self;
         let Owner { host, user, pid, program, tag } = owner;
         let id = hex_id(*id);
-        let (ttl, held) = (ttl.as_millis().to_string(), held.as_millis().to_string());
+        let ttl = ttl.as_millis().to_string();
+        let held = held.as_millis().to_string();
         let numbers = [*tenure, mode.take(), mode.of(), *renewals, *pid].map(|count| count.to_string());
         let [tenure, take, of, renewals, pid] = &numbers;
         let note = note.text().unwrap_or("");
@@ -70,7 +74,10 @@ impl ClaimValue {
         let held = Duration::from_millis(next()?.parse().ok()?);
         let renewals = next()?.parse().ok()?;
         let pid = next()?.parse().ok()?;
-        let (host, user, program, tag) = (next()?, next()?, next()?, next()?);
+        let host = next()?;
+        let user = next()?;
+        let program = next()?;
+        let tag = next()?;
         let note = Note::parse(&next()?).ok()?;
         let owner = Owner { host, user, pid, program, tag };
         Some(Self { id, tenure, mode, ttl, held, renewals, note, owner })

@@ -161,7 +161,8 @@ impl QueueView {
 
     /// Builds a snapshot. `left` supplies the remaining TTL of each etcd lease that was fetched.
     pub(crate) fn snapshot(&self, name: &LockName, left: impl Fn(i64) -> Option<LeaseTtl>) -> Snapshot {
-        let (mut holders, mut waiters) = (Vec::new(), Vec::new());
+        let mut holders = Vec::new();
+        let mut waiters = Vec::new();
         for (entry, holds) in self.holders() {
             let list = if holds { &mut holders } else { &mut waiters };
             list.push(entry.to_entry(holds, left(entry.lease)));

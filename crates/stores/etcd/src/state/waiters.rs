@@ -187,7 +187,8 @@ pub(crate) struct Waiters {
 
 impl Waiters {
     pub(crate) fn new(prefix: &str) -> Self {
-        let (since, include_puts) = (watch::Sender::new(None), watch::Sender::new(false));
+        let since = watch::Sender::new(None);
+        let include_puts = watch::Sender::new(false);
         Self {
             prefix: prefix.to_owned(),
             registry: Mutex::default(),
@@ -478,7 +479,8 @@ mod tests {
 
     #[tokio::test]
     async fn reads_from_before_the_watch_opened_are_stale() {
-        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        let waiters = Waiters::new("lock/");
+        let conn = connection();
         register(&waiters, waiter(5, &["lock/a/1"], LockMode::EXCLUSIVE));
         assert_eq!(state(&waiters), "stale", "a read from before the watch opened must be stale");
         waiters.opened(10);
@@ -495,7 +497,8 @@ mod tests {
 
     #[tokio::test]
     async fn events_between_read_and_register_are_replayed() {
-        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        let waiters = Waiters::new("lock/");
+        let conn = connection();
         waiters.opened(10);
         waiters.dispatch(&conn, deleted("lock/a/1", 12));
         register(&waiters, waiter(11, &["lock/a/1"], LockMode::EXCLUSIVE));
@@ -507,7 +510,8 @@ mod tests {
 
     #[tokio::test]
     async fn waiter_wakes_only_when_admitted() {
-        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        let waiters = Waiters::new("lock/");
+        let conn = connection();
         waiters.opened(10);
         let three = LockMode::permits(1, 3).unwrap();
         register(&waiters, waiter(10, &["lock/a/1", "lock/a/2", "lock/a/3", "lock/a/4"], three));
@@ -534,7 +538,8 @@ mod tests {
 
     #[tokio::test]
     async fn deleting_a_held_key_is_a_suspected_loss_but_releasing_is_not() {
-        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        let waiters = Waiters::new("lock/");
+        let conn = connection();
         waiters.opened(10);
         let id = ClaimId::from_bytes([1; 16]);
         waiters.track_held(b"lock/a/9", 10);

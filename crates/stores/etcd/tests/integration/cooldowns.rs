@@ -11,9 +11,11 @@ use leasehold_testbed::servers::or_skip;
 #[tokio::test]
 async fn the_writer_ends_its_cooldown_when_it_is_over() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let (url, clock) = (format!("{}?timeout=20s", url(&server)).parse().unwrap(), Clock::frozen());
+    let url = format!("{}?timeout=20s", url(&server)).parse().unwrap();
+    let clock = Clock::frozen();
     let store = EtcdStore::open_with(&url, clock.clone()).unwrap();
-    let (short, long) = (claim("short"), claim("long"));
+    let short = claim("short");
+    let long = claim("long");
     // Both outlast this test in etcd's own time.
     for (claim, millis) in [(&short, 118_100), (&long, 120_100)] {
         granted(&store, claim).await;

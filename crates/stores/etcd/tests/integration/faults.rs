@@ -97,7 +97,8 @@ async fn lease_is_lost_when_its_key_is_deleted() {
 async fn unreleased_lease_starts_its_cooldown() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
-    let (hour, minute) = (Duration::from_secs(3600), Duration::from_secs(60));
+    let hour = Duration::from_secs(3600);
+    let minute = Duration::from_secs(60);
     let at_least = LockDelay { at_least: hour, ..LockDelay::NONE };
     let delay = LockDelay { delay: hour, ..LockDelay::NONE };
     for (name, lock_delay) in [("least", at_least), ("delay", delay)] {
@@ -118,7 +119,8 @@ async fn unreleased_lease_starts_its_cooldown() {
 async fn waiter_whose_key_was_deleted_is_not_granted() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
-    let (held, waiting) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiting = claim("job");
     granted(&store, &held).await;
     waits(&store, &waiting).await;
     let before = keys(&server, "lock/job/", "lock/job0").matches("\"lease\"").count();
@@ -138,7 +140,8 @@ async fn waiter_whose_key_was_deleted_is_not_granted() {
 async fn queued_grant_is_confirmed_by_a_write() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
-    let (held, waiting) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiting = claim("job");
     granted(&store, &held).await;
     waits(&store, &waiting).await;
     end(&store, &held).await;
@@ -153,7 +156,8 @@ async fn queued_grant_is_confirmed_by_a_write() {
 #[tokio::test]
 async fn claim_after_its_release_is_never_granted() {
     let Some(server) = start(Etcd::default()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let late = claim("job");
     assert_eq!(end(&store, &late).await, Release::NotHeld);
     assert_eq!(
@@ -202,8 +206,9 @@ async fn release_leaves_no_key_and_no_lease() {
     for round in 0..3 {
         let hour = Duration::from_secs(3600);
         let lock_delay = LockDelay { delay: hour, at_least: hour };
-        let (held, waiting, tried) =
-            (Claim { aftermath: lock_delay, ..claim("job") }, claim("job"), claim("job"));
+        let held = Claim { aftermath: lock_delay, ..claim("job") };
+        let waiting = claim("job");
+        let tried = claim("job");
         let token = granted(&store, &held).await;
         waits(&store, &waiting).await;
         waits(&store, &Claim { turn: QueuePolicy::Now, ..tried }).await;
@@ -223,8 +228,10 @@ async fn release_leaves_no_key_and_no_lease() {
 async fn wait_survives_a_frozen_connection_and_compaction() {
     let Some(server) = start(Etcd::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&(url_at(&server, proxy.address()) + "?timeout=2s")));
-    let (held, waiting) = (claim("job"), claim("job"));
+    let store = open(&url(&server));
+    let proxied = open(&(url_at(&server, proxy.address()) + "?timeout=2s"));
+    let held = claim("job");
+    let waiting = claim("job");
     let before = proxied.inspect(&held.name).await.unwrap().cursor;
     granted(&store, &held).await;
     waits(&proxied, &waiting).await;
@@ -282,7 +289,8 @@ async fn frozen_connection_times_out_with_an_unknown_outcome() {
 async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     // The users are wiped too.
     let Some(mut server) = start(Etcd::default().without_login()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     for _ in 0..5 {
         let held = claim("job");
         granted(&store, &held).await;

@@ -103,7 +103,8 @@ async fn batch_grants_each_free_lock_once_and_nothing_else() {
 #[tokio::test]
 async fn renewal_and_persist_move_a_key_to_the_lease_that_names_it() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let claims = ["renewed", "resumed", "persisted", "left"].map(claim);
     let tokens: Vec<_> = fresh(&store, &claims).await.into_iter().map(token).collect();
     let shared = lease_of(&server, "left");
@@ -155,7 +156,9 @@ async fn old_shared_lease_takes_no_new_key() {
 async fn dead_waiter_expires_while_another_of_its_process_keeps_waiting() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let store = open(&url(&server));
-    let (held, dead, live) = (claim("job"), claim("job"), claim("job"));
+    let held = claim("job");
+    let dead = claim("job");
+    let live = claim("job");
     granted(&store, &held).await;
     for waiter in [&dead, &live] {
         assert!(matches!(fresh_one(&store, waiter).await.unwrap().state, State::Waiting { .. }));
@@ -186,7 +189,8 @@ async fn batches_fit_any_limit_on_operations() {
 async fn late_first_attempt_is_refused_after_persist_or_release() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (slow, other) = (open(&url_at(&server, proxy.address())), open(&url(&server)));
+    let slow = open(&url_at(&server, proxy.address()));
+    let other = open(&url(&server));
     cycle(&slow, 1).await;
     let claims = ["persisted", "released"].map(claim);
     proxy.set(Mode::Freeze);

@@ -188,7 +188,10 @@ async fn lock_that_had_a_long_queue_is_granted_with_the_full_ttl() {
 async fn repeated_claim_follows_a_short_grant_that_another_client_extends() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let open = || EtcdStore::open(&format!("{}?timeout=20s", url(&server)).parse().unwrap()).unwrap();
-    let (store, other, first, waiter) = (open(), open(), claim("job"), claim("job"));
+    let store = open();
+    let other = open();
+    let first = claim("job");
+    let waiter = claim("job");
     granted(&other, &first).await;
     waits(&store, &waiter).await;
     end(&other, &first).await;

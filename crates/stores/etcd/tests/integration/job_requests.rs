@@ -25,7 +25,8 @@ impl<'a> Gated<'a> {
     async fn connect(server: &'a Server) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let store = open(&url_at(server, listener.local_addr().unwrap()));
-        let ((is_open, mut gate), address) = (watch::channel(true), server.address());
+        let (is_open, mut gate) = watch::channel(true);
+        let address = server.address();
         tokio::spawn(async move {
             let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
             let (mut from_server, mut to_server) = TcpStream::connect(address).await.unwrap().into_split();
@@ -72,7 +73,9 @@ fn job() -> LockName {
 }
 
 fn marker(kind: MarkerKind, key: &str) -> Marker {
-    let (key, by, text) = (key.to_owned(), "host".to_owned(), String::new());
+    let key = key.to_owned();
+    let by = "host".to_owned();
+    let text = String::new();
     Marker { kind, name: job(), key, by, text, lasting: Duration::from_secs(600), age: Duration::ZERO }
 }
 
@@ -83,9 +86,11 @@ fn lease_count(server: &Server) -> usize {
 #[tokio::test]
 async fn run_sends_independent_requests_together() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let (other, name) = (open(&url(&server)), job());
+    let other = open(&url(&server));
+    let name = job();
     other.mark(&marker(MarkerKind::Job, "known")).await.unwrap();
-    let (by, text) = ("host".to_owned(), "ok".to_owned());
+    let by = "host".to_owned();
+    let text = "ok".to_owned();
     other
         .record(&Record { kind: RecordKind::Run, name: job(), by, text, age: Duration::ZERO })
         .await
@@ -114,7 +119,8 @@ async fn run_sends_independent_requests_together() {
     assert_eq!(lease_count(&server), leases, "an unused lease is revoked");
     let before = requests(&server).unwrap();
     end(store, &held).await;
-    let (sent, leases) = (requests(&server).unwrap() - before, lease_count(&server));
+    let sent = requests(&server).unwrap() - before;
+    let leases = lease_count(&server);
     assert_eq!(sent, 1, "a release does not wait for the revocation");
     store.close().await.unwrap();
     assert_eq!(lease_count(&server), leases - 1, "closing does");

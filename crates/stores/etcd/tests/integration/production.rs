@@ -18,8 +18,8 @@ fn open(url: &str) -> EtcdStore {
 async fn requests_on_a_silent_connection_share_the_next_one() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, name) =
-        (open(&(url_at(&server, proxy.address()) + "?timeout=5s")), LockName::parse("a").unwrap());
+    let store = open(&(url_at(&server, proxy.address()) + "?timeout=5s"));
+    let name = LockName::parse("a").unwrap();
     store.inspect(&name).await.unwrap();
     proxy.set(Mode::FreezeOld);
     for snapshot in join_all((0..100).map(|_| store.inspect(&name))).await {
@@ -37,7 +37,8 @@ async fn token_of_a_cluster_with_a_longer_log_is_replaced() {
         put_all(&old, &["key".to_owned()], "").unwrap();
     }
     let proxy = Proxy::start(old.address(), 1).unwrap();
-    let (store, name) = (open(&url_at(&old, proxy.address())), LockName::parse("a").unwrap());
+    let store = open(&url_at(&old, proxy.address()));
+    let name = LockName::parse("a").unwrap();
     soon("the old cluster responds", async { while store.inspect(&name).await.is_err() {} }).await;
     proxy.redirect_to(new.address());
     soon("the new cluster responds", async { while store.inspect(&name).await.is_err() {} }).await;
@@ -46,7 +47,8 @@ async fn token_of_a_cluster_with_a_longer_log_is_replaced() {
 #[tokio::test]
 async fn watch_replaces_an_expired_token() {
     let Some(server) = or_skip(Etcd::default().arg("--auth-token-ttl=1").start()) else { return };
-    let (store, name) = (open(&(url(&server) + "?timeout=5s")), LockName::parse("job").unwrap());
+    let store = open(&(url(&server) + "?timeout=5s"));
+    let name = LockName::parse("job").unwrap();
     let cursor = store.inspect(&name).await.unwrap().cursor;
     // The server checks once a second for unused tokens, and shows nothing of that.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;

@@ -46,11 +46,14 @@ async fn idle_watch_stays_open() {
 #[tokio::test]
 async fn markers_and_history_are_kept() {
     let Some((store, _servers)) = start() else { return };
-    let (name, by, age) = (claim("job").name, "host".to_owned(), Duration::ZERO);
+    let name = claim("job").name;
+    let by = "host".to_owned();
+    let age = Duration::ZERO;
     let record = Record { kind: RecordKind::Run, name: name.clone(), by: by.clone(), text: "ok".into(), age };
     let id = store.record(&record).await.unwrap();
     assert_eq!(store.records(Some(&name), RecordId(0), 10).await.unwrap()[0].0, id);
-    let (kind, lasting) = (MarkerKind::Once, Duration::from_secs(600));
+    let kind = MarkerKind::Once;
+    let lasting = Duration::from_secs(600);
     let marker =
         Marker { kind, name: name.clone(), key: "day".into(), by, text: String::new(), lasting, age };
     assert_eq!(store.mark(&marker).await.unwrap(), MarkerOutcome::Made);

@@ -54,7 +54,8 @@ async fn handoff_takes_three_writes_on_shared_leases() {
     let clock = Clock::frozen();
     let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_handoff = async || {
-        let (held, waiter) = (claim("job"), claim("job"));
+        let held = claim("job");
+        let waiter = claim("job");
         let before = requests(&server).unwrap();
         clock.advance(WAITER_TTL / 2);
         token(fresh_one(&store, &held).await);
@@ -79,7 +80,8 @@ async fn queued_grant_is_one_request_unless_the_position_is_old() {
     let clock = Clock::frozen();
     let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_grant_after = async |waited| {
-        let (held, waiter) = (claim("job"), claim("job"));
+        let held = claim("job");
+        let waiter = claim("job");
         let holder = EtcdStore::open(&url(&server).parse().unwrap()).unwrap();
         granted(&holder, &held).await;
         let cursor = waits(&store, &waiter).await;

@@ -46,7 +46,8 @@ impl TlsServer {
         kind.make(&Certificates::of(folder.path())).unwrap();
         std::fs::write(at("other.pem"), authority().unwrap().pem()).unwrap();
         let ports = [Port::reserve().unwrap(), Port::reserve().unwrap()];
-        let (port, peers) = (ports[0].number(), ports[1].number());
+        let port = ports[0].number();
+        let peers = ports[1].number();
         let peers = format!("http://127.0.0.1:{peers}");
         let clients = format!("https://127.0.0.1:{port}");
         let file = |name: &str| at(name).display().to_string();
@@ -96,8 +97,8 @@ async fn wait_until_usable(url: &str) {
 async fn self_signed_certificate_server_name_and_rotation() {
     let Some(program) = or_skip(require("etcd")) else { return };
     let server = TlsServer::start(&program, CertificateKind::SelfSigned);
-    let (files, own) =
-        (Certificates::of(server.folder.path()), Certificates::stranger(server.folder.path()).unwrap());
+    let files = Certificates::of(server.folder.path());
+    let own = Certificates::stranger(server.folder.path()).unwrap();
     let url = |files: &Certificates, more: &str| {
         format!("etcds://127.0.0.1:{}?timeout=10s&{}&{more}", server.ports[0].number(), files.identity())
     };
@@ -194,7 +195,8 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
         query(&server, path, body).unwrap();
     }
     // A login costs the server a bcrypt hash, which is slow on a busy machine.
-    let (at, long_timeout) = (server.address(), "?timeout=20s");
+    let at = server.address();
+    let long_timeout = "?timeout=20s";
     assert_eq!(refused(&format!("etcd://{at}")).await.code(), Code::DENIED);
     assert_eq!(refused(&format!("etcd://me:hunter2-not@{at}{long_timeout}")).await.code(), Code::DENIED);
     assert_eq!(refused(&format!("etcd://me:hunter2@{at}/other{long_timeout}")).await.code(), Code::DENIED);

@@ -16,7 +16,8 @@ const HOLDER: &str = "lock/job/1";
 
 /// Returns the value of the first series that begins with `start`.
 pub(crate) fn series(server: &Server, start: &str) -> u64 {
-    let (mut stream, mut metrics) = (TcpStream::connect(server.address()).unwrap(), String::new());
+    let mut stream = TcpStream::connect(server.address()).unwrap();
+    let mut metrics = String::new();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut metrics).unwrap();
     metrics.lines().find_map(|line| line.strip_prefix(start)?.rsplit(' ').next()).unwrap().parse().unwrap()
@@ -52,7 +53,9 @@ impl Waiter {
     }
 
     fn wait(&self) -> JoinHandle<()> {
-        let (store, name, cursor) = (self.store.clone(), self.claim.name.clone(), self.cursor.clone());
+        let store = self.store.clone();
+        let name = self.claim.name.clone();
+        let cursor = self.cursor.clone();
         tokio::spawn(async move { store.changed(&name, &cursor).await.unwrap() })
     }
 }

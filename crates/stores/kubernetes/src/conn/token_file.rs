@@ -66,7 +66,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_is_trimmed_and_read_again_after_a_minute() {
-        let (file, start) = (tempfile::NamedTempFile::new().unwrap(), BootTime::default());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let start = BootTime::default();
         std::fs::write(&file, "\u{feff}one\r\n").unwrap();
         let mut login =
             AuthInfo { token_file: Some(file.path().display().to_string()), ..AuthInfo::default() };

@@ -57,7 +57,8 @@ impl Heartbeats {
         // A timeout in the URL is not extended.
         let handshake = (!settings.patience.is_zero()).then(|| settings.handshake.clone());
         let state = Arc::new(watch::Sender::new(State::default()));
-        let (sender, set) = (state.clone(), options.repl_set_name.clone());
+        let sender = state.clone();
+        let set = options.repl_set_name.clone();
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
             let (address, seen) = match event {
                 SdamEvent::ServerHeartbeatSucceeded(event) => {

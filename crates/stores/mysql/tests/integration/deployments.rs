@@ -18,7 +18,8 @@ async fn session_defaults_of_the_server_do_not_matter(flavor: Flavor) {
     );
     let Some(server) = or_skip(config.start()) else { return };
     let url = format!("{}?timeout=20s", url(&server));
-    let (store, other) = (open(&url), open(&url));
+    let store = open(&url);
+    let other = open(&url);
     let held = Claim { note: Note::parse("日本").unwrap(), ..claim("job") };
     let waiting = claim("job");
     granted(&store, &held).await;

@@ -123,8 +123,10 @@ async fn stalled_transaction_is_aborted(flavor: Flavor) {
 
 async fn killed_connections_are_reported_and_replaced(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let (store, other) = (open_with_long_timeout(&server), open_with_long_timeout(&server));
-    let (held, waiting) = (claim("job"), claim("job"));
+    let store = open_with_long_timeout(&server);
+    let other = open_with_long_timeout(&server);
+    let held = claim("job");
+    let waiting = claim("job");
     let token = granted(&store, &held).await;
     let cursor = waits(&other, &waiting).await;
     // A wait that is interrupted fails, and the waiter starts another.
@@ -274,7 +276,8 @@ async fn lock_names_match_the_servers_sha1() {
 
 async fn long_idle_connection_is_not_reused(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let (proxy, clock) = (Proxy::start(server.address(), 1).unwrap(), Clock::frozen());
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let clock = Clock::frozen();
     let url = format!("mysql://{LOGIN}{}/locks?timeout=10s", proxy.address());
     let store = MySqlStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
     let held = claim("job");
@@ -290,7 +293,8 @@ async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
     let held = Claim { ttl: Duration::from_secs(600), ..claim("job") };
     granted(&holder, &held).await;
     let waiters = (0..8).map(|_| {
-        let (store, claim) = (open_with_long_timeout(&server), claim("job"));
+        let store = open_with_long_timeout(&server);
+        let claim = claim("job");
         tokio::spawn(async move {
             loop {
                 let pause = Duration::from_millis(500);

@@ -48,9 +48,11 @@ async fn measure(server: &Server, waiters: usize, poll_interval: Option<Duration
         let reported = query(server, "SHOW GLOBAL STATUS LIKE 'Questions'").unwrap();
         reported.split_whitespace().last().unwrap().parse().unwrap()
     };
-    let (statements, begin) = (questions(), measurement.clock.now());
+    let statements = questions();
+    let begin = measurement.clock.now();
     join_all(stores.iter().map(|store| contend(store, &name, poll_interval, &measurement))).await;
-    let (statements, lasted) = (questions() - statements, measurement.clock.now().since(begin));
+    let statements = questions() - statements;
+    let lasted = measurement.clock.now().since(begin);
     let mut gaps = measurement.gaps.take();
     gaps.sort();
     let at = |quantile: f64| gaps[((gaps.len() - 1) as f64 * quantile) as usize];

@@ -37,7 +37,8 @@ async fn each_stage_of_a_run_takes_one_request(flavor: Flavor) {
 
 async fn shortcuts_decline_what_needs_the_state_machine(flavor: Flavor) {
     let Some((server, other)) = start(flavor).await else { return };
-    let (store, anchored) = (open(&server), |name| Claim { anchored: true, ..claim(name) });
+    let store = open(&server);
+    let anchored = |name| Claim { anchored: true, ..claim(name) };
     let state = async |claim: &Claim| store.claim(claim).await.map(|status| status.state);
     let cancelled = anchored("cancelled");
     end(&other, &cancelled).await;
@@ -53,7 +54,8 @@ async fn shortcuts_decline_what_needs_the_state_machine(flavor: Flavor) {
     end(&store, &ahead).await;
     assert!(Some(high) > ahead.seen && granted(&store, &anchored("ahead")).await > high);
 
-    let (held, expired) = (Claim { tokens: 3, ..anchored("job") }, anchored("expired"));
+    let held = Claim { tokens: 3, ..anchored("job") };
+    let expired = anchored("expired");
     let token = granted(&store, &held).await;
     assert_eq!(granted(&store, &held).await, token);
     let counter = query(&server, "SELECT last_token FROM leasehold_name WHERE name = 'job'").unwrap();

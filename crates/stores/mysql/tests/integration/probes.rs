@@ -16,8 +16,10 @@ fn misspelling(server: SocketAddr, words: &'static [&str]) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     spawn(move || {
         for client in listener.incoming() {
-            let (mut client, mut server) = (client.unwrap(), TcpStream::connect(server).unwrap());
-            let (mut replies, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            let mut client = client.unwrap();
+            let mut server = TcpStream::connect(server).unwrap();
+            let mut replies = server.try_clone().unwrap();
+            let mut to = client.try_clone().unwrap();
             spawn(move || std::io::copy(&mut replies, &mut to));
             spawn(move || {
                 let mut header = [0; 4];

@@ -70,7 +70,8 @@ async fn our_lease_blocks_shedlock_until_release_or_expiry(flavor: Flavor) {
 
 async fn list_includes_shedlock_holders(flavor: Flavor) {
     let Some((_server, store, mut shedlock)) = start(flavor).await else { return };
-    let (first, last) = (claim("Zebra"), claim("kite"));
+    let first = claim("Zebra");
+    let last = claim("kite");
     granted(&store, &first).await;
     granted(&store, &last).await;
     assert!(shedlock.try_lock().await);

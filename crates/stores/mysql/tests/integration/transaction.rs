@@ -41,14 +41,17 @@ async fn wait_until_blocked(server: &Server) {
 
 async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-    let (store, other, mut db) = (open(&server), open(&server), connect(&server).await);
+    let store = open(&server);
+    let other = open(&server);
+    let mut db = connect(&server).await;
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
         let token = granted(&store, &held).await;
         execute(&mut db, &format!("SET TRANSACTION ISOLATION LEVEL {level}; START TRANSACTION")).await;
         assert!(keeps_lease(&mut db, "job", token).await);
         let next = claim("job");
-        let (wanted, store) = (next.clone(), other.clone());
+        let wanted = next.clone();
+        let store = other.clone();
         let acquiring = tokio::spawn(async move {
             loop {
                 // Retry if the wait for the row lock times out.
@@ -83,7 +86,8 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
 
 async fn lease_check_sees_concurrent_changes(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-    let (store, mut one) = (open(&server), connect(&server).await);
+    let store = open(&server);
+    let mut one = connect(&server).await;
     let token = granted(&store, &claim("job")).await;
     for (sql, end, kept) in [
         ("DELETE FROM leasehold_claim", "ROLLBACK", true),
@@ -101,8 +105,10 @@ async fn lease_check_sees_concurrent_changes(flavor: Flavor) {
 
 async fn blocked_claim_is_not_granted_after_cancellation(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-    let (store, mut db) = (open(&server), connect(&server).await);
-    let (first, abandoned) = (claim("job"), claim("job"));
+    let store = open(&server);
+    let mut db = connect(&server).await;
+    let first = claim("job");
+    let abandoned = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
     execute(&mut db, "START TRANSACTION; SELECT 1 FROM leasehold_name FOR UPDATE").await;
@@ -116,7 +122,8 @@ async fn blocked_claim_is_not_granted_after_cancellation(flavor: Flavor) {
 
 async fn pinned_leases_cost_no_other_renewal(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
-    let (store, mut db) = (open(&server), connect(&server).await);
+    let store = open(&server);
+    let mut db = connect(&server).await;
     let reader = || Claim { share: LockMode::SHARED, ..claim("readers") };
     let mut batch = Vec::new();
     // More pinned leases than renewals have connections. The last one expires beside another holder of its lock.
@@ -136,7 +143,8 @@ async fn pinned_leases_cost_no_other_renewal(flavor: Flavor) {
 
     let mut retries = tokio::task::JoinSet::new();
     for renew in pinned[..5].iter().rev() {
-        let (store, alone) = (store.clone(), [renew.clone()]);
+        let store = store.clone();
+        let alone = [renew.clone()];
         retries.spawn(async move { store.renew(&alone).await.remove(0) });
     }
     wait_until_blocked(&server).await;

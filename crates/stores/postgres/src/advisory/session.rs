@@ -168,7 +168,8 @@ impl Session {
     async fn open(url: &StoreUrl, name: &LockName) -> Result<Self> {
         let postgres = Postgres::from_url(url)?;
         let opened = async {
-            let (mut conn, mut other) = (postgres.connect().await?, postgres.connect().await?);
+            let mut conn = postgres.connect().await?;
+            let mut other = postgres.connect().await?;
             let backend = dedicated_backend(&mut conn, &mut other).await?;
             // Ignore errors: some platforms cannot check the client's connection, and reject that setting.
             let _ = conn.run(&[Statement::from(SETTINGS)]).await;
@@ -188,11 +189,13 @@ impl Session {
 /// `other` the backend that just served `conn`. A round-robin pooler gives `conn` different backends for
 /// consecutive queries.
 async fn dedicated_backend(conn: &mut PostgresLink, other: &mut PostgresLink) -> Result<i64, Failure> {
-    let (mine, theirs) = (backend(conn).await?, backend(other).await?);
+    let mine = backend(conn).await?;
+    let theirs = backend(other).await?;
     for _ in 0..POOLER_CHECK_ROUNDS {
         let before = [backend(conn).await?, backend(conn).await?];
         other.run(&[Statement::from("BEGIN")]).await?;
-        let (other_during, after) = (backend(other).await?, backend(conn).await?);
+        let other_during = backend(other).await?;
+        let after = backend(conn).await?;
         other.run(&[Statement::from("COMMIT")]).await?;
         if mine == theirs || before != [mine; 2] || after != mine || other_during != theirs {
             return Err(pooler_error());

@@ -44,7 +44,8 @@ fn find(text: &str, wanted: [&str; 4]) -> Option<Secret> {
 
 /// Returns the first field without its escapes, and what follows its colon.
 fn split_field(text: &str) -> (String, Option<&str>) {
-    let (mut field, mut chars) = (String::new(), text.chars());
+    let mut field = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
             ':' => return (field, Some(chars.as_str())),

@@ -131,7 +131,8 @@ impl TlsSettings {
 /// versions accept.
 fn with_default_roots(options: &TlsOptions, path: &Path) -> Option<TlsOptions> {
     let mut options = options.clone();
-    (options.ca, options.adds_system_roots) = (Some(RotatedFile::open("sslrootcert", path).ok()?), true);
+    options.ca = Some(RotatedFile::open("sslrootcert", path).ok()?);
+    options.adds_system_roots = true;
     TlsClient::new(options.clone()).is_ok().then_some(options)
 }
 

@@ -56,7 +56,8 @@ impl Prepared {
         let now = self.clock.now();
         if now >= self.until {
             self.usage.retain(|_, it| std::mem::take(&mut it.uses) >= PREPARE_AFTER && it.prepared.is_some());
-            (self.count, self.until) = (self.usage.len(), now.after(CACHE_LIFETIME));
+            self.count = self.usage.len();
+            self.until = now.after(CACHE_LIFETIME);
         }
         let mut all = Vec::with_capacity(batch.len());
         let mut may_prepare = self.count < MAX_PREPARED && !is_slow;

@@ -79,7 +79,8 @@ async fn failover_is_noticed_without_any_probe_function_but_the_start_time() {
     let revoke = "REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn, pg_control_system, pg_is_in_recovery, \
                   pg_backend_pid FROM PUBLIC";
     query(&primary, revoke).unwrap();
-    let (first, held) = (open(&format!("{}?timeout=20s", url(&primary))), claim("job"));
+    let first = open(&format!("{}?timeout=20s", url(&primary)));
+    let held = claim("job");
     let token = granted(&first, &held).await;
     let Some(standby) = or_skip(Standby::start(&primary)) else { return };
     let store = open(&format!(
@@ -102,7 +103,9 @@ async fn schema_loads_twice_and_works_under_unusual_settings() {
                     ALTER ROLE locks SET search_path = ''; CREATE PUBLICATION everything FOR ALL TABLES";
     query(&server, settings).unwrap();
     let url = format!("{}?timeout=20s", url(&server));
-    let (store, held, waiting) = (open(&url), claim("job"), claim("job"));
+    let store = open(&url);
+    let held = claim("job");
+    let waiting = claim("job");
     granted(&store, &held).await;
     waits(&store, &waiting).await;
     waits(&store, &waiting).await;
@@ -169,7 +172,8 @@ async fn pooler_in_statement_mode_is_refused_before_the_first_grant() {
     let Some(pooler) = or_skip(pooler) else { return };
     let store = open(&format!("{}?timeout=20s", url(&pooler)));
     for _ in 0..2 {
-        let (claims, result) = ([claim("job")], std::sync::OnceLock::new());
+        let claims = [claim("job")];
+        let result = std::sync::OnceLock::new();
         store.claim_fresh(&claims, &|_, status| result.set(status).unwrap()).await;
         let error = result.into_inner().unwrap().unwrap_err();
         assert!(!error.is_retryable() && !error.outcome_unknown(), "{error}");

@@ -70,8 +70,8 @@ async fn lease_survives_a_terminated_session_and_a_restart() {
 async fn retried_claim_is_granted_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, direct) =
-        (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), open(&url(&server)));
+    let store = open(&format!("postgres://{LOGIN}{}/locks", proxy.address()));
+    let direct = open(&url(&server));
     granted(&direct, &claim("first")).await;
     for lost in 1..=12 {
         let held = claim(&format!("job{lost}"));
@@ -100,7 +100,8 @@ async fn retried_claim_is_granted_once() {
 async fn stalled_transaction_does_not_block_others() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (slow, other) = (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), open(&url(&server)));
+    let slow = open(&format!("postgres://{LOGIN}{}/locks", proxy.address()));
+    let other = open(&url(&server));
     granted(&slow, &claim("first")).await;
     proxy.set(Mode::Delay(Duration::from_millis(300)));
     let silent = claim("job");
@@ -126,7 +127,8 @@ async fn backward_clock_step_extends_no_lease_or_cooldown() {
     let mut postgres = Postgres::default();
     postgres.clock = Some(library);
     let Some(server) = start(postgres) else { return };
-    let (store, clock) = (open(&url(&server)), FakeClock::of(&server).unwrap());
+    let store = open(&url(&server));
+    let clock = FakeClock::of(&server).unwrap();
     let held = Claim { ttl: SHORT, ..claim("held") };
     let token = granted(&store, &held).await;
     let cooling = claim("shut");
@@ -185,7 +187,8 @@ async fn queue_survives_a_pooler_restart() {
     let Some(server) = start(Postgres::default()) else { return };
     let Some(mut pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
     let store = open(&pgbouncer::url(&pooler));
-    let (held, waiting) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiting = claim("job");
     let token = granted(&store, &held).await;
     waits(&store, &waiting).await;
     pooler.kill();
@@ -255,7 +258,8 @@ async fn waiter_is_notified_without_polling() {
     let holder = open(&url(&server));
     // With a frozen clock the waiter never polls, so only a notification can wake it.
     let waiter = PostgresStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
-    let (held, waiting) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiting = claim("job");
     granted(&holder, &held).await;
     // The listener connects during these waits, and that wakes the waiter once.
     for _ in 0..3 {
@@ -272,7 +276,8 @@ async fn waiter_is_notified_without_polling() {
 #[tokio::test]
 async fn waiter_refresh_needs_no_row_lock() {
     let Some(server) = start(Postgres::default()) else { return };
-    let (store, waiting) = (open(&url(&server)), claim("job"));
+    let store = open(&url(&server));
+    let waiting = claim("job");
     granted(&store, &claim("job")).await;
     waits(&store, &waiting).await;
     let server = std::sync::Arc::new(server);

@@ -53,7 +53,8 @@ async fn newer_schema_is_refused_although_a_read_travels_with_its_check() {
 #[tokio::test]
 async fn marker_whose_reply_is_lost_counts_as_made() {
     let Some((server, _)) = start().await else { return };
-    let ((store, proxy), done) = (proxied(&server), marker(MarkerKind::Once, "today"));
+    let (store, proxy) = proxied(&server);
+    let done = marker(MarkerKind::Once, "today");
     store.list("", None).await.unwrap();
     proxy.fail_at_request(0, Fault::LostReply);
     assert_eq!(store.mark(&done).await.unwrap(), MarkerOutcome::Made);

@@ -20,8 +20,8 @@ fn open(url: &str) -> PostgresStore {
 async fn one_abandoned_request_replaces_all_idle_connections() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, held) =
-        (open(&format!("postgres://{LOGIN}{}/locks?timeout=10s", proxy.address())), claim("job"));
+    let store = open(&format!("postgres://{LOGIN}{}/locks?timeout=10s", proxy.address()));
+    let held = claim("job");
     let token = granted(&store, &held).await;
     try_join_all((0..6).map(|_| store.greet())).await.unwrap();
     assert!(proxy.counts().connections >= 6);

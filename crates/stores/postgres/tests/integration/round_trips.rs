@@ -39,7 +39,8 @@ async fn semaphore_waiter_claims_twice() {
 /// Runs one statement repeatedly and returns the session's peak number of prepared statements.
 async fn peak_prepared(url: &str) -> i64 {
     let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
-    let (mut link, mut peak) = (database.connect().await.unwrap(), 0);
+    let mut link = database.connect().await.unwrap();
+    let mut peak = 0;
     for _ in 0..50 {
         let mut rows = link.run(&["SELECT count(*) FROM pg_prepared_statements".into()]).await.unwrap();
         peak = peak.max(rows[0][0].int().unwrap());

@@ -68,7 +68,8 @@ async fn our_lease_blocks_shedlock_until_release() {
     assert!(!shedlock.execute(LOCK).await);
     assert_eq!(end(&store, &held).await, Release::Released);
     assert!(shedlock.execute(LOCK).await && shedlock.execute(UNLOCK).await);
-    let (one, two) = (ours(), ours());
+    let one = ours();
+    let two = ours();
     let [one, two] = [one, two].map(|claim| Claim { share: LockMode::SHARED, ..claim });
     granted(&store, &one).await;
     granted(&store, &two).await;
@@ -235,7 +236,8 @@ async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken() {
 #[tokio::test]
 async fn list_includes_shedlock_holders() {
     let Some((_server, store, shedlock)) = start().await else { return };
-    let (first, last) = (claim("Zebra"), claim("kite"));
+    let first = claim("Zebra");
+    let last = claim("kite");
     granted(&store, &first).await;
     granted(&store, &last).await;
     assert!(shedlock.execute(LOCK).await);

@@ -194,7 +194,8 @@ async fn statement_obeys_tombstones_deadlines_cooldowns_and_tokens() {
 async fn grant_whose_reply_is_lost_is_found_by_a_repeat() {
     let Some((server, direct)) = start().await else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, held) = (open(&format!("postgres://{LOGIN}{}/locks", proxy.address())), claim("job"));
+    let store = open(&format!("postgres://{LOGIN}{}/locks", proxy.address()));
+    let held = claim("job");
     store.list("", None).await.unwrap();
     proxy.fail_at_request(0, Fault::LostReply);
     assert!(fresh(&store, &held).await.unwrap_err().outcome_unknown());
@@ -231,7 +232,8 @@ async fn locked_row_delays_no_other_name() {
 #[tokio::test]
 async fn settled_release_notices_a_waiter_that_came_after_its_snapshot() {
     let Some((server, other)) = start().await else { return };
-    let (store, held) = (open(&url(&server)), [claim("job")]);
+    let store = open(&url(&server));
+    let held = [claim("job")];
     token(fresh(&store, &held[0]).await);
     // The statement calls a policy's function as it reads the row of the name, before it locks any.
     let gate = "CREATE FUNCTION gate() RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN

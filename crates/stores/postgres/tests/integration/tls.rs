@@ -11,7 +11,8 @@ const IP: &str = "127.0.0.1";
 fn start(certificate: CertificateKind, needs_client_certificate: bool) -> Option<Server> {
     let mut config = Postgres::default();
     config.tls = true;
-    (config.certificate, config.needs_client_certificate) = (certificate, needs_client_certificate);
+    config.certificate = certificate;
+    config.needs_client_certificate = needs_client_certificate;
     or_skip(config.start())
 }
 

@@ -43,7 +43,9 @@ async fn wait_until_blocked(server: &Server) {
 #[tokio::test]
 async fn expired_lease_is_kept_until_the_transaction_ends() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
-    let (store, other, db) = (open(&server), open(&server), connect(&server).await);
+    let store = open(&server);
+    let other = open(&server);
+    let db = connect(&server).await;
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
         let token = granted(&store, &held).await;
@@ -53,7 +55,8 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
         let tried = other.claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }).await.unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{tried:?}");
         let next = claim("job");
-        let (wanted, store) = (next.clone(), other.clone());
+        let wanted = next.clone();
+        let store = other.clone();
         let acquiring = tokio::spawn(async move {
             loop {
                 let status = store.claim(&wanted).await.unwrap();
@@ -81,7 +84,8 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
 #[tokio::test]
 async fn lease_check_sees_concurrent_changes() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
-    let (store, one) = (open(&server), connect(&server).await);
+    let store = open(&server);
+    let one = connect(&server).await;
     let token = granted(&store, &claim("job")).await;
     for (sql, end, kept) in [
         ("DELETE FROM leasehold_claim", "ROLLBACK", true),
@@ -115,7 +119,8 @@ async fn lease_check_accepts_local_handoff_tokens() {
 #[tokio::test]
 async fn advisory_lock_ends_with_its_transaction_or_savepoint() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
-    let (one, other) = (connect(&server).await, connect(&server).await);
+    let one = connect(&server).await;
+    let other = connect(&server).await;
     let free = async || -> bool { other.query_one(advisory::TRY_LOCK, &[&"job"]).await.unwrap().get(0) };
     for end in ["COMMIT", "ROLLBACK", "ROLLBACK TO before"] {
         execute(&one, "BEGIN; SAVEPOINT before").await;
@@ -133,7 +138,8 @@ async fn advisory_lock_ends_with_its_transaction_or_savepoint() {
 #[tokio::test]
 async fn pinned_leases_cost_no_other_renewal() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
-    let (store, db) = (open(&server), connect(&server).await);
+    let store = open(&server);
+    let db = connect(&server).await;
     let reader = || Claim { share: LockMode::SHARED, ..claim("readers") };
     let mut batch = Vec::new();
     // More pinned leases than renewals have connections. The last one expires beside another holder of its lock.
@@ -153,7 +159,8 @@ async fn pinned_leases_cost_no_other_renewal() {
 
     let mut retries = tokio::task::JoinSet::new();
     for renew in pinned[..5].iter().rev() {
-        let (store, alone) = (store.clone(), [renew.clone()]);
+        let store = store.clone();
+        let alone = [renew.clone()];
         retries.spawn(async move { store.renew(&alone).await.remove(0) });
     }
     wait_until_blocked(&server).await;

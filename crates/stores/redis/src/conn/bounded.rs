@@ -74,7 +74,9 @@ impl Meter {
                     Some(left) => self.elements = left,
                     None => self.size = 0,
                 }
-                (self.kind, self.number, self.negative) = (Some(byte), 0, false);
+                self.kind = Some(byte);
+                self.number = 0;
+                self.negative = false;
             }
             (Some(kind), b'\n') => self.end_line(kind),
             (Some(_), b'-') => self.negative = true,
@@ -95,7 +97,9 @@ impl Meter {
             b'%' | b'|' => (0, number.saturating_mul(2)),
             _ => (0, 0),
         };
-        (self.kind, self.contents, self.elements) = (None, contents, self.elements.saturating_add(elements));
+        self.kind = None;
+        self.contents = contents;
+        self.elements = self.elements.saturating_add(elements);
         self.size = self.size.saturating_add(contents).saturating_add(elements.saturating_mul(ELEMENT_BYTES));
     }
 }
@@ -166,7 +170,8 @@ mod tests {
     #[test]
     fn large_replies_are_refused_before_their_contents() {
         let string = format!("$70\r\n{}\r\n", "x".repeat(70));
-        let (parts, line) = (format!("*2\r\n{string}$70\r\n"), "+".repeat(201));
+        let parts = format!("*2\r\n{string}$70\r\n");
+        let line = "+".repeat(201);
         for reply in ["$201\r\n", "*7\r\n", ">2\r\n%3\r\n", "$99999999999999999999999\r\n", &parts, &line] {
             assert!(exceeds(reply, 1) && exceeds(reply, 10_000), "{reply}");
         }

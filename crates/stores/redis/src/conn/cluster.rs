@@ -223,7 +223,8 @@ impl Cluster {
             .map(|(_, node)| node.id)
             .collect();
         view.nodes.retain(|address, _| masters.contains(address));
-        (view.slots, view.failed) = (slots, None);
+        view.slots = slots;
+        view.failed = None;
         drop(view);
         self.patience().retain(|address, _| masters.contains(address) || self.seeds.contains(address));
         for node in removed {

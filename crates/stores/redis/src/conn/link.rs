@@ -132,7 +132,8 @@ impl Link {
         has_connected: &Arc<AtomicBool>,
     ) -> Self {
         self.has_connected = has_connected.clone();
-        (self.loss_signals, self.is_cluster_node) = (loss_signals.clone(), true);
+        self.loss_signals = loss_signals.clone();
+        self.is_cluster_node = true;
         self
     }
 
@@ -309,7 +310,8 @@ impl Link {
             Ok(conn) => {
                 self.has_connected.store(true, Ordering::SeqCst);
                 self.extra_time.connected(self.clock.now().since(started));
-                let (failovers, conn) = (conn.target.failovers(), Arc::new(conn));
+                let failovers = conn.target.failovers();
+                let conn = Arc::new(conn);
                 if let Some(run_id) = conn.run_id.clone() {
                     // Check only for a new process at the same address. A failover was reported when it was
                     // announced.
@@ -319,7 +321,8 @@ impl Link {
                     }
                     state.seen = Some((failovers, run_id));
                 }
-                (state.conn, state.last_error) = (Some(conn.clone()), None);
+                state.conn = Some(conn.clone());
+                state.last_error = None;
                 Ok(conn)
             }
             Err(failure) => {
@@ -373,8 +376,9 @@ impl Link {
         }
         *tasks = JoinSet::new();
         sentinel_client.watch(&mut tasks);
-        let (mut failovers, loss_signals, state) =
-            (sentinel_client.failovers(), self.loss_signals.clone(), self.state.clone());
+        let mut failovers = sentinel_client.failovers();
+        let loss_signals = self.loss_signals.clone();
+        let state = self.state.clone();
         tasks.spawn(async move {
             while failovers.next().await.is_some() {
                 loss_signals.replaced.notify_one();
@@ -385,7 +389,8 @@ impl Link {
 
     async fn connect_to(&self, target: Target) -> Result<Connection> {
         let dead = Arc::new(AtomicBool::new(false));
-        let (loss_signals, is_dead) = (self.loss_signals.clone(), dead.clone());
+        let loss_signals = self.loss_signals.clone();
+        let is_dead = dead.clone();
         let on_close = move || {
             if !is_dead.swap(true, Ordering::SeqCst) {
                 loss_signals.cut.notify_one();

@@ -165,7 +165,8 @@ impl SentinelClient {
             ServerAddr::Tcp { tls, .. } => tls.clone(),
             ServerAddr::Unix(_) => None,
         });
-        let (master, view) = (master.clone(), watch::Sender::default());
+        let master = master.clone();
+        let view = watch::Sender::default();
         Self { sentinels, master, tls, options, patience, view }
     }
 
@@ -333,7 +334,8 @@ impl SentinelClient {
             return Ok(Response::NotMonitored(Reply::new(all)?.rest().filter_map(name).collect()));
         }
         let mut address = Reply::new(address)?;
-        let (host, port) = (address.text()?, address.text()?);
+        let host = address.text()?;
+        let port = address.text()?;
         let port = port.parse().map_err(|_| Failure::malformed("invalid port"))?;
         let epoch = epoch.and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
         Ok(Response::Master(Master { epoch, host, port }))

@@ -104,7 +104,9 @@ impl Report {
     fn add(&mut self, names: &[String], probes: Value) -> Result<()> {
         for (key, probe) in names.iter().zip(Reply::new(probes)?.rest()) {
             let mut probe = Reply::new(probe)?;
-            let (start, kind, left) = (probe.text()?, probe.text()?, probe.number()?);
+            let start = probe.text()?;
+            let kind = probe.text()?;
+            let left = probe.number()?;
             // The key expired after the scan found it.
             if kind == "none" {
                 continue;

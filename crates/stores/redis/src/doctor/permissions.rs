@@ -141,7 +141,8 @@ impl Context {
                 "enable them on the server: look for rename-command, or the provider's disabled commands";
             return Check::failed(NAME, Code::RIGHTS, says, fix);
         }
-        let (prefix, caveat) = (self.prefix(), optional_caveat(&missing));
+        let prefix = self.prefix();
+        let caveat = optional_caveat(&missing);
         Check::ok(NAME, format!("the user has all required permissions for locks under {prefix}*{caveat}"))
     }
 

@@ -22,7 +22,8 @@ impl Context {
     async fn count_redisson_locks(&self) -> Result<(usize, usize, bool)> {
         let clock = Clock::system();
         let until = clock.now().after(SCAN_TIMEOUT);
-        let (mut redissons, mut all) = (0, 0);
+        let mut redissons = 0;
+        let mut all = 0;
         for node in self.router.all().await? {
             let mut cursor = Some("0".to_owned());
             while let Some(from) = cursor {

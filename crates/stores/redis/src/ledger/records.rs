@@ -61,7 +61,8 @@ impl Stored {
         let created: u64 = parts.next()?.parse().ok()?;
         let kind = RecordKind::of_word(parts.next()?)?;
         let name = LockName::parse(parts.next()?).ok()?;
-        let (by, text) = (parts.next()?.to_owned(), parts.next()?.to_owned());
+        let by = parts.next()?.to_owned();
+        let text = parts.next()?.to_owned();
         let age = Duration::from_micros(now.saturating_sub(created));
         Some((self.id, Record { kind, name, by, text, age }))
     }
@@ -110,7 +111,8 @@ impl Context {
         let args =
             [after.to_string(), PRUNE_PAGE.to_string(), age.as_micros().to_string()].map(String::into_bytes);
         let mut reply = Reply::new(self.router.run(&OLDEST_RECORDS, &[ids, all], &args).await?)?;
-        let (last, names) = (text(reply.next()?)?, Reply::new(reply.next()?)?.strings()?);
+        let last = text(reply.next()?)?;
+        let names = Reply::new(reply.next()?)?.strings()?;
         let next = (names.len() == PRUNE_PAGE).then(|| format!("{last:0>20}"));
         Ok((names.iter().filter_map(|name| LockName::parse(name).ok()).collect(), next))
     }
@@ -155,8 +157,10 @@ impl Context {
     ) -> Result<Vec<Stored>> {
         let RecordKeys { ids, all, by_name } = RecordKeys::of(prefix);
         let index = name.map_or(ids, |name| format!("{by_name}{name}"));
-        let (keys, mut found) = ([index, all], Vec::new());
-        let (mut newest, mut left) = ("+inf".to_owned(), limit);
+        let keys = [index, all];
+        let mut found = Vec::new();
+        let mut newest = "+inf".to_owned();
+        let mut left = limit;
         while left > 0 {
             let count = left.min(PAGE_SIZE);
             let args = [newest, format!("({}", after.0), count.to_string()].map(String::into_bytes);
@@ -169,7 +173,8 @@ impl Context {
                 }
             }
             let Some(oldest) = ids.get(count - 1) else { break };
-            (newest, left) = (format!("({}", oldest.0), left - count);
+            newest = format!("({}", oldest.0);
+            left = left - count;
         }
         Ok(found)
     }

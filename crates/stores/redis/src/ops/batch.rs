@@ -66,7 +66,8 @@ impl Context {
     }
 
     pub(super) fn encoder(&self, rule: KeyRule) -> Encoder<'_> {
-        let (prefix, layout) = (self.prefix(), self.settings.layout);
+        let prefix = self.prefix();
+        let layout = self.settings.layout;
         Encoder { prefix, layout, rule, is_quorum_node: self.quorum.is_some() }
     }
 
@@ -97,7 +98,9 @@ impl Context {
         encode: impl Fn(&Encoder<'_>, &[usize]) -> Option<Call>,
         declined: &mut Indices,
     ) -> (Vec<Indices>, Vec<Call>) {
-        let (mut batches, mut calls, encoder) = (Vec::new(), Vec::new(), self.encoder(rule));
+        let mut batches = Vec::new();
+        let mut calls = Vec::new();
+        let encoder = self.encoder(rule);
         for mut batch in rule.split(indices, |at| self.plain_key(name(*at))) {
             while !batch.is_empty() {
                 let rest = batch.split_off(batch.len().min(MAX_BATCH));
@@ -132,7 +135,8 @@ impl Context {
             Ok(ready) => ready,
             Err(failure) => return fail(&indices, failure),
         };
-        let (mut granted, mut declined) = (Vec::with_capacity(indices.len()), Vec::new());
+        let mut granted = Vec::with_capacity(indices.len());
+        let mut declined = Vec::new();
         let encode = |encoder: &Encoder<'_>, batch: &[usize]| {
             encoder.claims(&batch.iter().map(|at| &claims[*at]).collect::<Vec<_>>())
         };

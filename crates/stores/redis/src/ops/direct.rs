@@ -21,7 +21,8 @@ impl Context {
         if !self.blocking.should_open() {
             return;
         }
-        let (loan, clock) = (Loan::new(&self.blocking, &self.clock), self.clock.clone());
+        let loan = Loan::new(&self.blocking, &self.clock);
+        let clock = self.clock.clone();
         // The socket reaches the same process as this connection, so it needs no check of its own for `restart_delay`.
         if let Some(conn) = self.router.granting_connection() {
             tokio::spawn(async move { loan.end(Socket::open(&conn, &clock).await) });

@@ -91,7 +91,8 @@ impl Context {
         let mut found = match found {
             Some(found) => found,
             None => {
-                let (mut found, mut next) = (Found::new(), Some(Position::default()));
+                let mut found = Found::new();
+                let mut next = Some(Position::default());
                 while let Some(position) = next {
                     next = self.scan_once(prefix, position, &mut found).await?;
                 }
@@ -118,7 +119,8 @@ impl Context {
         from: Option<&Cursor>,
     ) -> Result<(Vec<LockName>, Option<Cursor>)> {
         let until = self.deadline_after(STEP_TIME);
-        let (mut found, mut position) = (Found::new(), from.and_then(Position::parse).unwrap_or_default());
+        let mut found = Found::new();
+        let mut position = from.and_then(Position::parse).unwrap_or_default();
         let next = loop {
             match self.scan_once(prefix, position, &mut found).await? {
                 Some(next) if found.len() < PAGE_SIZE && self.clock.now() < until => position = next,
@@ -173,7 +175,8 @@ impl Context {
 
     /// Drops the names whose queue is empty, with a page of them per round trip.
     async fn in_use(&self, found: Found) -> Result<Vec<LockName>> {
-        let (mut names, mut unknown) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut unknown = Vec::new();
         for (name, held) in found {
             if held { names.push(name) } else { unknown.push(name) }
         }

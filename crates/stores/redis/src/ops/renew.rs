@@ -220,7 +220,8 @@ impl Context {
     /// Renews one plain lease with two single-key requests, because the lease and its tombstone may be on
     /// different nodes. Extends the tombstone first, so that it never expires before the lease.
     async fn renew_single(&self, renew: &Renew) -> error::Result<Renewed> {
-        let (id, ttl) = (renew.claim.id, renew.claim.ttl);
+        let id = renew.claim.id;
+        let ttl = renew.claim.ttl;
         let keys = self.keys_of(renew)?;
         let tombstone = keys.tombstone(id);
         let mut extend = redis::cmd("PEXPIRE");

@@ -62,7 +62,8 @@ impl Encoder<'_> {
     fn plain_claims(&self, claims: &[&Claim]) -> Option<Call> {
         let first = claims.first()?;
         let keys = self.keys(&first.name)?;
-        let (tombstone, names) = (keys.batch_tombstone(first.id), claims.iter().map(|claim| &claim.name));
+        let tombstone = keys.batch_tombstone(first.id);
+        let names = claims.iter().map(|claim| &claim.name);
         let mut command =
             CLAIM_BATCH.call(2 * claims.len() + 2, BYTES_PER_REQUEST * claims.len() + BYTES_PER_LEASE);
         self.append_plain_keys(names.clone(), &mut command);
@@ -89,7 +90,8 @@ impl Encoder<'_> {
 
     fn hashes(&self, claims: &[&Claim]) -> Option<Call> {
         let first = claims.first()?;
-        let (keys, names) = (self.keys(&first.name)?, claims.iter().map(|claim| &claim.name));
+        let keys = self.keys(&first.name)?;
+        let names = claims.iter().map(|claim| &claim.name);
         let counters = if self.layout == Layout::RedissonFenced { claims.len() } else { 1 };
         let mut command = REDISSON_CLAIM_BATCH
             .call(claims.len() + 1 + counters, BYTES_PER_REQUEST * claims.len() + BYTES_PER_LEASE);

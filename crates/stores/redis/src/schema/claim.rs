@@ -55,7 +55,9 @@ impl ClaimReply {
         let token = |number| Token::new(number).ok_or_else(|| Failure::malformed("a token is out of range"));
         Ok(Ok(match tag.as_str() {
             "g" => {
-                let (first, run, left) = (reply.unsigned()?, reply.unsigned()?, reply.number()?);
+                let first = reply.unsigned()?;
+                let run = reply.unsigned()?;
+                let left = reply.number()?;
                 let ttl = Duration::from_micros(u64::try_from(left).unwrap_or(0));
                 let tokens = u32::try_from(run).unwrap_or(1);
                 with_state(State::Granted(Grant { token: token(first)?, tokens, ttl }))
@@ -200,7 +202,9 @@ pub(crate) struct FastLease<'a> {
 impl fmt::Display for FastLease<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Claim { owner, reshape, ttl, note, .. } = self.claim;
-        let (ttl, owner, note) = (short_millis(*ttl), EncodedOwner(owner), note.text().unwrap_or(""));
+        let ttl = short_millis(*ttl);
+        let owner = EncodedOwner(owner);
+        let note = note.text().unwrap_or("");
         match self.token.map(Token::get) {
             Some(token) => write!(f, "|1|{token}|1|{ttl}|{token}|{reshape}|{owner}|{token}|1|{note}"),
             None => write!(f, "|1|%s|1|{ttl}|%s|{reshape}|{}|%s|1|{}", LuaEscaped(owner), LuaEscaped(note)),

@@ -53,7 +53,8 @@ pub(crate) fn counter(claim: &Claim, keys: &Keys, layout: Layout, rule: KeyRule)
 
 /// Appends a lease for `claim_batch.lua`: its text after the id, as a template for the token, and the TTL of its key.
 pub(crate) fn append_lease(claim: &Claim, call: &mut Cmd) {
-    let (ttl, owner) = (key_ttl(claim), LuaEscaped(EncodedOwner(&claim.owner)));
+    let ttl = key_ttl(claim);
+    let owner = LuaEscaped(EncodedOwner(&claim.owner));
     let note = LuaEscaped(claim.note.text().unwrap_or(""));
     call.write_arg_fmt(format_args!("|%s|1|%s|0|0|{}|0|0|%s|1|{owner}|{note}", ttl + 1));
     call.arg(ttl);

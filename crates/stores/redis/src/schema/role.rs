@@ -17,7 +17,8 @@ impl Role {
     pub(crate) fn from_role(reply: Value) -> Option<Self> {
         let mut reply = Reply::new(reply).ok()?;
         let name = reply.text().ok()?;
-        let (host, port) = (reply.text().ok(), reply.text().ok());
+        let host = reply.text().ok();
+        let port = reply.text().ok();
         Some(Self::new(&name, host.as_deref().zip(port.as_deref())))
     }
 

@@ -146,7 +146,8 @@ pub(crate) fn with_requested_keys(call: &Cmd, reply: &Value) -> Option<Cmd> {
         _ => None,
     });
     requested.next().filter(|tag| *tag == b"undeclared")?;
-    let (requested, words): (Vec<_>, Vec<_>) = (requested.collect(), words(call).collect());
+    let requested: Vec<_> = requested.collect();
+    let words: Vec<_> = words(call).collect();
     let [name, script, count, rest @ ..] = &words[..] else { return None };
     let (keys, args) = rest.split_at_checked(std::str::from_utf8(count).ok()?.parse().ok()?)?;
     let mut call = Cmd::new();
@@ -168,7 +169,8 @@ fn apply_mutant(source: &'static str) -> Cow<'static, str> {
         return source.replace("foreign = not plain and current ~= OCCUPIED", "foreign = false").into();
     }
     if fault!("redis_admits_one_more") {
-        let (all, more) = ("> math.min(limit, claim.of) then", "> math.min(limit, claim.of) + 1 then");
+        let all = "> math.min(limit, claim.of) then";
+        let more = "> math.min(limit, claim.of) + 1 then";
         return source.replace(all, more).into();
     }
     if fault!("redis_batch_grants_twice") {

@@ -42,17 +42,20 @@ impl ForeignPolls {
     pub(crate) fn plan(&self, name: &LockName, claim: ClaimId, value: &str, now: BootTime) {
         let mut hasher = DefaultHasher::new();
         value.hash(&mut hasher);
-        let (holder, mut paces) = ((hasher.finish(), now), self.lock());
+        let holder = (hasher.finish(), now);
+        let mut paces = self.lock();
         if paces.len() >= MAX_NAMES && !paces.contains_key(name) {
             paces.clear();
         }
         let pace =
             paces.entry(name.clone()).or_insert(Pace { claim, holder, interval: MAX_INTERVAL, due: None });
         if pace.claim != claim {
-            (pace.claim, pace.holder, pace.interval) =
-                (claim, holder, (pace.interval * RELIEF).min(MAX_INTERVAL));
+            pace.claim = claim;
+            pace.holder = holder;
+            pace.interval = (pace.interval * RELIEF).min(MAX_INTERVAL);
         } else if pace.holder.0 != holder.0 {
-            (pace.holder, pace.interval) = (holder, (pace.interval / 2).max(MIN_INTERVAL));
+            pace.holder = holder;
+            pace.interval = (pace.interval / 2).max(MIN_INTERVAL);
         }
         // A long hold is not worth many polls, so the interval grows with each second of it.
         let seconds = u32::try_from(now.since(pace.holder.1).as_secs()).unwrap_or(u32::MAX);
@@ -72,7 +75,8 @@ mod tests {
 
     #[test]
     fn polls_faster_for_each_missed_turn_and_slower_afterwards() {
-        let (polls, name) = (ForeignPolls::default(), LockName::parse("job").unwrap());
+        let polls = ForeignPolls::default();
+        let name = LockName::parse("job").unwrap();
         for (claim, value, second, millis) in [
             (1, "a", 0, 100.0),
             (1, "a", 0, 100.0),
@@ -87,8 +91,8 @@ mod tests {
             (3, "h", 3600, 64.0),
             (4, "i", 3600, 100.0),
         ] {
-            let (claim, now) =
-                (ClaimId::from_bytes([claim; 16]), BootTime::from_nanos(second * 1_000_000_000));
+            let claim = ClaimId::from_bytes([claim; 16]);
+            let now = BootTime::from_nanos(second * 1_000_000_000);
             polls.plan(&name, claim, value, now);
             assert_eq!(polls.take(&name, ClaimId::from_bytes([0; 16])), None);
             let ratio = polls.take(&name, claim).unwrap().since(now).as_secs_f64() * 1000.0 / millis;

@@ -36,7 +36,9 @@ impl HashLock {
     /// Parses a description from server time `at`. Fails if the key holds data.
     pub(crate) fn parse(key: &str, at: ServerTime, value: Value) -> Result<Self> {
         let mut reply = Reply::new(value)?;
-        let (kind, left, text) = (reply.text()?, Duration::from_millis(reply.unsigned()?), reply.text()?);
+        let kind = reply.text()?;
+        let left = Duration::from_millis(reply.unsigned()?);
+        let text = reply.text()?;
         let lock = match kind.as_str() {
             "free" => Some(Self::Free),
             "lease" => parse_lease(&text, at, left).map(|entry| Self::Held(entry.into())),

@@ -167,7 +167,9 @@ impl Waiters {
         }
         let waiter = inner.by_claim.entry(id).or_insert_with(fresh);
         waiter.before = *waiter.notifications.borrow();
-        (waiter.until, waiter.touched, waiter.sequence) = (None, now, sequence);
+        waiter.until = None;
+        waiter.touched = now;
+        waiter.sequence = sequence;
         waiter.inbox = inbox.cloned();
         sequence
     }

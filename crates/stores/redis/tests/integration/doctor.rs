@@ -15,7 +15,8 @@ async fn baseline_lock_leaves_keys_unchanged() {
         return leasehold_testbed::servers::skip(reason);
     }
     let server = Server::start(&[]).unwrap();
-    let (store, name) = (store(&server), LockName::parse("job").unwrap());
+    let store = store(&server);
+    let name = LockName::parse("job").unwrap();
     assert!(store.bare(&name).await.unwrap().is_some());
     let mut other = server.connect();
     let count: i64 = redis::cmd("DBSIZE").query(&mut other).unwrap();
@@ -36,7 +37,8 @@ async fn ping_returns_the_server_time() {
         Ok(server) => server,
         Err(error) => return leasehold_testbed::servers::skip(error),
     };
-    let (store, clock) = (store(&server), Clock::system());
+    let store = store(&server);
+    let clock = Clock::system();
     let hour = 3600;
     server.step(hour);
     let ahead = async || {

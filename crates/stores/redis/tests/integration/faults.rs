@@ -77,7 +77,8 @@ fn non_blocking(claim: Claim) -> Claim {
 }
 
 fn marker(key: &str) -> Marker {
-    let (by, text) = ("me".to_owned(), String::new());
+    let by = "me".to_owned();
+    let text = String::new();
     Marker {
         kind: MarkerKind::Once,
         name: name("job"),

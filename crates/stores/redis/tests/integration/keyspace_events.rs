@@ -52,7 +52,8 @@ async fn listening(store: &RedisStore, claim: &Claim) -> Cursor {
 #[tokio::test]
 async fn removal_of_a_foreign_key_wakes_the_waiter() {
     let Some(server) = start(&["--notify-keyspace-events", "Kgx"]) else { return };
-    let (mut other, store) = (server.connect(), non_polling_store(&server));
+    let mut other = server.connect();
+    let store = non_polling_store(&server);
     for removal in [&["DEL", "lock:job"][..], &["PEXPIRE", "lock:job", "1"], &["RENAME", "lock:job", "gone"]]
     {
         let claim = claim("job");

@@ -59,7 +59,8 @@ async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
     let open = || Arc::new(RedisStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap());
     let stores: Vec<_> = (0..clients).map(|_| open()).collect();
     for store in &stores {
-        let (holder, waiter) = (claim("warm", QueuePolicy::Any), claim("warm", QueuePolicy::Fifo));
+        let holder = claim("warm", QueuePolicy::Any);
+        let waiter = claim("warm", QueuePolicy::Fifo);
         store.claim(&holder).await.unwrap();
         store.claim(&waiter).await.unwrap();
         store.renew(&[renewal(&holder)]).await.pop().unwrap().unwrap();
@@ -109,7 +110,8 @@ async fn renewals_are_native_where_the_server_can_compare() {
     let tokens = fresh_grants(&*stores[0], &claims).await;
     let renews =
         claims.iter().zip(tokens).map(|(claim, token)| Renew { renewals: 1, ..Renew::first(claim, token) });
-    let (mut batch, mut counts) = (renews.collect::<Vec<_>>(), Counts::new(&server));
+    let mut batch = renews.collect::<Vec<_>>();
+    let mut counts = Counts::new(&server);
     let mut renew = async |batch: &[Renew]| {
         let results = stores[0].renew(batch).await.into_iter().map(Result::unwrap).enumerate();
         let lost: Vec<usize> =
@@ -156,7 +158,8 @@ async fn hundred_renewals_share_one_script() {
 #[tokio::test]
 async fn fresh_locks_share_two_scripts_and_leave_no_keys() {
     let Some((server, stores)) = warm(1).await else { return };
-    let (store, mut counts) = (&*stores[0], Counts::new(&server));
+    let store = &*stores[0];
+    let mut counts = Counts::new(&server);
     let keys = || redis::cmd("DBSIZE").query::<u64>(&mut server.connect()).unwrap();
     // The first round loads the scripts.
     for (locks, is_counted) in [(2, false), (1, true), (28, true)] {
@@ -177,7 +180,8 @@ async fn fresh_locks_share_two_scripts_and_leave_no_keys() {
 #[tokio::test]
 async fn contended_fresh_claim_costs_one_script() {
     let Some((server, stores)) = warm(1).await else { return };
-    let (store, mut counts) = (&*stores[0], Counts::new(&server));
+    let store = &*stores[0];
+    let mut counts = Counts::new(&server);
     let tries = || ["a", "b"].map(|name| claim(name, QueuePolicy::Now));
     fresh_grants(store, &tries()).await;
     let mut counted = Vec::new();

@@ -27,7 +27,8 @@ async fn inspect(url: &str) -> Result<(), Error> {
 /// Expects the URL to be rejected and returns the error and its help. Neither may contain the password.
 async fn rejection(url: &str) -> (String, String) {
     let error = inspect(url).await.unwrap_err();
-    let (text, help) = (error.to_string(), error.help().unwrap_or_default().to_string());
+    let text = error.to_string();
+    let help = error.help().unwrap_or_default().to_string();
     assert!(!text.contains("hunter2") && !help.contains("hunter2"), "{text}: {help}");
     assert!(!error.outcome_unknown(), "nothing was sent: {text}");
     assert!(!error.is_retryable(), "a configuration error is not an outage: {text}");
@@ -93,7 +94,8 @@ async fn required_client_certificate_is_explained() {
 #[tokio::test]
 async fn client_certificate_is_presented_and_rotated() {
     let Some(server) = server(Some("tls-auth-clients yes\ntls-session-caching no")) else { return };
-    let (server, name) = (server.running(), LockName::parse("job").unwrap());
+    let server = server.running();
+    let name = LockName::parse("job").unwrap();
     let own = Certificates::stranger(server.folder()).unwrap();
     let [ca, cert, key] = [&own.ca, &own.certificate, &own.key].map(|path| path.display());
     let options = format!("timeout=20s&ssl_ca_certs={ca}&ssl_certfile={cert}&ssl_keyfile={key}");
@@ -131,8 +133,8 @@ async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
         (Version1, "TLSv1.2", [false, false, true]),
     ] {
         let folder = tempfile::tempdir().unwrap();
-        let (files, other) =
-            (Certificates::of(folder.path()), Certificates::stranger(folder.path()).unwrap());
+        let files = Certificates::of(folder.path());
+        let other = Certificates::stranger(folder.path()).unwrap();
         kind.make(&files).unwrap();
         let redis = Redis { tls: true, certificates: Some(folder.path().to_owned()), ..Redis::default() };
         let clients = if kind == Expired { "no" } else { "yes" };

@@ -59,9 +59,11 @@ impl Hosts {
         let known = lock(&self.known).clone();
         let pause = if known.is_some() { head_start.min(ROUTE_DELAY) } else { head_start };
         let started = Instant::now();
-        let (mut attempts, mut next_start) = (attempts.into_iter().enumerate(), started);
-        let (mut running, mut silent, mut ready) =
-            (FuturesUnordered::new(), BTreeSet::new(), BTreeMap::new());
+        let mut attempts = attempts.into_iter().enumerate();
+        let mut next_start = started;
+        let mut running = FuturesUnordered::new();
+        let mut silent = BTreeSet::new();
+        let mut ready = BTreeMap::new();
         let mut last = Failure::disconnected("the URL has no server");
         let (index, connection) = loop {
             let now = Instant::now();

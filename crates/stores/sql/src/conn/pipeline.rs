@@ -104,7 +104,8 @@ impl<D: Database> Client<D> {
     }
 
     fn enqueue(self: &Arc<Self>, name: Option<&LockName>, call: Call) {
-        let (name, mut pipelines) = (name.cloned(), lock(&self.pipelines.0));
+        let name = name.cloned();
+        let mut pipelines = lock(&self.pipelines.0);
         let refused = match pipelines.get(&name) {
             Some(pipeline) => pipeline.send(call),
             None => Err(SendError(call)),
@@ -129,7 +130,8 @@ impl<D: Database> Client<D> {
 
     /// Serves one pipeline. It has a task of its own, so that a caller that gives up cancels no other's request.
     async fn serve(self: &Arc<Self>, first: Call, mut queue: UnboundedReceiver<Call>) {
-        let (mut calls, mut closing) = (vec![first], pin!(tokio::time::sleep(MAX_OPEN)));
+        let mut calls = vec![first];
+        let mut closing = pin!(tokio::time::sleep(MAX_OPEN));
         take_arrived(&mut queue, &mut calls);
         let is_urgent = calls.iter().any(|call| call.kind == Kind::Release);
         let conn = tokio::select! {
@@ -212,7 +214,8 @@ impl<D: Database> Client<D> {
     }
 
     async fn send_merged(self: &Arc<Self>, mut conn: PooledConnection<'_, D>, calls: Vec<Call>) {
-        let (mut merged, mut bytes) = (Vec::new(), 0);
+        let mut merged = Vec::new();
+        let mut bytes = 0;
         for call in calls {
             bytes += call.text_bytes();
             // The server limits the size of a batch.

@@ -188,12 +188,15 @@ impl<D: Database> Pool<D> {
         if priority == Priority::Renewal && others_in_use == 0 {
             self.keep_a_spare_if_slow();
         }
-        let (connection, permit) = (Some(connection), Some(permit));
+        let connection = Some(connection);
+        let permit = Some(permit);
         Ok(PooledConnection { pool: self, connection, idle_since, set_up, timeout, permit })
     }
 
     async fn find_connection(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
-        let (mut stale, mut refusal, mut has_asked) = (None, self.recent_refusal(), false);
+        let mut stale = None;
+        let mut refusal = self.recent_refusal();
+        let mut has_asked = false;
         let mut deadline = pin!(tokio::time::sleep(self.database.timeout()));
         loop {
             let freed = self.freed.notified();
@@ -213,7 +216,8 @@ impl<D: Database> Pool<D> {
                 Some(_) | None => match Box::pin(self.connect_or_take(set_up)).await {
                     Err(failure) if failure.is_server_full() => {
                         *lock(&self.full) = Some((failure.clone(), Clock::system().now()));
-                        (refusal, has_asked) = (Some(failure), true);
+                        refusal = Some(failure);
+                        has_asked = true;
                     }
                     found => return found,
                 },

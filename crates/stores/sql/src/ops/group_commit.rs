@@ -255,7 +255,9 @@ impl<D: Database> Context<D> {
             // Nothing was written, and a single job may be the cause.
             Err(_) => return batch,
         };
-        let (mut alone, mut done, mut updates) = (Vec::new(), Vec::new(), Vec::new());
+        let mut alone = Vec::new();
+        let mut done = Vec::new();
+        let mut updates = Vec::new();
         for ((job, (name, _)), before) in batch.into_iter().zip(&targets).zip(queues) {
             if job.is_abandoned_claim() {
                 continue;
@@ -264,7 +266,8 @@ impl<D: Database> Context<D> {
                 alone.push(job);
                 continue;
             };
-            let (mut queue, mut counter) = (before.swept(), Counter { last: before.last });
+            let mut queue = before.swept();
+            let mut counter = Counter { last: before.last };
             let result = self.apply(&job.request, &mut queue, before.at, &mut counter);
             updates.push(QueueUpdate { name, before, queue, last: counter.last });
             done.push((job, result));

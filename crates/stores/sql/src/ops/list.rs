@@ -20,7 +20,8 @@ pub(crate) async fn list<D: Database>(
 ) -> Result<Vec<LockName>> {
     let now: i64 = client.server_time().await?;
     let after: Value = after.map_or("", LockName::as_str).into();
-    let (prefixed, now): (Value, Value) = (prefix.into(), now.into());
+    let prefixed: Value = prefix.into();
+    let now: Value = now.into();
     let holders = [after.clone(), prefixed.clone(), now.clone(), now.clone(), now.clone()];
     let limit = number(PAGE_SIZE as u64);
     let values = holders.into_iter().chain([after.clone(), prefixed.clone(), now, limit.clone()]).collect();

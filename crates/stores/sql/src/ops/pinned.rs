@@ -34,7 +34,8 @@ impl<D: Database> Context<D> {
         }
         let begin = self.client.begin_with(expects_slow_link);
         let queues = self.lock_queues(&mut conn, begin, &targets, OnLocked::Report(wait_for)).await?;
-        let (mut results, mut updates) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut updates = Vec::new();
         for ((name, _), before) in targets.iter().zip(queues) {
             let Some(before) = before else { continue };
             let mut queue = before.swept();

@@ -77,7 +77,8 @@ impl<D: Database> Context<D> {
     /// Tries to renew the leases of one lock until some have a result. Waits in the server if it may, because polling
     /// can miss the gaps between other transactions.
     async fn renew_alone(&self, group: Groups<'_>, first: &Renew) -> Renewed {
-        let (mut backoff, mut slept) = (POLL, Duration::ZERO);
+        let mut backoff = POLL;
+        let mut slept = Duration::ZERO;
         for wait_for in [WaitFor::Name, WaitFor::Lease(first.claim.id)].into_iter().cycle() {
             let renewed = match tokio::time::timeout(PERMIT_WAIT, self.renewal_waits.acquire()).await {
                 Ok(_permit) => self.try_renew(&group, wait_for).await,
@@ -95,7 +96,8 @@ impl<D: Database> Context<D> {
 
     /// Renews the leases whose rows it can lock. The others get no result.
     async fn try_renew(&self, groups: &Groups<'_>, wait_for: WaitFor) -> Renewed {
-        let (names, mut results): (Vec<&LockName>, _) = (groups.keys().copied().collect(), Renewed::new());
+        let names: Vec<&LockName> = groups.keys().copied().collect();
+        let mut results = Renewed::new();
         let renew = |name: &LockName, loaded: &Loaded, queue: &mut Queue| {
             (apply(groups.get(name).map_or(&[], Vec::as_slice), loaded, queue), Clock::system().now())
         };

@@ -75,9 +75,13 @@ impl<D: Database> Context<D> {
     /// Also returns the names that have an expired row.
     async fn expired_by_name(&self, query: &Arc<str>, values: Vec<Value>) -> Result<(Swept, Vec<String>)> {
         let rows = self.client.read(Statement::new(query, values)).await?;
-        let (mut swept, mut names, is_full) = (Swept::default(), Vec::new(), rows.len() == PAGE);
+        let mut swept = Swept::default();
+        let mut names = Vec::new();
+        let is_full = rows.len() == PAGE;
         for mut row in rows {
-            let (name, all, expired) = (row.text()?, row.count::<u64>()?, row.count::<u64>()?);
+            let name = row.text()?;
+            let all = row.count::<u64>()?;
+            let expired = row.count::<u64>()?;
             names.extend((expired > 0).then(|| name.clone()));
             swept = Swept::new(swept.examined + all, swept.removed + expired, is_full.then_some(name));
         }
@@ -89,7 +93,9 @@ impl<D: Database> Context<D> {
         let first = u128::from_str_radix(after, 16).map_or(Vec::new(), |id| id.to_be_bytes().to_vec());
         let rows =
             self.client.read(Statement::new(&sql.tombstones, vec![Value::Bytes(first.clone())])).await?;
-        let (examined, mut removed, mut last) = (rows.len(), 0, [0; 16]);
+        let examined = rows.len();
+        let mut removed = 0;
+        let mut last = [0; 16];
         for mut row in rows {
             last = row.id()?;
             removed += row.count::<u64>()?;
@@ -114,7 +120,9 @@ impl<D: Database> Context<D> {
             }
         };
         let rows = page(first, newest_run).await?;
-        let (examined, mut removed, mut last) = (rows.len(), 0, first);
+        let examined = rows.len();
+        let mut removed = 0;
+        let mut last = first;
         for mut row in rows {
             last = row.int()?;
             removed += row.count::<u64>()?;
@@ -131,10 +139,12 @@ impl<D: Database> Context<D> {
             return Ok(Step::default());
         };
         let rows = self.client.read(Statement::new(&sql.names, vec![after.into(), (&end).into()])).await?;
-        let (found, mut step) = (rows.len(), Step::default());
+        let found = rows.len();
+        let mut step = Step::default();
         step.swept = Swept::new(size as u64, found as u64, (size == LARGE_PAGE).then_some(end));
         for mut row in rows {
-            let (name, has_cooled) = (row.text()?, row.int()? == 1);
+            let name = row.text()?;
+            let has_cooled = row.int()? == 1;
             if found == PAGE {
                 // The rest of the page is left to the next step.
                 step.swept = Swept::new(found as u64, found as u64, Some(name.clone()));

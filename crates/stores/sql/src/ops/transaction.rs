@@ -214,7 +214,8 @@ impl<D: Database> Context<D> {
         }
         let mut results = results.into_iter().skip(first_result);
         let mut next = || results.next().unwrap_or_default();
-        let (lock_rows, claims) = (next(), next());
+        let lock_rows = next();
+        let claims = next();
         let tombstones = if has_ids { next() } else { Vec::new() };
         let names: Vec<&LockName> = targets.iter().map(|(name, _)| name).collect();
         let mut queues = rows::load_locked(&names, lock_rows, claims, tombstones)?;

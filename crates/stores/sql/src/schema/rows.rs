@@ -162,7 +162,9 @@ fn decode_now(row: &mut Row) -> Result<Moment> {
 
 /// Decodes a lock's own row.
 fn decode_lock_row(row: &mut Row, at: Moment) -> Result<Loaded> {
-    let (version, last, used) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
+    let version = row.maybe_int()?;
+    let last = row.maybe_int()?;
+    let used = row.maybe_int()?;
     let queue =
         Queue { version: version.map_or(0, unsigned), shut: decode_cooldown(row)?, ..Queue::default() };
     let written = used.map(unsigned).map(from_micros);
@@ -170,7 +172,8 @@ fn decode_lock_row(row: &mut Row, at: Moment) -> Result<Loaded> {
 }
 
 fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
-    let (_made, until) = (row.maybe_int()?, row.maybe_int()?);
+    let _made = row.maybe_int()?;
+    let until = row.maybe_int()?;
     let by = (row.maybe_text()?, row.maybe_text()?, row.maybe_int()?, row.maybe_text()?, row.maybe_text()?);
     let note = row.maybe_text()?;
     let (Some(until), (Some(host), Some(user), Some(pid), Some(program), Some(tag)), Some(note)) =
@@ -186,9 +189,14 @@ fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
 pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
     let life = row.maybe_text()?.map(Into::into);
-    let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
+    let host = row.text()?;
+    let user = row.text()?;
+    let pid = row.count()?;
+    let program = row.text()?;
+    let tag = row.text()?;
     let owner = Owner { host, user, pid, program, tag };
-    let (take, whole) = (row.count()?, row.count()?);
+    let take = row.count()?;
+    let whole = row.count()?;
     let share =
         |take| LockMode::from_parts(take, whole).map_err(|_| Failure::invalid_data("invalid lock mode"));
     let wants = row.maybe_int()?;
@@ -197,9 +205,13 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
         .transpose()?;
     let reshape = row.count()?;
     let turn = decode_policy(&row.text()?)?;
-    let (ttl, delay, at_least) = (decode_duration(row)?, decode_duration(row)?, decode_duration(row)?);
+    let ttl = decode_duration(row)?;
+    let delay = decode_duration(row)?;
+    let at_least = decode_duration(row)?;
     let note = decode_note(&row.text()?)?;
-    let (since, until, renewed) = (decode_time(row)?, decode_time(row)?, decode_time(row)?);
+    let since = decode_time(row)?;
+    let until = decode_time(row)?;
+    let renewed = decode_time(row)?;
     let held = match row.maybe_int()? {
         // Versions 0.1.1 and 0.1.2 store a waiter's offer to accept a direct grant in the columns that follow.
         None => None,
@@ -325,7 +337,8 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
 
 pub(crate) fn cooldown_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
     let Some(StoredCooldown { until, by, note }) = shut else {
-        let (number, text) = (Value::Int(None), Value::Text(None));
+        let number = Value::Int(None);
+        let text = Value::Text(None);
         let none = [&number, &number, &text, &text, &number, &text, &text, &text];
         return none.into_iter().cloned().collect();
     };

@@ -121,7 +121,8 @@ pub(crate) fn check_clock(queue: &Queue, now: BootTime) -> Result<()> {
     if lead <= MAX_CLOCK_LEAD {
         return Ok(());
     }
-    let (host, minutes) = (&holder.owner.host, lead.as_secs().div_ceil(60));
+    let host = &holder.owner.host;
+    let minutes = lead.as_secs().div_ceil(60);
     let message = format!(
         "ShedLock on {host:?} wrote a locked_at that is {minutes} minutes ahead of the database's clock in UTC, \
          so it and Leasehold do not exclude each other"
@@ -165,7 +166,10 @@ impl ShedlockRow {
     /// Decodes the response to [`Shedlock::look`], if that query was sent.
     pub(crate) fn read(result: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
         let Some(mut row) = result.into_iter().flatten().next() else { return Ok(None) };
-        let (stored_name, until, since, by) = (row.text()?, row.int()?, row.int()?, row.text()?);
+        let stored_name = row.text()?;
+        let until = row.int()?;
+        let since = row.int()?;
+        let by = row.text()?;
         if let Some(zone) = row.text().ok().filter(|zone| !zone.is_empty()) {
             return Err(shifted_by(&zone));
         }

@@ -87,7 +87,8 @@ impl SingleQueries {
     }
 
     pub(crate) fn grant(&self, claim: &Claim) -> Vec<Statement> {
-        let ([insert, note, granted], lease) = (&self.grant, lease_values(&claim.name, claim.id));
+        let [insert, note, granted] = &self.grant;
+        let lease = lease_values(&claim.name, claim.id);
         vec![
             Statement::new(
                 insert,
@@ -115,7 +116,8 @@ impl SingleQueries {
     }
 
     pub(crate) fn release(&self, name: &LockName, id: ClaimId, needs_tombstone: bool) -> Vec<Statement> {
-        let ([note, delete, tombstone, released], lease) = (&self.release, lease_values(name, id));
+        let [note, delete, tombstone, released] = &self.release;
+        let lease = lease_values(name, id);
         let mut all = vec![
             Statement::new(note, [&lease[..], &[name.as_str().into()]].concat()),
             Statement::new(delete, lease.to_vec()),

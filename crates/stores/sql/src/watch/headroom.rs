@@ -27,7 +27,8 @@ impl Headroom {
     pub(super) async fn exhausted<D: Database>(&self, client: &Arc<Client<D>>) {
         if self.start_check(client.clock.now()) {
             self.is_exhausted.send_replace(false);
-            let (client, is_exhausted) = (client.clone(), self.is_exhausted.clone());
+            let client = client.clone();
+            let is_exhausted = self.is_exhausted.clone();
             // In a task, because connecting may take longer than one wait.
             tokio::spawn(async move { is_exhausted.send_replace(client.pool.is_server_full().await) });
         }

@@ -115,7 +115,8 @@ impl Liveness {
         let mut dead = Vec::new();
         for entry in &mut queue.members {
             let holds = entry.held.is_some();
-            let (expired, anchored) = (entry.until <= now, holds && entry.anchored);
+            let expired = entry.until <= now;
+            let anchored = holds && entry.anchored;
             if (expired && !anchored) || (!holds && found_live_waiter) {
                 continue;
             }

@@ -49,7 +49,8 @@ impl Metadata {
             [],
             |row| {
                 let file_id = FileId { device: row.get(4)?, inode: row.get(5)? };
-                let (id, compatible) = (row.get(0)?, row.get(1)?);
+                let id = row.get(0)?;
+                let compatible = row.get(1)?;
                 Ok(Self { id, schema, compatible, machine: row.get(2)?, boot: row.get(3)?, file_id })
             },
         );
@@ -80,7 +81,8 @@ impl Metadata {
         run_dir: &RunDir,
     ) -> Result<()> {
         schema.check(self.compatible)?;
-        let (boot, machine) = (boot_id()?, machine_id());
+        let boot = boot_id()?;
+        let machine = machine_id();
         let other_machine = !machine.is_empty() && !self.machine.is_empty() && self.machine != machine;
         if self.boot != boot && other_machine {
             return Err(Failure::protocol(Code::OTHER_MACHINE, "the file belongs to another machine").help(
@@ -123,7 +125,8 @@ fn raise_tokens(connection: &Connection, time: &HostTime) -> Result<()> {
     if !leasehold_core::fault!("sqlite_forgets_high_water") {
         connection.execute("UPDATE state SET last = max(last, high_water)", [])?;
     }
-    let (wall, ahead) = (to_sql(time.wall_micros()), to_sql(HIGH_WATER_AHEAD));
+    let wall = to_sql(time.wall_micros());
+    let ahead = to_sql(HIGH_WATER_AHEAD);
     connection.execute("UPDATE state SET high_water = max(last, high_water, ?) + ?", [wall, ahead])?;
     Ok(())
 }

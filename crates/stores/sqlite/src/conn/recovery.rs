@@ -16,7 +16,8 @@ use crate::schema::time::{HostTime, to_sql};
 /// their original duration because a machine without a battery-backed clock may boot in 1970.
 pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<()> {
     let left = cooldowns_after_reboot(connection, time)?;
-    let (now, wall) = (to_sql(time.now().as_nanos()), to_sql(time.wall_micros()));
+    let now = to_sql(time.now().as_nanos());
+    let wall = to_sql(time.wall_micros());
     connection.execute_batch("DELETE FROM member; DELETE FROM tombstone;")?;
     for table in ["closure", "mark"] {
         let left = "min(lasting, max(0, until_wall - ?2) * 1000)";
@@ -52,7 +53,8 @@ fn cooldowns_after_reboot(
     let mut rows = query.query([])?;
     while let Some(row) = rows.next()? {
         let name: String = row.get(0)?;
-        let (place, wall) = (unsigned(row.get(1)?), unsigned(row.get(2)?));
+        let place = unsigned(row.get(1)?);
+        let wall = unsigned(row.get(2)?);
         let name = parse_name(&name)?;
         let queue = rows::load(connection, &name, None)?;
         let Some(entry) = queue.members.into_iter().find(|entry| entry.place == place) else { continue };
@@ -70,7 +72,8 @@ fn cooldowns_after_reboot(
 /// last renewal, needed because its boot-clock timestamps mean nothing in this boot.
 fn remaining_cooldown(entry: &QueueEntry, renewed: u64, now: u64) -> Duration {
     let Some(held) = &entry.held else { return Duration::ZERO };
-    let (delay, at_least) = (entry.aftermath.delay, entry.aftermath.at_least);
+    let delay = entry.aftermath.delay;
+    let at_least = entry.aftermath.at_least;
     // The lease ended at an unknown time, so assume the latest possible one.
     let end = renewed.saturating_add(micros(entry.until.since(entry.renewed))).min(now);
     let granted = renewed.saturating_sub(micros(entry.renewed.since(held.since)));

@@ -28,7 +28,8 @@ pub(crate) fn while_busy_for<T>(
     cancelled: Cancelled<'_>,
     mut attempt: impl FnMut() -> Result<T>,
 ) -> Result<T> {
-    let (mut slept, mut backoff) = (Duration::ZERO, BACKOFF);
+    let mut slept = Duration::ZERO;
+    let mut backoff = BACKOFF;
     loop {
         match attempt() {
             Err(failure) if failure.busy && slept < limit && !cancelled() => {

@@ -67,7 +67,8 @@ mod tests {
     use super::*;
 
     fn message(kind: Notification) -> Message {
-        let (tag, name) = (WaiterTag::of(ClaimId::from_bytes([7; 16])), LockName::parse("a").unwrap());
+        let tag = WaiterTag::of(ClaimId::from_bytes([7; 16]));
+        let name = LockName::parse("a").unwrap();
         Message { to: "x".into(), tag, kind, name }
     }
 

@@ -48,7 +48,8 @@ pub(crate) async fn claim_fresh(
 }
 
 fn operation(client: &Client, claim: &Claim, kind: ClaimKind, lifetime: Lifetime) -> Operation<Submitted> {
-    let (request, check) = (claim.clone(), client.worker.progress.claim_check());
+    let request = claim.clone();
+    let check = client.worker.progress.claim_check();
     let work = move |tx: &mut Transaction<'_>| {
         check()?;
         let life = tx.life()?;
@@ -63,7 +64,8 @@ fn operation(client: &Client, claim: &Claim, kind: ClaimKind, lifetime: Lifetime
 }
 
 pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifetime) -> Result<BatchResult> {
-    let (request, check) = (claims.to_vec(), client.worker.progress.claim_check());
+    let request = claims.to_vec();
+    let check = client.worker.progress.claim_check();
     let result = client
         .run(Op::Claim, None, move |db, cancelled| {
             let life = db.liveness.register()?;

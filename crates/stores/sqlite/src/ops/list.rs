@@ -11,7 +11,8 @@ use crate::state::db::Db;
 
 /// Lists the locks that are held, waited for or in cooldown.
 pub(crate) async fn list(client: &Client, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-    let (prefix, after) = (prefix.to_owned(), after.cloned());
+    let prefix = prefix.to_owned();
+    let after = after.cloned();
     client
         .run(Op::List, None, move |db, cancelled| {
             db.read(cancelled, |db, at| db.names(&prefix, after.as_ref(), at))
@@ -53,8 +54,9 @@ impl Db {
                 continue;
             }
             let name = parse_name(name)?;
-            let (life, unexpired, has_cooldown): (Option<String>, bool, bool) =
-                (row.get(1)?, row.get(2)?, row.get(3)?);
+            let life: Option<String> = row.get(1)?;
+            let unexpired: bool = row.get(2)?;
+            let has_cooldown: bool = row.get(3)?;
             let in_use = unexpired && !life.is_some_and(|life| self.liveness.is_dead(&life.into()));
             if in_use || (has_cooldown && self.read_queue(&name, at)?.shut.is_some()) {
                 names.push(name);

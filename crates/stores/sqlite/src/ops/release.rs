@@ -33,7 +33,9 @@ pub(crate) async fn release_settled(
     on_result: OnResult<'_, Release>,
 ) {
     let operations = leases.iter().map(|(name, id)| {
-        let (request, id, options) = (name.clone(), *id, WriteOptions { durable: false, releases: true });
+        let request = name.clone();
+        let id = *id;
+        let options = WriteOptions { durable: false, releases: true };
         let work = move |tx: &mut Transaction<'_>| tx.release_settled(&request, id);
         Operation { name: name.clone(), options, needs_liveness: false, work: Box::new(work) }
     });
@@ -41,7 +43,8 @@ pub(crate) async fn release_settled(
 }
 
 pub(crate) async fn end_cooldown(client: &Client, name: &LockName, by: &Owner) -> Result<bool> {
-    let (request, by) = (name.clone(), by.clone());
+    let request = name.clone();
+    let by = by.clone();
     client
         .run(Op::Release, Some(name), move |db, cancelled| {
             db.write(WriteOptions::DURABLE, cancelled, |tx| {

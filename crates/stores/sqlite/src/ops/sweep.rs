@@ -116,7 +116,8 @@ impl Step<'_> {
             found.map(|newest_run| (0, newest_run.unwrap_or(0)))
         };
         let (first, newest_run): (i64, i64) = known.map_or_else(find, Ok)?;
-        let (excess, day_ago) = (format!("(kind = 'skip' OR id <= {newest_run})"), self.now - DAY_NANOS);
+        let excess = format!("(kind = 'skip' OR id <= {newest_run})");
+        let day_ago = self.now - DAY_NANOS;
         let query = format!(
             "SELECT CAST(id AS TEXT), 1, {excess} AND made <= ?2 FROM record WHERE id > ?1 AND {followed} ORDER BY id"
         );
@@ -133,7 +134,8 @@ impl Step<'_> {
             let rows = query.query_map(values, |row| row.try_into())?;
             Ok(rows.collect::<rusqlite::Result<_>>()?)
         })?;
-        let (mut page, is_full) = (Page::default(), rows.len() == size);
+        let mut page = Page::default();
+        let is_full = rows.len() == size;
         for (key, all, expired) in rows {
             page.expired.extend((expired > 0 && !self.dry_run).then(|| key.clone()));
             let Swept { examined, removed, .. } = page.swept;

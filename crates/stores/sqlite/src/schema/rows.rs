@@ -46,7 +46,8 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     let mut rows = query.query([name.as_str()])?;
     if let Some(row) = rows.next()? {
         queue.version = queue.version.max(unsigned(row.get(0)?));
-        let (by, note) = (owner(row, 2)?, note(row, 7)?);
+        let by = owner(row, 2)?;
+        let note = note(row, 7)?;
         queue.shut = Some(StoredCooldown { until: from_sql(row.get(1)?), by, note });
     }
     if let Some(id) = id {
@@ -97,7 +98,9 @@ fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {
 }
 
 fn owner(row: &Row<'_>, at: usize) -> Result<Owner> {
-    let (host, user, pid) = (row.get(at)?, row.get(at + 1)?, row.get(at + 2)?);
+    let host = row.get(at)?;
+    let user = row.get(at + 1)?;
+    let pid = row.get(at + 2)?;
     Ok(Owner { host, user, pid, program: row.get(at + 3)?, tag: row.get(at + 4)? })
 }
 

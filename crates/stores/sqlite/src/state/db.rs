@@ -92,7 +92,8 @@ impl Db {
         let Opened { connection, location, files, id, boot, run_dir, created } =
             file::open(&settings, &time, schema)?;
         let sender = Sender::new().map_err(|error| Failure::io("cannot create a socket", error))?;
-        let (liveness, pending) = (Liveness::new(run_dir), Vec::new());
+        let liveness = Liveness::new(run_dir);
+        let pending = Vec::new();
         let db = Self {
             settings,
             schema,
@@ -135,7 +136,8 @@ impl Db {
             return work();
         }
         if let Ok(placeholder) = Connection::open_in_memory() {
-            (self.connection, self.files) = (placeholder, None);
+            self.connection = placeholder;
+            self.files = None;
         }
         work();
         let _ = self.reopen_if_replaced();
@@ -146,7 +148,10 @@ impl Db {
         let opened = file::open(&self.settings, &self.time, self.schema)?;
         let Opened { connection, location, files, id, boot, run_dir, created: _ } = opened;
         self.location = Some(location);
-        (self.connection, self.files, self.id, self.boot) = (connection, Some(files), id, boot);
+        self.connection = connection;
+        self.files = Some(files);
+        self.id = id;
+        self.boot = boot;
         self.liveness.move_to(run_dir, self.time.now());
         Ok(())
     }
@@ -186,7 +191,8 @@ impl Db {
     ) -> Result<T> {
         self.reopen_if_replaced()?;
         self.writes = self.writes.saturating_add(1);
-        let (mut freed_space, mut reopened) = (false, false);
+        let mut freed_space = false;
+        let mut reopened = false;
         loop {
             match self.attempt(options.durable, cancelled, &mut work) {
                 Ok(Attempt::Done(result, messages)) => {
@@ -223,7 +229,8 @@ impl Db {
         }
         let done = self.transact(cancelled, || {
             let Tokens { last, high_water } = self.read_tokens()?;
-            let (counter, messages) = (Counter { last }, Vec::new());
+            let counter = Counter { last };
+            let messages = Vec::new();
             let Self { connection, time, liveness, .. } = self;
             let mut tx = Transaction { connection, time, at: time.moment(), liveness, counter, messages };
             let result = work(&mut tx)?;

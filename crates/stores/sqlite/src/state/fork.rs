@@ -66,7 +66,9 @@ impl ForkPause {
     #[must_use]
     pub fn begin() -> Self {
         let opening = OPENING.write().unwrap_or_else(PoisonError::into_inner);
-        let (mut workers, mut resume, (paused, all_paused)) = (workers(), Vec::new(), mpsc::channel());
+        let mut workers = workers();
+        let mut resume = Vec::new();
+        let (paused, all_paused) = mpsc::channel();
         for registered in std::mem::take(&mut *workers) {
             let Some(worker) = registered.worker.upgrade() else {
                 drop(registered.thread.join());

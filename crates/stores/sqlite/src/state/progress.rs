@@ -29,7 +29,8 @@ impl Progress {
 
     /// Returns the check that a claim which is queued now must pass in its transaction.
     pub(crate) fn claim_check(self: &Arc<Self>) -> impl Fn() -> Result<()> + Send + use<> {
-        let (progress, cancellations) = (self.clone(), self.claims().cancellations);
+        let progress = self.clone();
+        let cancellations = self.claims().cancellations;
         move || {
             let mut claims = progress.claims();
             if claims.cancellations != cancellations {

@@ -97,7 +97,8 @@ impl Transaction<'_> {
 
     fn collect_messages(&mut self, name: &LockName, before: &Queue, after: &Queue) {
         let message = |(entry, kind): (&QueueEntry, Notification)| {
-            let (to, tag) = (entry.life.clone()?, WaiterTag::of(entry.id));
+            let to = entry.life.clone()?;
+            let tag = WaiterTag::of(entry.id);
             Some(Message { to, tag, kind, name: name.clone() })
         };
         self.messages.extend(after.concerns(before).filter_map(message));

@@ -152,7 +152,8 @@ fn run_worker(
 ) {
     // Only those that are queued now, so that a stream of renewals cannot starve the other requests.
     let renew = |db: &mut Db| Vec::from_iter(renewals.try_iter()).into_iter().for_each(|job| job(db));
-    let (mut retry, mut next) = (None, None);
+    let mut retry = None;
+    let mut next = None;
     let clock = Clock::system();
     let mut active = clock.now();
     let directory = db.liveness.dir().clone();

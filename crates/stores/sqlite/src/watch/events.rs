@@ -132,7 +132,8 @@ mod tests {
     async fn a_death_wakes_the_waiter_once() {
         let home = tempfile::tempdir().unwrap();
         let dir = RunDir::open(&home.path().join("db"), None).unwrap();
-        let (client, mut deaths) = (dir.register().unwrap(), DeathWatch::default());
+        let client = dir.register().unwrap();
+        let mut deaths = DeathWatch::default();
         let clients = [client.id.clone()];
         assert!(!deaths.watch(&dir, &clients));
         assert!(tokio::time::timeout(PROBE_INTERVAL * 2, deaths.any()).await.is_err(), "it is alive");

@@ -38,8 +38,10 @@ async fn only_an_ordinary_release_leaves_a_tombstone() {
 async fn a_renewal_overtakes_queued_claims() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, held) = (open(&path), claim("held", QueuePolicy::Now));
-    let (token, other) = (granted(&store, &held).await, connection(&path));
+    let store = open(&path);
+    let held = claim("held", QueuePolicy::Now);
+    let token = granted(&store, &held).await;
+    let other = connection(&path);
     let claims: Vec<_> = (0..300).map(|at| claim(&format!("order:{at}"), QueuePolicy::Now)).collect();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let unlock = async { other.execute_batch("COMMIT").unwrap() };
@@ -53,7 +55,8 @@ async fn a_renewal_overtakes_queued_claims() {
 async fn a_first_claim_that_timed_out_on_a_locked_file_is_never_granted() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, other) = (open(&path), connection(&path));
+    let store = open(&path);
+    let other = connection(&path);
     for is_first in [true, false] {
         let job = claim("job", QueuePolicy::Now);
         other.execute_batch("BEGIN IMMEDIATE").unwrap();

@@ -14,7 +14,8 @@ async fn run_role() {
     match role.as_str() {
         // Holds one lock until the parent sends a line.
         "hold" => {
-            let (store, mine) = (open(path), claim("a", QueuePolicy::Any));
+            let store = open(path);
+            let mine = claim("a", QueuePolicy::Any);
             let grant = acquire(&store, &mine).await;
             send_to_parent(&grant.token.to_string());
             recv_from_parent();
@@ -26,8 +27,8 @@ async fn run_role() {
         }
         // Holds a read lock until the parent sends a line, and exits after a second line.
         "read" => {
-            let (store, mine) =
-                (open(path), Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) });
+            let store = open(path);
+            let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
             send_to_parent("reading");
             recv_from_parent();
@@ -51,7 +52,8 @@ async fn run_role() {
         "lock-delay" => {
             let [delay, at_least] = [1, 2].map(|at| Duration::from_millis(args[at].parse().unwrap()));
             let aftermath = LockDelay { delay, at_least };
-            let (store, mine) = (open(path), Claim { aftermath, ..claim("a", QueuePolicy::Any) });
+            let store = open(path);
+            let mine = Claim { aftermath, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
             send_to_parent("held");
             recv_from_parent();
@@ -71,7 +73,8 @@ async fn run_role() {
         }
         // Acquires a detached lease and exits.
         "detach" => {
-            let (store, mine) = (open(path).detached(), claim("a", QueuePolicy::Any));
+            let store = open(path).detached();
+            let mine = claim("a", QueuePolicy::Any);
             acquire(&store, &mine).await;
             send_to_parent(&format!("{:x}", u128::from_be_bytes(mine.id.to_bytes())));
         }
@@ -104,7 +107,8 @@ async fn run_role() {
         "race" => {
             send_to_parent("ready");
             recv_from_parent();
-            let (store, mine) = (open(path), claim("a", QueuePolicy::Any));
+            let store = open(path);
+            let mine = claim("a", QueuePolicy::Any);
             let grant = acquire(&store, &mine).await;
             store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
             store.close().await.unwrap();

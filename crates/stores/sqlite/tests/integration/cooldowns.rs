@@ -21,13 +21,15 @@ async fn left(store: &SqliteStore, text: &str) -> Option<Duration> {
 async fn killed_holder_starts_its_lock_delay_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, delay) = (open(&path), Duration::from_millis(800));
+    let store = open(&path);
+    let delay = Duration::from_millis(800);
     let mut holder = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "800", "0"]);
     holder.recv();
     let mine = claim("a", QueuePolicy::Fifo);
     let status = store.claim(&mine).await.unwrap();
     let clock = Clock::system();
-    let (killed, wait) = (clock.now(), store.changed(&mine.name, &status.cursor));
+    let killed = clock.now();
+    let wait = store.changed(&mine.name, &status.cursor);
     holder.kill();
     // The waiter is notified of the holder's death and records the cooldown itself.
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the death wakes the waiter").unwrap();
@@ -154,7 +156,8 @@ async fn longer_cooldown_wins_after_a_reboot() {
 #[tokio::test]
 async fn restored_copy_ends_only_the_leases_of_dead_holders() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, backup) = (dir.path().join("locks.db"), dir.path().join("backup.db"));
+    let path = dir.path().join("locks.db");
+    let backup = dir.path().join("backup.db");
     let mut dead = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "3600000", "0"]);
     dead.recv();
     let alive = open(&path);

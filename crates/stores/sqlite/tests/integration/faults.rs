@@ -38,7 +38,8 @@ async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
     let path = dir.path().join("locks.db");
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
-    let (held, cooling) = (claim("held", QueuePolicy::Now), claim("shut", QueuePolicy::Now));
+    let held = claim("held", QueuePolicy::Now);
+    let cooling = claim("shut", QueuePolicy::Now);
     let last = granted(&store.claim(&held).await.unwrap()).token;
     store.claim(&claim("held", QueuePolicy::Any)).await.unwrap();
     granted(&store.claim(&cooling).await.unwrap());
@@ -122,7 +123,8 @@ async fn use_by_another_kernel_fails_every_operation() {
 async fn replacing_the_file_loses_its_leases() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, elsewhere) = (open(&path), open(&dir.path().join("other.db")));
+    let store = open(&path);
+    let elsewhere = open(&dir.path().join("other.db"));
     let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
     elsewhere.close().await.unwrap();
@@ -166,7 +168,8 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 #[tokio::test]
 async fn restored_copy_revives_no_dead_holder() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, backup) = (dir.path().join("locks.db"), dir.path().join("backup.db"));
+    let path = dir.path().join("locks.db");
+    let backup = dir.path().join("backup.db");
     let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     let last: u64 = holder.recv().parse().unwrap();
     copy(&path, &backup);
@@ -202,7 +205,8 @@ async fn deleting_the_run_directory_frees_no_lease() {
 async fn a_closed_store_keeps_its_leases_while_the_process_lives() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, other) = (open(&path), open(&path));
+    let store = open(&path);
+    let other = open(&path);
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
     let busy = other.claim(&claim("a", QueuePolicy::Now)).await.unwrap();

@@ -9,7 +9,8 @@ use leasehold_sqlite::SqliteStore;
 #[tokio::test]
 async fn a_sweep_removes_old_skips_and_counts_only_other_records_against_runs() {
     let home = tempfile::tempdir().unwrap();
-    let (path, clock) = (home.path().join("locks.db"), Clock::frozen());
+    let path = home.path().join("locks.db");
+    let clock = Clock::frozen();
     let url = format!("sqlite:{}", path.display()).parse().unwrap();
     let store = SqliteStore::open_with(&url, clock.clone()).unwrap();
     granted(&store, &claim("first")).await;

@@ -303,7 +303,8 @@ async fn slow_writer_is_waited_for() {
     let store = open(&path);
     let mut hog = ChildProcess::start("hog", &[path.to_str().unwrap()]);
     assert_eq!(hog.recv(), "writing");
-    let (clock, mine) = (Clock::system(), claim("a", QueuePolicy::Now));
+    let clock = Clock::system();
+    let mine = claim("a", QueuePolicy::Now);
     let start = clock.now();
     hog.send("three seconds");
     granted(&store.claim(&mine).await.unwrap());

@@ -23,7 +23,8 @@ async fn a_changed_boot_time_ends_no_lease_of_a_running_client() {
 async fn every_spelling_of_the_path_has_the_same_locks() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let (store, text) = (open(&path), path.to_str().unwrap());
+    let store = open(&path);
+    let text = path.to_str().unwrap();
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     for other in [text.to_uppercase(), format!("///{}", text.replace('\\', "/")), format!(r"\\?\{text}")] {
         let status = open(other.as_ref()).claim(&claim("a", QueuePolicy::Now)).await.unwrap();
@@ -34,7 +35,8 @@ async fn every_spelling_of_the_path_has_the_same_locks() {
 #[test]
 fn a_hard_link_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, link) = (dir.path().join("locks.db"), dir.path().join("link.db"));
+    let path = dir.path().join("locks.db");
+    let link = dir.path().join("link.db");
     let _store = open(&path);
     std::fs::hard_link(&path, &link).unwrap();
     assert_eq!(SqliteStore::open(&url(&link)).unwrap_err().code(), Code::SECOND_PATH);

@@ -16,7 +16,8 @@ pub(crate) fn check_data(path: &str, stat: &Stat) -> Result<()> {
     if stat.data_length <= MAX_DATA_BYTES {
         return Ok(());
     }
-    let (size, limit) = (stat.data_length, MAX_DATA_BYTES >> 10);
+    let size = stat.data_length;
+    let limit = MAX_DATA_BYTES >> 10;
     Err(Failure::too_large(format!("{path} has {size} bytes of data, and the limit is {limit} KiB")))
 }
 

@@ -114,7 +114,8 @@ impl Connector {
     }
 
     async fn attempt(&self, dialer: Dialer, options: SessionOptions) -> Result<Client> {
-        let (started, exchanges) = (self.clock.now(), dialer.exchanges());
+        let started = self.clock.now();
+        let exchanges = dialer.exchanges();
         match Client::connect(dialer, options).await {
             Ok(client) => {
                 self.reached.store(true, Ordering::Relaxed);

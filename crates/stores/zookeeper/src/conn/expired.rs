@@ -27,7 +27,8 @@ impl Session {
             let Some(version) = self.directory_version(directory).await? else { break };
             let paths: Vec<_> = batch.iter().map(|node| format!("{directory}/{node}")).collect();
             let found = try_join_all(paths.iter().map(|path| self.read(path))).await?;
-            let (mut multi, mut count) = (self.client().new_multi_writer(), 0);
+            let mut multi = self.client().new_multi_writer();
+            let mut count = 0;
             multi.add_set_data(directory, b"", Some(version));
             for (path, found) in paths.iter().zip(found) {
                 if let Some((_, stat)) = found.filter(|(data, stat)| is_expired(data, stat)) {

@@ -206,7 +206,8 @@ impl SessionPool {
         let lifetime = client.session_timeout();
         {
             // The protocol has whole milliseconds. An administrator may have raised the limit.
-            let (mut max, is_capped) = (lock(&self.max_lifetime), lifetime.as_millis() < wanted.as_millis());
+            let mut max = lock(&self.max_lifetime);
+            let is_capped = lifetime.as_millis() < wanted.as_millis();
             *max = if is_capped { Some(lifetime) } else { max.filter(|max| *max >= lifetime) };
         }
         let lag = (lifetime / 4).min(max_lag);

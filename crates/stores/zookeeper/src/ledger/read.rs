@@ -43,7 +43,8 @@ pub(super) async fn read_directory(
     max: usize,
     barrier: Barrier,
 ) -> Result<Option<(Vec<NodeData>, i64)>> {
-    let (cell, mut is_empty) = (cx.surveys.of(directory, cx.clock.now()), false);
+    let cell = cx.surveys.of(directory, cx.clock.now());
+    let mut is_empty = false;
     let check = async {
         let small = survey(session, directory, max, barrier).await?;
         is_empty = small.is_none();
@@ -68,7 +69,8 @@ pub(super) async fn read_directory(
         return Ok(None);
     }
     let mut read: HashMap<_, _> = expected.into_iter().zip(read).collect();
-    let (mut found, mut unexpected) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unexpected = Vec::new();
     for node in last(listed, max) {
         match read.remove(&node) {
             Some(result) => found.extend(result?.map(|(data, stat)| (node, data, stat))),
@@ -86,7 +88,8 @@ pub(super) async fn read_directory(
 /// Starts the surveys of a job's entry and history. A run reads them soon after its run-once markers.
 pub(super) fn survey_ahead(cx: &Context, session: &Arc<Session>, name: &LockName) {
     for directory in [cx.paths.markers(MarkerKind::Job, name), cx.paths.records(name)] {
-        let (cell, session) = (cx.surveys.of(&directory, cx.clock.now()), session.clone());
+        let cell = cx.surveys.of(&directory, cx.clock.now());
+        let session = session.clone();
         if !cell.initialized() {
             tokio::spawn(async move {
                 let check = async {

@@ -32,7 +32,8 @@ enum Stage {
 pub(crate) async fn sweep(cx: &Context, from: &str, dry_run: bool) -> Result<Swept> {
     let others = [Stage::Cooldowns, Stage::DeferredCooldowns, Stage::Tombstones];
     let stages = [&MARKER_KINDS.map(Stage::Markers)[..], &others].concat();
-    let (position, session) = (Position::parse(&stages, from), cx.sessions.any().await?);
+    let position = Position::parse(&stages, from);
+    let session = cx.sessions.any().await?;
     let directory = match position.stage() {
         Stage::Markers(kind) => cx.paths.all_markers(kind),
         Stage::Cooldowns => cx.paths.cooldowns(),
@@ -162,7 +163,8 @@ impl Step<'_> {
 
     async fn records(&self, name: &LockName, age: Duration) -> Result<u64> {
         let directory = self.cx.paths.records(name);
-        let (mut nodes, mut removed) = (self.session.directory(&directory).await?, 0);
+        let mut nodes = self.session.directory(&directory).await?;
+        let mut removed = 0;
         nodes.sort_unstable();
         for batch in nodes.chunks(MAX_CONCURRENT) {
             let count = self.remove_aged(&directory, batch, age).await?;

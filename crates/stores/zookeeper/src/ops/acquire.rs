@@ -212,7 +212,8 @@ async fn enqueue(
     placement: Placement,
     started: BootTime,
 ) -> Result<Step> {
-    let (queue, sent) = (cx.paths.queue(&claim.name), cx.clock.now());
+    let queue = cx.paths.queue(&claim.name);
+    let sent = cx.clock.now();
     let created = match placement {
         Placement::First => create_with_directory(cx, session, claim).await?,
         Placement::Numbered(number) => create_in_queue(cx, session, claim, Some(number)).await?,
@@ -452,7 +453,10 @@ async fn blocked_by(
         (None, Verdict::Crowded) => (waiting, None),
     };
     let reserved = (ahead <= 1).then(|| cx.sessions.for_claim_if_connected(claim.id, claim.ttl)).flatten();
-    let _ = cx.claims.update(claim.id, |local| (local.blocker, local.reserved) = (blocker, reserved));
+    let _ = cx.claims.update(claim.id, |local| {
+        local.blocker = blocker;
+        local.reserved = reserved;
+    });
     Ok(Some(Step::Done(claim_status(claim.id, state))))
 }
 

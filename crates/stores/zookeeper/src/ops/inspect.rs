@@ -33,7 +33,8 @@ pub(crate) async fn read_snapshot(cx: &Context, name: &LockName) -> Result<Snaps
         view = read_queue(cx, &session, name).await?;
         (read, now) = read_entries_and_time(cx, &session, name, &view).await?;
     }
-    let (mut holders, mut waiters) = (Vec::new(), Vec::new());
+    let mut holders = Vec::new();
+    let mut waiters = Vec::new();
     for (position, entry) in view.entries.iter().enumerate() {
         let (data, stat) = match read.get(position) {
             Some(Some((data, stat))) => (Some(data), Some(stat)),

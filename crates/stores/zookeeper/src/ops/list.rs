@@ -95,7 +95,8 @@ impl Reader<'_> {
             Some(_) | None => {}
         }
         if !in_cooldown {
-            let (cooldown, deferred) = (cx.paths.cooldown(&name), cx.paths.deferred_cooldowns(&name));
+            let cooldown = cx.paths.cooldown(&name);
+            let deferred = cx.paths.deferred_cooldowns(&name);
             if let (None, None) = try_join(session.stat(&cooldown), session.stat(&deferred)).await? {
                 return Ok(None);
             }

@@ -217,7 +217,8 @@ pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> 
 
 /// Writes a tombstone for `id`.
 async fn write_tombstone(cx: &Context, session: &Session, id: ClaimId) -> Result<()> {
-    let (path, persistent) = (cx.paths.tombstone(id), CreateMode::Persistent.with_acls(session.acls()));
+    let path = cx.paths.tombstone(id);
+    let persistent = CreateMode::Persistent.with_acls(session.acls());
     let create = || session.try_call(session.client().create(&path, b"", &persistent));
     let mut created = create().await?;
     if created == Err(Error::NoNode) {

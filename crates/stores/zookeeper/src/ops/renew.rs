@@ -120,7 +120,8 @@ async fn take_over(
         {
             return Ok(None);
         }
-        let (count, note) = (tenure.count, tenure.note.clone());
+        let count = tenure.count;
+        let note = tenure.note.clone();
         let kept = Some(token).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
         let ttl = session.effective_ttl(claim.ttl);
         let value = ClaimValue { token: kept, ttl, ..value.renewed(tenure) };

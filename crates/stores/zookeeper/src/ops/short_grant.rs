@@ -78,7 +78,8 @@ pub(crate) async fn move_short_grant(
     if !is_current {
         return Err(overtaken());
     }
-    let (count, note) = (tenure.count, tenure.note.clone());
+    let count = tenure.count;
+    let note = tenure.note.clone();
     let value = to.claim_value(claim).renewed(tenure);
     let sent = cx.clock.now();
     if !replace_node_with(&to, &node.path, &next, &value).await?
@@ -88,7 +89,8 @@ pub(crate) async fn move_short_grant(
     }
     let ttl = to.remaining_after_write(sent, started, claim.ttl);
     let recorded = cx.claims.update(claim.id, |local| {
-        (local.session, local.moving) = (to.clone(), None);
+        local.session = to.clone();
+        local.moving = None;
         local.node = Some(Node { path: next, token: node.token });
         local.granted = Some(LocalGrant { until: until.max(started.after(ttl)), tenure: count, note });
     });

@@ -52,7 +52,8 @@ impl ClaimValue {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let fields = <[String; 9]>::try_from(encoding::read(bytes)?).ok()?;
         let [tenure, token, ttl, pid, host, user, program, tag, note] = fields;
-        let (tenure, ttl) = (tenure.parse().ok()?, Duration::from_millis(ttl.parse().ok()?));
+        let tenure = tenure.parse().ok()?;
+        let ttl = Duration::from_millis(ttl.parse().ok()?);
         let token = if token.is_empty() { None } else { Some(Token::new(token.parse().ok()?)?) };
         let note = Note::parse(&note).ok()?;
         let owner = Owner { host, user, pid: pid.parse().ok()?, program, tag };

@@ -51,7 +51,11 @@ pub(crate) struct LocalClaim {
 impl LocalClaim {
     /// Creates the state of a claim for which nothing has been sent yet.
     pub(crate) fn new(session: Arc<Session>, queue: String, mode: LockMode, submitted_at: BootTime) -> Self {
-        let (from, node, value, granted, position_guard) = (None, None, None, None, Arc::default());
+        let from = None;
+        let node = None;
+        let value = None;
+        let granted = None;
+        let position_guard = Arc::default();
         Self {
             session,
             from,

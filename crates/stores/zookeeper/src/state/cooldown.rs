@@ -41,7 +41,8 @@ impl CooldownEntry {
         let (base, extra) = fields.split_at_checked(COOLDOWN_FIELDS).ok_or_else(malformed)?;
         let Cooldown { left: lasting, by, note } = Cooldown::of_words(base).ok_or_else(malformed)?;
         let millis = |at: usize| extra.get(at).and_then(|word| word.parse().ok()).map(Duration::from_millis);
-        let (delay, session_lifetime) = (millis(0).unwrap_or_default(), millis(1).unwrap_or_default());
+        let delay = millis(0).unwrap_or_default();
+        let session_lifetime = millis(1).unwrap_or_default();
         let Stat { ctime, mtime: written, mzxid, version, .. } = *stat;
         // A deferred cooldown is rewritten on renewal, but `at_least` counts from the grant.
         let since = if extra.is_empty() { written } else { ctime };

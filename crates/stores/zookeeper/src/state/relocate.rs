@@ -117,8 +117,10 @@ pub(crate) async fn move_claim(
     // Record the move before sending it. After a lost response, the node is looked up through the target
     // session, which processes requests in order.
     let tracked = cx.claims.update(id, |local| {
-        (local.session, local.from) = (to.clone(), Some(from.clone()));
-        (local.node, local.sent) = (None, true);
+        local.session = to.clone();
+        local.from = Some(from.clone());
+        local.node = None;
+        local.sent = true;
     });
     if !tracked {
         return Ok(None);
@@ -129,7 +131,8 @@ pub(crate) async fn move_claim(
     to.record_write(sent);
     let node = Node { path, token: node.token };
     let still_tracked = cx.claims.update(id, |local| {
-        (local.node, local.from) = (Some(node.clone()), None);
+        local.node = Some(node.clone());
+        local.from = None;
     });
     Ok(still_tracked.then_some((node, sent)))
 }

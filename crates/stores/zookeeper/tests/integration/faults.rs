@@ -115,7 +115,8 @@ async fn release_after_a_lost_response_leaves_no_node() {
 #[tokio::test]
 async fn node_of_another_session_is_never_adopted() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
     // Another client with the same claim ID sees the grant, but with a TTL of zero.
@@ -133,7 +134,8 @@ async fn node_of_another_session_is_never_adopted() {
 #[tokio::test]
 async fn claim_after_its_release_is_never_granted() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let late = claim("job");
     assert_eq!(end(&other, &late).await, Release::NotHeld);
     assert_eq!(
@@ -148,7 +150,8 @@ async fn claim_after_its_release_is_never_granted() {
 async fn partitioned_session_warns_and_then_loses_all_its_leases() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, other) = (open(&zookeeper::url_at(&server, proxy.address())), open(&url(&server)));
+    let store = open(&zookeeper::url_at(&server, proxy.address()));
+    let other = open(&url(&server));
     let clock = Clock::system();
     let held = ["a", "b"].map(|name| Claim { ttl: Duration::from_secs(2), ..claim(name) });
     let mut tokens = Vec::new();
@@ -196,9 +199,12 @@ async fn partitioned_session_warns_and_then_loses_all_its_leases() {
 #[tokio::test]
 async fn abandoned_claims_expire_in_a_live_session() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let short_claim = || Claim { ttl: Duration::from_secs(2), ..claim("job") };
-    let (held, abandoned, kept) = (short_claim(), short_claim(), short_claim());
+    let held = short_claim();
+    let abandoned = short_claim();
+    let kept = short_claim();
     granted(&store, &held).await;
     waits(&store, &abandoned).await;
     let cursor = waits(&other, &kept).await;
@@ -315,7 +321,8 @@ async fn isolated_member_does_not_grant() {
     let clock = Clock::frozen();
     let store = ZooKeeperStore::open_with(&cluster.url().parse().unwrap(), clock.clone()).unwrap();
     let other = open(&url(&cluster.ensemble.servers[leader]));
-    let (held, waiter) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiter = claim("job");
     granted(&other, &held).await;
     let cursor = waits(&store, &waiter).await;
     assert_eq!(end(&other, &held).await, Release::Released);

@@ -69,7 +69,8 @@ async fn scan_passes_free_locks_in_short_steps() {
     let Some((_server, store, client)) = start(server_config()).await else { return };
     let free = (0..600).map(|number| format!("free-{number}"));
     create_all(&client, free.chain(["held".to_owned(), "held/lock-0000000000".to_owned()])).await;
-    let (mut steps, mut cursor) = (Vec::new(), None);
+    let mut steps = Vec::new();
+    let mut cursor = None;
     while steps.is_empty() || cursor.is_some() {
         let (names, next) = store.scan("", cursor.as_ref()).await.unwrap();
         steps.push(names);

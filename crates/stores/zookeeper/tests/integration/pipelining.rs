@@ -30,7 +30,8 @@ fn behind_proxy(server: &Server) -> (Proxy, ZooKeeperStore) {
 
 /// Asserts that a call takes at most `max` round trips.
 async fn within<T>(proxy: &Proxy, max: u64, call: impl Future<Output = T>) -> T {
-    let (before, started) = (proxy.counts().requests, Clock::system().now());
+    let before = proxy.counts().requests;
+    let started = Clock::system().now();
     let result = call.await;
     // A session pings after 5 s without a request.
     let pings = Clock::system().now().since(started).as_secs() / 5;
@@ -52,7 +53,8 @@ fn entry(key: &str) -> Marker {
 #[tokio::test]
 async fn new_name_takes_one_round_trip_and_one_write_each_way() {
     let Some(server) = start() else { return };
-    let ((proxy, store), other) = (behind_proxy(&server), open(&url(&server), ""));
+    let (proxy, store) = behind_proxy(&server);
+    let other = open(&url(&server), "");
     granted(&other, &claim("held")).await;
     granted(&store, &claim("first")).await;
     let before = writes(&server);
@@ -80,7 +82,8 @@ async fn new_name_takes_one_round_trip_and_one_write_each_way() {
         waits(&store, &claim(busy.name.as_str())).await;
         soon("a lock takes a write, one read and a write", async {
             for number in 0.. {
-                let (held, before) = (claim(&format!("more:{round}:{number}")), received(&server));
+                let held = claim(&format!("more:{round}:{number}"));
+                let before = received(&server);
                 granted(&store, &held).await;
                 end(&store, &held).await;
                 // The server counts the query too.
@@ -96,7 +99,9 @@ async fn new_name_takes_one_round_trip_and_one_write_each_way() {
 #[tokio::test]
 async fn run_takes_one_round_trip_for_each_call_in_one_session() {
     let Some(server) = start() else { return };
-    let ((proxy, store), other, job) = (behind_proxy(&server), open(&url(&server), ""), name("job"));
+    let (proxy, store) = behind_proxy(&server);
+    let other = open(&url(&server), "");
+    let job = name("job");
     other.mark(&marker("another")).await.unwrap();
     other.mark(&entry("known")).await.unwrap();
     record(&other, "job").await.unwrap();

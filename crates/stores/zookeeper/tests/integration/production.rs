@@ -83,7 +83,8 @@ async fn hung_server_is_left_and_then_avoided() {
     let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
     let proxies = [(); 3].map(|()| Proxy::start(server.address(), 1).unwrap());
     let addresses = proxies.each_ref().map(|proxy| proxy.address().to_string()).join(",");
-    let (store, held) = (with_default_timeout(&url_at(&server, addresses)), claim("job"));
+    let store = with_default_timeout(&url_at(&server, addresses));
+    let held = claim("job");
     let token = granted(&store, &held).await;
     let hung = proxies.iter().max_by_key(|proxy| proxy.counts().requests).unwrap();
     hung.set(Mode::Freeze);
@@ -104,7 +105,8 @@ async fn rebuilt_ensemble_is_named() {
     let Some(old) = or_skip(ZooKeeper::default().start()) else { return };
     let Some(new) = or_skip(ZooKeeper::default().start()) else { return };
     let proxy = Proxy::start(old.address(), 1).unwrap();
-    let (store, held) = (open(&url_at(&old, proxy.address()), ""), claim("job"));
+    let store = open(&url_at(&old, proxy.address()), "");
+    let held = claim("job");
     for _ in 0..20 {
         use_lock(&store, "earlier").await;
     }

@@ -24,11 +24,13 @@ async fn assert_two_claims_per_waiter(mode: LockMode, no_herd: bool) {
     let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=60000").start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| ZooKeeperStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
-    let (mut before, started) = (0, Clock::system().now());
+    let mut before = 0;
+    let started = Clock::system().now();
     let on_start = || before = received(&server);
     let RequestCounts { turns, refreshes } =
         count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
-    let (claims, refreshes) = (turns.into_inner(), refreshes.into_inner());
+    let claims = turns.into_inner();
+    let refreshes = refreshes.into_inner();
     println!("{claims} claims for {WAITERS} grants of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
     let expiries = Clock::system().now().since(started).div_duration_f64(WAITER_TTL) as usize;

@@ -25,14 +25,18 @@ pub(crate) fn name(text: &str) -> LockName {
 }
 
 pub(crate) fn marker(lock: &str) -> Marker {
-    let (key, by, text) = ("day".to_owned(), "host".to_owned(), String::new());
-    let (lasting, age) = (Duration::from_secs(600), Duration::ZERO);
+    let key = "day".to_owned();
+    let by = "host".to_owned();
+    let text = String::new();
+    let lasting = Duration::from_secs(600);
+    let age = Duration::ZERO;
     Marker { kind: MarkerKind::Once, name: name(lock), key, by, text, lasting, age }
 }
 
 /// Appends a record, and returns how many the lock has.
 pub(crate) async fn record(store: &ZooKeeperStore, lock: &str) -> Result<usize> {
-    let (by, text) = ("host".to_owned(), "ok".to_owned());
+    let by = "host".to_owned();
+    let text = "ok".to_owned();
     store.record(&Record { kind: RecordKind::Run, name: name(lock), by, text, age: Duration::ZERO }).await?;
     Ok(store.records(Some(&name(lock)), RecordId(0), 10).await?.len())
 }

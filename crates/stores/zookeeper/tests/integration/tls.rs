@@ -64,7 +64,8 @@ async fn session_with_sasl_survives_a_lost_connection() {
     let proxy = Proxy::start((server.address().ip(), port.number()).into(), 1).unwrap();
     let url = format!("zookeepers://ann:pw@{}", proxy.address());
     let store = open(&url, &format!("{ca}&{identity}&server_name={HOST}"));
-    let (held, waiter) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiter = claim("job");
     let token = granted(&store, &held).await;
     proxy.set(Mode::Refuse);
     soon("the disconnect is reported", store.suspected_loss()).await;

@@ -132,13 +132,15 @@ impl Environment for AdapterEnv {
     }
 
     fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {
-        let (mut injected, ttl) = (FaultLog::default(), self.fault.ttl);
+        let mut injected = FaultLog::default();
+        let ttl = self.fault.ttl;
         sleep_measured(clock, ttl, &mut injected);
         let end = clock.now().after(duration);
         while clock.now() < end {
             let (min, max) = self.fault.duration;
             let length = ttl.mul_f64(self.rng.u64(min..=max) as f64 / 100.0);
-            let (clients, from) = (victims(&mut self.rng, DEFAULT_CLIENTS), clock.now());
+            let clients = victims(&mut self.rng, DEFAULT_CLIENTS);
+            let from = clock.now();
             self.inject_once(&clients, || sleep_measured(clock, length, &mut injected))?;
             injected.windows.push(FaultWindow { from, to: clock.now() });
             sleep_measured(clock, ttl.mul_f64(1.0 + self.rng.f64()), &mut injected);
@@ -148,7 +150,8 @@ impl Environment for AdapterEnv {
     }
 
     fn leaked(&self) -> Check<Vec<String>> {
-        let (client, clock) = (leasehold::blocking::Leasehold::connect(&self.direct_url())?, Clock::system());
+        let client = leasehold::blocking::Leasehold::connect(&self.direct_url())?;
+        let clock = Clock::system();
         let until = clock.now().after(self.fault.ttl * 4);
         loop {
             let leaked = client.list("")?;

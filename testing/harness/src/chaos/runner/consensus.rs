@@ -141,7 +141,8 @@ impl Environment for ConsensusEnv {
         while clock.now() < end {
             let (min, max) = self.fault.duration;
             let length = ttl.mul_f64(self.rng.u64(min..=max) as f64 / 100.0);
-            let (servers, mut clients) = (self.pick_servers()?, victims(&mut self.rng, DEFAULT_CLIENTS));
+            let servers = self.pick_servers()?;
+            let mut clients = victims(&mut self.rng, DEFAULT_CLIENTS);
             // Include a long-term holder, so that a lease is lost.
             if self.failure == ConsensusFault::Freeze && !clients.contains(&0) {
                 clients.push(0);

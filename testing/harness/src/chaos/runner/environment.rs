@@ -200,7 +200,8 @@ impl Environment for RedisEnv {
         let more = if self.fault.restart_delay > 0 { "&restart_delay=1s" } else { "" };
         let replays =
             if matches!(self.fault.injection, Injection::Duplicate) { "&tombstones=always" } else { "" };
-        let (address, timeout) = (self.proxies[number].address(), TIMEOUT.as_millis());
+        let address = self.proxies[number].address();
+        let timeout = TIMEOUT.as_millis();
         format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}{replays}")
     }
 

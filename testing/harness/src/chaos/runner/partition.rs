@@ -108,8 +108,8 @@ impl PartitionEnv {
     }
 
     fn cut(&mut self) -> Check {
-        let (mut nodes, client_hosts) =
-            (self.pick_hosts(0, self.nodes), self.pick_hosts(self.nodes, CLIENT_HOSTS));
+        let mut nodes = self.pick_hosts(0, self.nodes);
+        let client_hosts = self.pick_hosts(self.nodes, CLIENT_HOSTS);
         match self.rng.u8(..5) {
             // Split the servers into two groups, each with clients.
             0 | 1 => {

@@ -131,7 +131,8 @@ impl Environment for RedlockEnv {
         let end = clock.now().after(duration);
         while clock.now() < end {
             let injection = self.pick_injection();
-            let (nodes, proxies) = (self.pick_nodes(), self.pick_proxies());
+            let nodes = self.pick_nodes();
+            let proxies = self.pick_proxies();
             let from = clock.now();
             self.begin(injection, &nodes, &proxies)?;
             let length = TTL.mul_f64(0.1 + 1.4 * self.rng.f64());

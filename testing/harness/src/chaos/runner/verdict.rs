@@ -174,7 +174,8 @@ impl RoundResult {
         };
         let sum = |count: fn(&Self) -> u64| rounds.iter().map(count).sum::<u64>();
         let windows = sum(|round| round.windows.len() as u64);
-        let (grants, contended) = (sum(|round| round.report.grants), sum(|round| round.report.contended));
+        let grants = sum(|round| round.report.grants);
+        let contended = sum(|round| round.report.contended);
         ensure!(
             windows > 0 && grants >= 5 * windows && contended >= windows,
             "inconclusive, too few events: {last}"
@@ -219,7 +220,10 @@ fn leases(history: &[Record]) -> HashMap<ClaimKey, LeaseSpan> {
             }
             (EventKind::Renewed { valid_until }, Some(lease)) => lease.until = *valid_until,
             (EventKind::ReleaseCalled, Some(lease)) => lease.ended = Some(record.at),
-            (EventKind::Lost, Some(lease)) => (lease.ended, lease.lost) = (Some(record.at), true),
+            (EventKind::Lost, Some(lease)) => {
+                lease.ended = Some(record.at);
+                lease.lost = true;
+            }
             _ => {}
         }
     }
@@ -334,7 +338,8 @@ mod tests {
         }
 
         fn grant(&mut self, at: u64, process: u32, claim: u64, token: u64, until: u64) {
-            let (token, valid_until) = (Token::new(token).unwrap(), BootTime::from_nanos(until * MS));
+            let token = Token::new(token).unwrap();
+            let valid_until = BootTime::from_nanos(until * MS);
             self.push(at, process, claim, EventKind::Granted { token, valid_until });
         }
     }
@@ -346,7 +351,8 @@ mod tests {
     fn valid_history_from(start: u64) -> History {
         let mut history = History(Vec::new());
         for turn in 0..10_u64 {
-            let (at, process) = (start + turn * 300, u32::try_from(turn % 2).unwrap());
+            let at = start + turn * 300;
+            let process = u32::try_from(turn % 2).unwrap();
             history.request(at.saturating_sub(100), process, turn + 1);
             history.grant(at + 1, process, turn + 1, turn + 2, at + 900);
             history.push(at + 290, process, turn + 1, EventKind::ReleaseCalled);

@@ -253,7 +253,8 @@ fn start<K: Kind>(count: usize, isolable: bool, config: &K) -> Result<(Members<K
 }
 
 fn fail(members: &mut Consensus, net: Option<&Net>, role: Role, failure: Failure) -> io::Result<()> {
-    let (leader, count) = (members.leader()?, members.servers().len());
+    let leader = members.leader()?;
+    let count = members.servers().len();
     let member = if role == Role::Leader { leader } else { (leader + 1) % count };
     match net.filter(|_| failure == Failure::WithoutQuorum) {
         Some(net) => net.cut(&[member], &net.all_except(&[member, count]))?,

@@ -117,7 +117,8 @@ impl Deployment for Sentinel {
 
     fn behind_proxies(&self) -> io::Result<(Vec<Proxy>, Vec<SocketAddr>)> {
         let master = Proxy::start(self.0.servers[0].address(), 0)?;
-        let (ip, port) = (master.address().ip().to_string(), master.address().port().to_string());
+        let ip = master.address().ip().to_string();
+        let port = master.address().port().to_string();
         // Remove it everywhere first, or a sentinel would learn the old address from the others. The sentinels'
         // own connections go silent too, which must not start a failover.
         for command in [

@@ -97,7 +97,8 @@ impl Sql {
 
     /// Opens a connection. Returns `None` if the server has too many.
     async fn connect(&self) -> Result<Option<Box<dyn Any>>, BoxError> {
-        let (host, port) = (self.server.address().ip().to_string(), self.server.address().port());
+        let host = self.server.address().ip().to_string();
+        let port = self.server.address().port();
         if self.database == Database::Postgres {
             let mut config = tokio_postgres::Config::new();
             config.host(host).port(port).user("locks").password(PASSWORD);

@@ -106,7 +106,8 @@ fn client_go_and_lead_alternate_through_kills() {
     else {
         return;
     };
-    let (host, clock) = (Host::new(cluster.url()), Clock::system());
+    let host = Host::new(cluster.url());
+    let clock = Clock::system();
     let kubeconfig = cluster.kubeconfig(cluster.api.address(), &json!({"token": ADMIN})).unwrap();
     let start = |is_ours: bool| {
         std::fs::write(host.path(if is_ours { "ours" } else { "theirs" }), "").unwrap();
@@ -131,10 +132,12 @@ fn client_go_and_lead_alternate_through_kills() {
         let log = std::fs::read_to_string(host.path(if is_ours { "ours" } else { "theirs" })).unwrap();
         log.to_lowercase().contains(if is_ours { "leading" } else { "successfully acquired lease" })
     };
-    let (mut leader, mut is_ours) = (start(false), false);
+    let mut leader = start(false);
+    let mut is_ours = false;
     until("client-go leads", || leads(false));
     for _ in 0..6 {
-        let (standby, identity) = (start(!is_ours), holder(&cluster, "shared"));
+        let standby = start(!is_ours);
+        let identity = holder(&cluster, "shared");
         std::thread::sleep(DURATION * 3 / 2);
         assert!(!leads(!is_ours) && holder(&cluster, "shared") == identity, "a live leader was replaced");
         drop(std::mem::replace(&mut leader, standby));
@@ -147,7 +150,8 @@ fn client_go_and_lead_alternate_through_kills() {
     drop(leader);
     // client-go must also wait out a holder that dies without a release.
     host.expect("leasehold acquire shared --ttl 6s --wait 1m", 0, &[]);
-    let (acquired, _standby) = (clock.now(), start(false));
+    let acquired = clock.now();
+    let _standby = start(false);
     until("client-go leads", || leads(false));
     assert!(clock.now().since(acquired) >= DURATION - Duration::from_millis(500));
     host.expect("leasehold status shared", 0, &["a third-party client"]);
@@ -156,8 +160,8 @@ fn client_go_and_lead_alternate_through_kills() {
 #[tokio::test]
 async fn only_our_own_idle_leases_are_deleted_and_a_deleted_one_is_lost() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
-    let (host, theirs) =
-        (Host::new(cluster.url()), json!({"metadata": {"name": "theirs", "annotations": {"a": "b"}}}));
+    let host = Host::new(cluster.url());
+    let theirs = json!({"metadata": {"name": "theirs", "annotations": {"a": "b"}}});
     cluster.leases("POST", "", &theirs.to_string()).unwrap();
     for name in ["theirs", "ours"] {
         host.expect(&format!("leasehold run {name} --no-history -- true"), 0, &[]);
@@ -165,7 +169,8 @@ async fn only_our_own_idle_leases_are_deleted_and_a_deleted_one_is_lost() {
         let mut state: Value =
             serde_json::from_str(lease["metadata"]["annotations"]["leasehold.io/state"].as_str().unwrap())
                 .unwrap();
-        (state["written"], state["body"]["spent"]) = (json!(1), json!([]));
+        state["written"] = json!(1);
+        state["body"]["spent"] = json!([]);
         let aged = json!({"metadata": {"annotations": {"leasehold.io/state": state.to_string()}}});
         cluster.leases("PATCH", &format!("/{name}"), &aged.to_string()).unwrap();
     }
@@ -185,8 +190,8 @@ async fn errors_name_their_fix_and_a_token_can_be_rotated() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
     let as_user =
         |namespace: &str, user: Value| Host::new(cluster.url_as(namespace, cluster.api.address(), &user));
-    let (run, accounts) =
-        ("leasehold run a -- true", format!("/api/v1/namespaces/{NAMESPACE}/serviceaccounts"));
+    let run = "leasehold run a -- true";
+    let accounts = format!("/api/v1/namespaces/{NAMESPACE}/serviceaccounts");
     let output = as_user(NAMESPACE, json!({"token": "hunter2"})).expect(
         run,
         77,
@@ -230,7 +235,8 @@ fn a_pod_uses_its_service_account() {
     std::fs::copy(cluster.api.folder().join("ca.pem"), host.path("ca.crt")).unwrap();
     std::fs::write(host.path("token"), cluster.token_of(NAMESPACE, "leasehold").unwrap()).unwrap();
     std::fs::write(host.path("namespace"), NAMESPACE).unwrap();
-    let (secrets, port) = ("/var/run/secrets/kubernetes.io/serviceaccount", cluster.api.address().port());
+    let secrets = "/var/run/secrets/kubernetes.io/serviceaccount";
+    let port = cluster.api.address().port();
     let pod = format!(
         "mount -t tmpfs none /var/run && mkdir -p {secrets} && cp ca.crt token namespace {secrets} && \
          KUBERNETES_SERVICE_HOST=localhost KUBERNETES_SERVICE_PORT={port} leasehold run a -- echo ran"
@@ -241,8 +247,10 @@ fn a_pod_uses_its_service_account() {
 
 #[test]
 fn requests_back_off_after_a_429() {
-    let (listener, requests) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Mutex::new(Vec::new()));
-    let (mut host, address) = (Host::new(String::new()), listener.local_addr().unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let requests = Mutex::new(Vec::new());
+    let mut host = Host::new(String::new());
+    let address = listener.local_addr().unwrap();
     let config = json!({
         "current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a"}}],
         "clusters": [{"name": "a", "cluster": {"server": format!("http://{address}")}}],

@@ -15,7 +15,8 @@ fn crontab_line_runs_once() {
 #[test]
 fn a_standalone_server_works_with_tls_and_errors_name_their_fix() {
     let Some(server) = or_skip(MongoDb::start(Config { has_tls: true, ..Config::default() })) else { return };
-    let (address, run) = (server.servers[0].address(), "leasehold run a -- true");
+    let address = server.servers[0].address();
+    let run = "leasehold run a -- true";
     let by_name = server.url_at(format!("localhost:{}", address.port()));
     super::crontab_line_runs_once(format!(
         "{by_name}&tls=true&tlsCAFile={}/ca.pem",
@@ -90,8 +91,8 @@ fn a_minimal_role_works_and_doctor_names_what_it_lacks() {
 #[tokio::test]
 async fn a_listing_has_every_page_and_waiters_use_a_change_stream() {
     let Some(set) = or_skip(MongoDb::one_member()) else { return };
-    let (client, other) =
-        (Leasehold::connect(&set.url()).await.unwrap(), Leasehold::connect(&set.url()).await.unwrap());
+    let client = Leasehold::connect(&set.url()).await.unwrap();
+    let other = Leasehold::connect(&set.url()).await.unwrap();
     let mut leases = Vec::new();
     for number in 0..450 {
         leases.push(client.lock(format!("order:{number}")).acquire().await.unwrap());

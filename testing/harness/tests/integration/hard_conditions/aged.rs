@@ -20,7 +20,8 @@ async fn expired(client: &Leasehold) -> u64 {
 async fn a_million_names(kind: Kind) {
     let Some(store) = or_skip(Standalone::open(kind, 8)) else { return };
     age(&store).await.unwrap();
-    let (client, before) = (Leasehold::connect(&store.url()).await.unwrap(), store.count_entries().unwrap());
+    let client = Leasehold::connect(&store.url()).await.unwrap();
+    let before = store.count_entries().unwrap();
     let has_bulk = !matches!(kind, Kind::Etcd | Kind::Zookeeper);
     assert!(before >= if has_bulk { BULK_NAMES } else { JOB_NAMES }, "{before}");
     if kind == Kind::Zookeeper {
@@ -37,7 +38,8 @@ async fn a_million_names(kind: Kind) {
     stream::iter(0..3000).for_each_concurrent(4, lock).await;
 
     client.prune(false, |_| ()).await.unwrap();
-    let (removed, token) = (before.saturating_sub(store.count_entries().unwrap()), held.token());
+    let removed = before.saturating_sub(store.count_entries().unwrap());
+    let token = held.token();
     if has_bulk && kind != Kind::Redis {
         // The new names have counters and tombstones too.
         assert!(removed >= BULK_NAMES / 25 - 6001, "{removed}");
@@ -55,7 +57,8 @@ async fn short_lived_clients(kind: Kind) {
     let connect = async || Leasehold::connect(&store.url()).await.unwrap();
     let names = if kind == Kind::Zookeeper { 60 } else { 300 };
     write_jobs(&store, names).await.unwrap();
-    let (reader, before) = (connect().await, store.count_entries().unwrap());
+    let reader = connect().await;
+    let before = store.count_entries().unwrap();
     assert_eq!(expired(&reader).await, names / 2);
     // Refused attempts leave nothing of their own. Each client sweeps with a chance of one in four.
     let _held = reader.lock("cron").acquire().await.unwrap();

@@ -29,7 +29,8 @@ pub(super) async fn cold_client(deployment: &mut impl Deployment) {
     let access = Access::to(deployment);
     release(take(&connect(&access.urls[0]).await, "free", CALLERS).await).await;
 
-    let (client, is_held) = (connect(&access.urls[0]).await, [(); 20].map(|()| Cell::new(false)));
+    let client = connect(&access.urls[0]).await;
+    let is_held = [(); 20].map(|()| Cell::new(false));
     let take_turn = async |caller: usize| {
         let index = caller % is_held.len();
         let lease = client.lock(format!("shared-{index}")).acquire_within(PATIENCE).await.unwrap();

@@ -23,7 +23,8 @@ impl Run {
     /// Starts a run on `host` that waits indefinitely for the lock. `who` names its files.
     pub(crate) fn start(host: &Host, store: &str, folder: &Path, who: &str) -> Self {
         let file = |end: &str| folder.join(format!("{who}.{end}"));
-        let (heartbeats, stderr) = (file("beats"), file("said"));
+        let heartbeats = file("beats");
+        let stderr = file("said");
         let mut command = host.command(programs::leasehold().unwrap());
         command.args(["run", "x", "--ttl", TTL, "--wait", "forever", "--"]);
         command.arg(programs::harness().unwrap()).arg("beat").arg(&heartbeats);

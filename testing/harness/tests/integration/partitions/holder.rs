@@ -34,7 +34,8 @@ struct Recorder(Clock, Mutex<LeaseTimes>);
 
 impl Observer for Recorder {
     fn on(&self, event: &Event) {
-        let (now, mut times) = (self.0.now(), self.1.lock().unwrap());
+        let now = self.0.now();
+        let mut times = self.1.lock().unwrap();
         match event {
             Event::Acquired { remaining, .. } | Event::Renewed { remaining, .. } => {
                 times.valid_until = Some(now.after(*remaining));
@@ -49,7 +50,8 @@ impl Holder {
     /// Starts the client, which waits for the lock.
     pub(crate) fn start(host: &Host, store: &str, name: &'static str) -> Self {
         let (send, granted) = channel();
-        let (host, store) = (host.clone(), store.to_owned());
+        let host = host.clone();
+        let store = store.to_owned();
         Self { granted, times: std::thread::spawn(move || hold(&host, &store, name, &send)) }
     }
 
@@ -88,7 +90,8 @@ pub(crate) fn acquire_once(
     store: &str,
     name: &'static str,
 ) -> Result<Token, (Option<Code>, String)> {
-    let (host, store) = (host.clone(), store.to_owned());
+    let host = host.clone();
+    let store = store.to_owned();
     let request = std::thread::spawn(move || {
         on(&host, async || {
             let client = Leasehold::builder().timeout(TIMEOUT).connect(&store).await?;

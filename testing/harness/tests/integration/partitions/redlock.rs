@@ -91,8 +91,9 @@ fn minority_holder_is_endangered_and_then_lost() {
     fixture.net.cut(&[0, 1, FIRST_HOST], &[2, 3, 4, SECOND_HOST]).unwrap();
     let times = holder.wait_lost();
     let (entered, high) = next.wait_granted();
-    let (endangered, lost, until) =
-        (times.endangered.unwrap(), times.lost.unwrap(), times.valid_until.unwrap());
+    let endangered = times.endangered.unwrap();
+    let lost = times.lost.unwrap();
+    let until = times.valid_until.unwrap();
     assert!(endangered < until && endangered < lost, "{times:?}");
     assert!(until < entered, "the lease was valid until {until:?}, but the next was granted at {entered:?}");
     assert!(low < high, "{low:?}, {high:?}");

@@ -9,7 +9,9 @@ const MAX_ROUNDS: u64 = 10;
 fn cancelled_acquires_leak_nothing() {
     let Some(server) = or_skip(server()) else { return };
     // How many acquires complete before they are dropped depends on the machine's load.
-    let (mut dropped, mut done, mut inspections) = (0, 0, 0);
+    let mut dropped = 0;
+    let mut done = 0;
+    let mut inspections = 0;
     for seed in 1..=MAX_ROUNDS {
         let round = cancelled(&server, 1000, seed).unwrap();
         println!("{round:?}");

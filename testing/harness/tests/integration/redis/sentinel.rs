@@ -95,8 +95,8 @@ async fn token(client: &Leasehold, name: &str) -> Token {
 #[tokio::test]
 async fn replicated_lease_survives_a_failover() {
     let Some(deployment) = deployment() else { return };
-    let ((other, _), (holder, seen)) =
-        (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
+    let (other, _) = Seen::client(&deployment, "").await;
+    let (holder, seen) = Seen::client(&deployment, "").await;
     let lease = acquire(&holder, "x").await;
     until("both replicas have the lock", || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
@@ -118,7 +118,8 @@ async fn replicated_lease_survives_a_failover() {
 #[tokio::test]
 async fn manual_failover_keeps_leases_and_waiters() {
     let Some(deployment) = deployment() else { return };
-    let (waiter, (holder, seen)) = (connect(&deployment, "").await, Seen::client(&deployment, "").await);
+    let waiter = connect(&deployment, "").await;
+    let (holder, seen) = Seen::client(&deployment, "").await;
     let lease = acquire(&holder, "x").await;
     let held = lease.token();
     let waiting = tokio::spawn(async move { token(&waiter, "x").await });
@@ -140,7 +141,8 @@ async fn manual_failover_keeps_leases_and_waiters() {
 #[tokio::test]
 async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
     let Some(deployment) = deployment() else { return };
-    let (other, holder) = (connect(&deployment, "").await, connect(&deployment, "").await);
+    let other = connect(&deployment, "").await;
+    let holder = connect(&deployment, "").await;
     let before = token(&other, "x").await;
     deployment.pause_replication(1).unwrap();
     deployment.pause_replication(2).unwrap();
@@ -192,7 +194,8 @@ async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
     let Some(deployment) = deployment() else { return };
     // The store's wait for replicas times out well before the engine's timeout.
     let careful = connect(&deployment, "?min_replicas=2&timeout=400ms").await;
-    let (holder, other) = (connect(&deployment, "?min_replicas=2").await, connect(&deployment, "").await);
+    let holder = connect(&deployment, "?min_replicas=2").await;
+    let other = connect(&deployment, "").await;
     let ttl = Duration::from_secs(4);
     let lease = holder.lock("x").ttl(ttl).acquire_within(WAIT_TIMEOUT).await.unwrap();
     // The replica that will be promoted has the grant, but receives no further renewals.
@@ -335,7 +338,8 @@ async fn unknown_master_and_non_sentinel_are_reported() {
     for sentinel in &deployment.sentinels {
         assert!(message.contains(&format!("{} monitors only main", sentinel.address())), "{message}");
     }
-    let (server, url) = (deployment.servers[0].address(), deployment.url(""));
+    let server = deployment.servers[0].address();
+    let url = deployment.url("");
     let (_, options) = url.split_once("/main").unwrap();
     let client = Leasehold::connect(&format!("redis+sentinel://{server}/main{options}")).await.unwrap();
     let error = client.lock("x").acquire_within(WAIT_TIMEOUT).await.unwrap_err();
@@ -457,8 +461,8 @@ async fn sentinel_login_works_with_minimal_permissions() {
 async fn tls_works_before_and_after_a_failover() {
     let redis = Redis { tls: true, ..Redis::default() };
     let Some(deployment) = start(&SentinelConfig { redis, ..SentinelConfig::default() }) else { return };
-    let ((other, _), (holder, seen)) =
-        (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
+    let (other, _) = Seen::client(&deployment, "").await;
+    let (holder, seen) = Seen::client(&deployment, "").await;
     let lease = acquire(&holder, "x").await;
     until("both replicas have the lock", || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")

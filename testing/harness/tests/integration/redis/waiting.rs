@@ -11,7 +11,8 @@ use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
 async fn handoff_takes_two_commands() {
     let Some(server) = or_skip(Redis::default().start()) else { return };
     for waiters in [1, 16] {
-        let (hold, duration) = (Duration::from_millis(1), Duration::from_secs(30));
+        let hold = Duration::from_millis(1);
+        let duration = Duration::from_secs(30);
         let plan = Plan { waiters, hold, handoffs: 200, duration };
         let notified = measure(&server, WaitMode::Notified, plan).await.unwrap();
         println!("{waiters} wait: {notified}");

@@ -56,7 +56,8 @@ fn acquire(extra: &str) -> String {
 #[tokio::test]
 async fn release_wakes_the_next_process_with_a_higher_token() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     let first = one.request(&acquire(""), "granted").await.unwrap();
     two.send(&acquire("")).await.unwrap();
     fixture.wait_for_waiters(1).await;
@@ -69,7 +70,8 @@ async fn release_wakes_the_next_process_with_a_higher_token() {
 #[tokio::test]
 async fn killed_holder_frees_its_lock_at_once() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     one.request(&acquire(""), "granted").await.unwrap();
     two.send(&acquire("")).await.unwrap();
     fixture.wait_for_waiters(1).await;
@@ -82,8 +84,9 @@ async fn killed_holder_frees_its_lock_at_once() {
 async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds() {
     for frozen in [false, true] {
         let fixture = Fixture::new();
-        let (mut one, mut head, mut next) =
-            (fixture.process().await, fixture.process().await, fixture.process().await);
+        let mut one = fixture.process().await;
+        let mut head = fixture.process().await;
+        let mut next = fixture.process().await;
         one.request(&acquire(""), "granted").await.unwrap();
         head.send(&acquire(" fair")).await.unwrap();
         fixture.wait_for_waiters(1).await;
@@ -135,7 +138,8 @@ async fn twenty_waiters_are_served_in_arrival_order() {
 #[tokio::test]
 async fn lease_is_renewed_while_the_only_thread_blocks() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     let granted = one.request("acquire x 1000", "granted").await.unwrap();
     one.send("block 5000").await.unwrap();
     let clock = leasehold::Clock::system();
@@ -151,7 +155,8 @@ async fn lease_is_renewed_while_the_only_thread_blocks() {
 #[tokio::test]
 async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     let first = one.request("acquire x 1000", "granted").await.unwrap();
     one.signal(Signal::STOP).unwrap();
     let second = two.request("acquire x 1000", "granted").await.unwrap();
@@ -168,7 +173,8 @@ async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
 #[tokio::test]
 async fn a_fork_does_not_inherit_the_lease() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     one.request(&acquire(""), "granted").await.unwrap();
     one.send("fork-check").await.unwrap();
     let child = one.expect("lost").await.unwrap();
@@ -184,7 +190,8 @@ async fn a_fork_does_not_inherit_the_lease() {
 #[tokio::test]
 async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     one.request("anchor x 1000", "granted").await.unwrap();
     let child = one.request("leave-child 60", "started").await.unwrap();
     let child = Pid::from_raw(child.fields["pid"].parse().unwrap()).unwrap();
@@ -206,7 +213,8 @@ async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
 #[tokio::test]
 async fn cooldown_survives_a_killed_holder() {
     let fixture = Fixture::new();
-    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
+    let mut one = fixture.process().await;
+    let mut two = fixture.process().await;
     let granted = one.request("acquire x 60000 at-least=3000", "granted").await.unwrap();
     one.kill().await.unwrap();
     let client = leasehold::Leasehold::connect(&fixture.url()).await.unwrap();

@@ -126,7 +126,8 @@ impl Server {
         match request {
             Request::Fresh { sent, held_until, waits_until, .. } => {
                 let held_until = held_until.filter(|_| was_empty);
-                let (granted, ends) = (held_until.is_some(), held_until.unwrap_or(waits_until));
+                let granted = held_until.is_some();
+                let ends = held_until.unwrap_or(waits_until);
                 if own.is_some() || ends <= time || (is_spent && !model.is(Mutant::IgnoresTombstone)) {
                     return None;
                 }
@@ -142,7 +143,9 @@ impl Server {
             Request::Turn { sent, created, ends, ttl } => {
                 let key = &mut self.keys
                     [created_at(created).filter(|index| *index == 0 && !is_spent && time < ends)?];
-                (key.granted, key.ends, key.moved) = (true, ends, true);
+                key.granted = true;
+                key.ends = ends;
+                key.moved = true;
                 self.tombstones.insert(id);
                 self.record_grant(created);
                 Some(Reply::Turn { sent, ttl })
@@ -153,15 +156,16 @@ impl Server {
                 let shares = |key: &Key| {
                     !key.granted && key.ends == old.ends && model.is(Mutant::RefreshesSharedLease)
                 };
-                self.keys
-                    .iter_mut()
-                    .filter(|key| key.id == id || shares(key))
-                    .for_each(|key| (key.ends, key.moved) = (ends, true));
+                self.keys.iter_mut().filter(|key| key.id == id || shares(key)).for_each(|key| {
+                    key.ends = ends;
+                    key.moved = true;
+                });
                 None
             }
             Request::Move { sent, seen, ends, ttl } => {
                 let key = self.keys.iter_mut().find(|key| **key == seen && time < ends)?;
-                (key.ends, key.moved) = (ends, true);
+                key.ends = ends;
+                key.moved = true;
                 Some(Reply::Turn { sent, ttl })
             }
             Request::HandOver { next } => {
@@ -183,10 +187,10 @@ impl Server {
             }
             Request::Persist => {
                 self.keys.retain(|key| key.id != id || key.granted);
-                self.keys
-                    .iter_mut()
-                    .filter(|key| key.id == id)
-                    .for_each(|key| (key.ends, key.moved) = (time + TTL, true));
+                self.keys.iter_mut().filter(|key| key.id == id).for_each(|key| {
+                    key.ends = time + TTL;
+                    key.moved = true;
+                });
                 self.tombstones.extend((!model.is(Mutant::PersistsWithoutTombstone)).then_some(id));
                 Some(Reply::Persisted)
             }

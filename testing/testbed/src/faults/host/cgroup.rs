@@ -72,8 +72,8 @@ impl Drop for Cgroup {
 /// Returns the directory of this process's cgroup.
 fn own_directory(controller: &str) -> Option<PathBuf> {
     let names = |list: &str| list.split(',').any(|name| name == controller);
-    let (groups, mounts) =
-        (fs::read_to_string("/proc/self/cgroup").ok()?, fs::read_to_string("/proc/mounts").ok()?);
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let mounts = fs::read_to_string("/proc/mounts").ok()?;
     let group = groups.lines().find_map(|line| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
         [_, controllers, path] if names(controllers) => path.strip_prefix('/'),
         _ => None,
@@ -111,9 +111,11 @@ mod tests {
             };
             group.set_active(true).unwrap();
             let clock = Clock::system();
-            let (begun, before) = (clock.now(), cpu_time());
+            let begun = clock.now();
+            let before = cpu_time();
             std::thread::sleep(Duration::from_secs(1));
-            let (cpu_time, lasted) = (cpu_time() - before, clock.now().since(begun));
+            let cpu_time = cpu_time() - before;
+            let lasted = clock.now().since(begun);
             group.set_active(false).unwrap();
             busy.kill().unwrap();
             busy.wait().unwrap();

@@ -118,7 +118,8 @@ fn duplicated_request_gets_one_reply() {
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for client in listener.incoming() {
-            let (mut client, sender) = (client.unwrap(), sender.clone());
+            let mut client = client.unwrap();
+            let sender = sender.clone();
             std::thread::spawn(move || {
                 let mut bytes = [0; 5];
                 while client.read_exact(&mut bytes).is_ok() && client.write_all(&bytes).is_ok() {
@@ -145,7 +146,8 @@ fn same_seed_injects_the_same_faults() {
         proxy.set_fault_rates(FaultRates { drop_reply: 30, ..FaultRates::default() });
         (0..40).map(|_| round_trip(&mut client(&proxy), "x").is_ok()).collect::<Vec<_>>()
     };
-    let (first, again) = (run(7), run(7));
+    let first = run(7);
+    let again = run(7);
     assert_eq!(first, again);
     assert!(first.iter().any(|ok| *ok) && first.iter().any(|ok| !*ok), "{first:?}");
 }

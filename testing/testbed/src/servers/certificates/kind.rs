@@ -53,7 +53,8 @@ fn version_1(key: &KeyPair) -> io::Result<String> {
     let common_name = der(SEQUENCE, &[&der(0x06, &[b"\x55\x04\x03"]), &der(0x0c, &[HOST.as_bytes()])]);
     let name = der(SEQUENCE, &[&der(0x31, &[&common_name])]);
     let validity = der(SEQUENCE, &[&der(0x17, &[b"000101000000Z"]), &der(0x17, &[b"491231000000Z"])]);
-    let (serial, public_key) = (der(0x02, &[&[1]]), rcgen::PublicKeyData::subject_public_key_info(key));
+    let serial = der(0x02, &[&[1]]);
+    let public_key = rcgen::PublicKeyData::subject_public_key_info(key);
     let body = der(SEQUENCE, &[&serial, &ecdsa_with_sha256, &name, &validity, &name, &public_key]);
     let signature = der(0x03, &[&[0], &key.sign(&body).map_err(io::Error::other)?]);
     let certificate = der(SEQUENCE, &[&body, &ecdsa_with_sha256, &signature]);

@@ -67,7 +67,8 @@ impl Migration<'_> {
     pub fn move_key(&self, key: &str) -> io::Result<()> {
         let Self { cluster, slot: _, from, to } = self;
         let address = cluster.servers[*to].address();
-        let (ip, port) = (address.ip().to_string(), address.port().to_string());
+        let ip = address.ip().to_string();
+        let port = address.port().to_string();
         let mut migrate = vec!["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS];
         migrate
             .extend(password_of(&cluster.servers[*to]).into_iter().flat_map(|password| ["AUTH", password]));

@@ -44,7 +44,8 @@ fn may_share_locks(a: &StoreUrl, b: &StoreUrl) -> bool {
         let is_redisson = url.options.get("layout").is_some_and(|layout| layout.starts_with("redisson"));
         (path, url.options.get("prefix").cloned(), url.options.get("schema").cloned(), is_redisson)
     };
-    let (of_a, of_b) = (servers(a), servers(b));
+    let of_a = servers(a);
+    let of_b = servers(b);
     (of_a == of_b || of_a.iter().any(|server| of_b.contains(server))) && place(a) == place(b)
 }
 

@@ -72,7 +72,8 @@ impl Guard {
 
     /// Records a `run` that was killed, and releases its lease. The tree must be dead.
     pub(super) fn finish_run(&mut self) {
-        let (release, adopted) = (self.on_death.take(), self.adopted.take());
+        let release = self.on_death.take();
+        let adopted = self.adopted.take();
         // A replacement guard without a cgroup cannot see what left the command's group, so the TTL has to pass.
         let may_release = self.guarded.is_none_or(|guarded| !guarded.attached) || self.cgroup.is_some();
         let end = |takeover: Takeover, cooldown| {

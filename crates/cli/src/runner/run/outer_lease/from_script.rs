@@ -168,7 +168,9 @@ async fn supervise(
     lease: Lease,
     signals: &mut Signals,
 ) -> Result<u8, Failure> {
-    let (name, token, started) = (&run.plan.name, lease.token(), run.clock.now());
+    let name = &run.plan.name;
+    let token = lease.token();
+    let started = run.clock.now();
     // Without a client, the guard cannot release the lease when this process is killed.
     let done = run.run_command(Some(lease.into()), None, &format::store(client.store()), signals).await;
     let (lease_check, ended, lease) = match done {

@@ -77,7 +77,8 @@ fn after_a_lost_reply_the_marker_the_history_and_the_job_agree_on_redis() {
     let flags = ["--once", "k", "--once-after", "start"];
     job(&store, "warm-up", &flags);
     for request in 0..100 {
-        let (name, before) = (format!("j{request}"), runs(&store));
+        let name = format!("j{request}");
+        let before = runs(&store);
         store.proxy().fail_at_request(request, Fault::LostReply);
         let run = job(&store, &name, &flags);
         if run.code == Some(0) {

@@ -126,7 +126,8 @@ fn once_key_in_a_file_is_literal_and_a_stronger_once_replaces_it_on_sqlite() {
 #[test]
 fn a_skip_caused_by_a_change_of_the_utc_offset_warns_and_tz_local_avoids_it_on_redis() {
     let Some(calendar) = Calendar::new() else { return };
-    let (march, april) = ("2027-03-01T00:00:01+00:00", "2027-04-01T00:00:01+01:00");
+    let march = "2027-03-01T00:00:01+00:00";
+    let april = "2027-04-01T00:00:01+01:00";
     let utc = |time| calendar.job("utc", &["--once", "monthly"], time, "Europe/London");
     assert_eq!([utc(march), utc("2027-03-30T00:00:01+01:00")], [RAN, SKIPPED]);
     let (ran, log) = utc(april);

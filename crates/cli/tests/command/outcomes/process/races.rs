@@ -36,7 +36,8 @@ fn the_lock_is_held_for_a_process_orphaned_while_its_parent_is_reaped_on_sqlite(
     let job =
         "echo $$ > command; sh -c 'sleep 100 & echo $! > daemon; echo $$ > parent; wait' > /dev/null 2>&1 &";
     let Some(wrapper) = run_with_shim(&fixture, "exec 2> messages", job) else { return };
-    let (daemon, parent) = (pid_in(&fixture, "daemon"), pid_in(&fixture, "parent"));
+    let daemon = pid_in(&fixture, "daemon");
+    let parent = pid_in(&fixture, "parent");
     wait_until("the command has ended", || fixture.read("messages").contains("still holding job"));
     std::fs::rename(fixture.path("parent"), fixture.path("victim")).unwrap();
     kill("CHLD", guard_of(wrapper.pid()).unwrap());

@@ -28,7 +28,8 @@ fn a_queued_waiter_outlasts_an_outage_unless_it_has_a_timeout_or_a_policy_on_red
     let with_timeout = waiter(&["--wait", "60s", "--timeout", "8s"]);
     wait_for_waiters(&fixture, "job", 4);
     fixture.proxy().set(Mode::Refuse);
-    let (with_policy, with_timeout) = (with_policy.wait(), with_timeout.wait());
+    let with_policy = with_policy.wait();
+    let with_timeout = with_timeout.wait();
     assert_eq!((with_policy.code, with_policy.stdout.as_str()), (Some(0), ""), "{with_policy:?}");
     assert_eq!(with_timeout.code, Some(69), "{with_timeout:?}");
     fixture.proxy().set(Mode::Pass);

@@ -42,7 +42,8 @@ fn reserved_lock_is_shown_as_reserved_on_redis() {
 #[test]
 fn list_and_watch_use_or_name_the_store_that_a_rule_selects_on_sqlite() {
     let fixture = Fixture::sqlite();
-    let (main, pay) = (fixture.url(), format!("sqlite:{}", fixture.path("pay.db").display()));
+    let main = fixture.url();
+    let pay = format!("sqlite:{}", fixture.path("pay.db").display());
     write_config(&fixture, &format!("store = '{main}'\n[[lock]]\nmatch = 'pay:*'\nstore = '{pay}'\n"));
     let lh = |line: &str| shell(&fixture, &format!("unset LEASEHOLD_STORE; $LH {line}"));
     expect(&lh("acquire pay:1 --ttl 5m"), 0, "");

@@ -28,7 +28,8 @@ fn etcd_refuses_markers_in_a_newer_format() {
     let server = fixture.server();
     assert_newer_format_is_refused(&fixture, |kind| {
         for key in etcd::keys_from(server, &format!("lock/~mark/{kind}/")).unwrap() {
-            let (key, value) = (etcd::encode_base64(&key), etcd::encode_base64("lh2 newer"));
+            let key = etcd::encode_base64(&key);
+            let value = etcd::encode_base64("lh2 newer");
             let put = format!(r#"{{"key":"{key}","value":"{value}","ignore_lease":true}}"#);
             etcd::query(server, "/v3/kv/put", &put).unwrap();
         }
@@ -71,7 +72,8 @@ fn history_is_kept_per_prefix_on_zookeeper() {
 fn etcd_ages_and_pauses_survive_a_new_leader() {
     const AGE: Duration = Duration::from_secs(6);
     let Some(mut server) = or_skip(Etcd::default().start()) else { return };
-    let (fixture, url) = (Fixture::sqlite(), etcd::url(&server));
+    let fixture = Fixture::sqlite();
+    let url = etcd::url(&server);
     let run = |args: &[&str]| fixture.run(&[&["-s", &url], args].concat());
     assert_eq!(run(ONCE).stdout, "ran\n");
     assert_eq!(run(&["pause", "paused", "--for", "6s"]).code, Some(0));

@@ -91,7 +91,8 @@ fn doctor_advises_a_ttl_behind_pgbouncer() {
 fn the_advised_ttl_outlasts_a_restart_behind_pgbouncer() {
     let Some(mut server) = or_skip(postgres::Postgres::default().start()) else { return };
     let Some(pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
-    let (fixture, url) = (Fixture::sqlite(), pgbouncer::url(&pooler));
+    let fixture = Fixture::sqlite();
+    let url = pgbouncer::url(&pooler);
     let hold = "touch held; until [ -e done ]; do sleep 0.1; done";
     let mut holder =
         fixture.leasehold(&["-s", &url, "run", "job", "--ttl", "60s", "-vv", "--", "sh", "-c", hold]);

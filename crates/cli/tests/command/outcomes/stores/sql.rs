@@ -46,7 +46,8 @@ fn a_new_mysql_database_locks_waits_and_keeps_history() {
 fn a_postgres_user_with_the_printed_grants_keeps_history() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
     let url = format!("postgresql://least:word@{}/locks?schema=jobs", fixture.server().address());
-    let (schema, grants) = (printed(&fixture, &url, "schema.sql"), printed(&fixture, &url, "grants.sql"));
+    let schema = printed(&fixture, &url, "schema.sql");
+    let grants = printed(&fixture, &url, "grants.sql");
     let setup = format!("CREATE ROLE least LOGIN PASSWORD 'word'; CREATE SCHEMA jobs;\n{schema}\n{grants}");
     postgres::query(fixture.server(), &setup).unwrap();
     assert_records_history(&fixture, &url);

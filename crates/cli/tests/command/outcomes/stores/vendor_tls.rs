@@ -22,7 +22,8 @@ fn check(fixture: &Fixture, scheme: &str, rows: &[(&str, &str, Outcome)]) {
     let expand = |text: &str| text.replace("=CA", &format!("={ca}")).replace("=OTHER", "=other.pem");
     let server = fixture.direct_url().split_once(':').unwrap().1.replace("127.0.0.1", HOST);
     for (options, variables, expected) in rows {
-        let (url, set) = (format!("{scheme}:{server}?timeout=30s&{}", expand(options)), expand(variables));
+        let url = format!("{scheme}:{server}?timeout=30s&{}", expand(options));
+        let set = expand(variables);
         let run = |command: &str| {
             let set = set.split(' ').filter_map(|pair| pair.split_once('='));
             Process::spawn(fixture.leasehold(&["-s", &url, "--timeout", "30s", command]).envs(set)).wait()

@@ -21,9 +21,11 @@ impl<N: Copy + Eq + Hash> Graph<N> {
     /// Returns cycles that share no node, by a depth-first search that consumes each edge.
     pub(super) fn cycles(mut self, starts: impl Iterator<Item = N>) -> Vec<Vec<N>> {
         // The position that each visited node had on the path.
-        let (mut cycles, mut visited) = (Vec::new(), HashMap::new());
+        let mut cycles = Vec::new();
+        let mut visited = HashMap::new();
         for start in starts {
-            let (mut path, mut next) = (Vec::new(), Some(start));
+            let mut path = Vec::new();
+            let mut next = Some(start);
             loop {
                 match next.map(|node| visited.entry(node)) {
                     Some(Entry::Vacant(node)) => {
@@ -50,7 +52,8 @@ mod tests {
 
     #[test]
     fn finds_each_separate_cycle_behind_a_long_chain() {
-        let (mut graph, end) = (Graph::default(), 100_000);
+        let mut graph = Graph::default();
+        let end = 100_000;
         (10..end).for_each(|node| graph.add(node, node + 1));
         for (from, to) in [(end, 1), (1, 2), (2, 1), (3, 4), (4, 5), (4, 6), (5, 3), (7, 6), (7, 8), (8, 6)] {
             graph.add(from, to);

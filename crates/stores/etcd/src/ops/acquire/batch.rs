@@ -63,7 +63,8 @@ async fn try_batch(cx: &Context, claims: &[Claim]) -> StoreResult<Option<BatchRe
         requests.iter().flat_map(|request| read_queue_ops(&request.keys, &request.own.tombstone)).collect();
     let read = cx.conn.txn(TxnRequest { success, ..TxnRequest::default() }).await;
     let mut result = read.map_err(&to_error)?;
-    let (mut plans, mut guards) = (Vec::new(), Vec::new());
+    let mut plans = Vec::new();
+    let mut guards = Vec::new();
     for (index, request) in requests.iter().enumerate() {
         let view = QueueView::parse(&request.keys, &mut result).map_err(&to_error)?;
         match plan_claim(cx, request, &view).await.map_err(&to_error)? {
@@ -145,7 +146,8 @@ async fn commit_batch(
     let grants = futures_util::future::join_all(grants).await.into_iter().collect::<Result<Vec<_>>>()?;
     let longest = requests.iter().map(|request| request.claim.ttl).max().unwrap_or_default();
     let tombstone_lease = leases.for_tombstone(tombstone_ttl(longest)).await?;
-    let (mut compare, mut success) = (Vec::new(), Vec::new());
+    let mut compare = Vec::new();
+    let mut success = Vec::new();
     for (((request, (plan, revision)), granted), guards) in
         requests.iter().zip(plans).zip(&grants).zip(guards)
     {

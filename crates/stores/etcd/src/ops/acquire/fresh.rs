@@ -22,7 +22,8 @@ use crate::state::queue::{QueueView, read_queue_ops};
 type Indexed<'a> = (usize, &'a Claim);
 
 pub(crate) async fn submit_fresh(cx: &Context, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
-    let (limit, contended) = (cx.batch_limit.get(), cx.contention.is_likely());
+    let limit = cx.batch_limit.get();
+    let contended = cx.contention.is_likely();
     let mut names = HashSet::new();
     let (together, alone): (Vec<Indexed<'_>>, Vec<_>) = claims.iter().enumerate().partition(|(_, claim)| {
         // A read is the cheaper way to find a lock busy. etcd evaluates all conditions before any write, so it

@@ -38,7 +38,8 @@ fn claim() -> Claim {
 
 /// Starts a server and a store with a frozen clock, so that remaining TTLs are exact.
 async fn start() -> (MockServer, EtcdStore, Clock) {
-    let (server, clock) = (MockServer::start().await, Clock::frozen());
+    let server = MockServer::start().await;
+    let clock = Clock::frozen();
     let store = EtcdStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap();
     (server, store, clock)
 }
@@ -140,7 +141,8 @@ async fn lock_delay_is_extended_in_the_same_term() {
 #[tokio::test]
 async fn position_refreshed_in_another_term_is_not_granted() {
     let (server, store, _) = start().await;
-    let (held, waiter) = (claim(), claim());
+    let held = claim();
+    let waiter = claim();
     granted(&store, &held).await;
     assert!(matches!(store.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
     store.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();

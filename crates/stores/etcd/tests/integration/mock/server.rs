@@ -278,7 +278,8 @@ impl Lease for Cluster {
             let id = request?.id;
             let mut inner = cluster.lock();
             let ttl = inner.leases.get(&id).copied().unwrap_or(0);
-            let (header, term) = (inner.header(), inner.term);
+            let header = inner.header();
+            let term = inner.term;
             inner.handled.push(Handled::KeepAlive(term));
             if inner.elections > 0 {
                 inner.elections -= 1;

@@ -90,7 +90,8 @@ impl Slots {
         let mut slots = Self::empty();
         for range in Reply::new(value)?.rest() {
             let mut range = Reply::new(range)?;
-            let (first, last) = (range.unsigned()?, range.unsigned()?);
+            let first = range.unsigned()?;
+            let last = range.unsigned()?;
             let mut nodes = range.rest().map(|node| address(node, source));
             let address = nodes.next().ok_or_else(|| Failure::malformed("a slot range has no node"))??;
             let replicas = nodes.collect::<Result<Vec<_>>>()?;

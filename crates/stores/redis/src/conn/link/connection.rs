@@ -103,7 +103,8 @@ impl Connection {
         dead: Arc<AtomicBool>,
         driver: AbortHandle,
     ) -> Self {
-        let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
+        let misses = AtomicU32::new(0);
+        let last_used = AtomicU64::new(0);
         Self {
             inner,
             target,

@@ -45,7 +45,8 @@ impl Link {
         if pipeline.is_empty() {
             return Vec::new();
         }
-        let (mut connection, mut replies) = (conn.inner.clone(), Vec::new());
+        let mut connection = conn.inner.clone();
+        let mut replies = Vec::new();
         // The first error decides on the connection's health.
         let first_error = async {
             replies = connection.send_packed_commands(pipeline, 0, pipeline.len()).await?;

@@ -86,7 +86,8 @@ fn parse_reply<'a>(
     value: Value,
 ) -> error::Result<Result<BatchResult, (&'a Claim, Rejection)>> {
     let mut reply = Reply::new(value)?;
-    let (at, verdict) = (ServerTime::from_micros(reply.unsigned()?), reply.text()?);
+    let at = ServerTime::from_micros(reply.unsigned()?);
+    let verdict = reply.text()?;
     let status = |state, cursor| ClaimStatus { state, cursor, server_time: Some(at) };
     if verdict == "granted" {
         let mut grants = Reply::new(reply.next()?)?;
@@ -119,7 +120,9 @@ fn parse_reply<'a>(
 
 fn parse_grant(value: Value) -> error::Result<Grant> {
     let mut reply = Reply::new(value)?;
-    let (first, run, left) = (reply.unsigned()?, reply.unsigned()?, reply.unsigned()?);
+    let first = reply.unsigned()?;
+    let run = reply.unsigned()?;
+    let left = reply.unsigned()?;
     Ok(Grant {
         token: token(first)?,
         tokens: u32::try_from(run).unwrap_or(1),

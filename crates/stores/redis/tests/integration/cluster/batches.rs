@@ -56,8 +56,8 @@ async fn each_node_gets_one_pipeline_and_faults_stay_with_their_requests() {
 
     // One slot has moved, one is migrating, and one node has forgotten its scripts.
     let claims = numbered("job", 60);
-    let ((moved, from, to), (migrating, _, importer)) =
-        (locate(&cluster, "job:1"), locate(&cluster, "job:2"));
+    let (moved, from, to) = locate(&cluster, "job:1");
+    let (migrating, _, importer) = locate(&cluster, "job:2");
     cluster.move_slot(moved, to).unwrap();
     command(&cluster, from, &["SCRIPT", "FLUSH"]);
     let tokens = fresh_grants(&store, &claims).await;
@@ -84,7 +84,8 @@ async fn a_hung_node_delays_only_its_own_claims() {
     warm(&store).await;
     let claims = numbered("job", 30);
     let nodes: Vec<usize> = claims.iter().map(|claim| locate(&cluster, claim.name.as_str()).1).collect();
-    let (hung, answered) = (nodes[0], Mutex::new(Vec::new()));
+    let hung = nodes[0];
+    let answered = Mutex::new(Vec::new());
     let elsewhere = nodes.iter().filter(|node| **node != hung).count();
     cluster.servers[hung].signal(Signal::STOP).unwrap();
     let on_result = |at: usize, status: leasehold_core::Result<ClaimStatus>| {

@@ -155,9 +155,11 @@ async fn failover_reports_suspected_loss_and_keeps_the_lease() {
 #[tokio::test]
 async fn manual_failover_keeps_leases_and_wakes_waiters() {
     let cluster = cluster!(ClusterConfig::default());
-    let (one, two) = (store(&cluster, ""), non_polling_store(&cluster.url("")));
+    let one = store(&cluster, "");
+    let two = non_polling_store(&cluster.url(""));
     let [text, ..] = name_per_node(&cluster);
-    let (holder, waiter) = (claim(&text), Claim { turn: QueuePolicy::Fifo, ..claim(&text) });
+    let holder = claim(&text);
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim(&text) };
     let token = granted(&one, &holder).await;
     let status = two.claim(&waiter).await.unwrap();
     let replica = cluster.replicas_of(0).unwrap()[0];
@@ -251,8 +253,10 @@ async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     // The certificate does not name 127.0.0.1.
     let url = tls_url(server.running()).replace("rediss:", "rediss+cluster:");
     let url = format!("{url}&{}{more}", Certificates::of(server.running().folder()).identity());
-    let (one, two) = (RedisStore::open(&url.parse().unwrap()).unwrap(), non_polling_store(&url));
-    let (holder, waiter) = (claim("tls"), claim("tls"));
+    let one = RedisStore::open(&url.parse().unwrap()).unwrap();
+    let two = non_polling_store(&url);
+    let holder = claim("tls");
+    let waiter = claim("tls");
     wait_until("the cluster is up", async || one.claim(&holder).await.is_ok()).await;
     let status = two.claim(&waiter).await.unwrap();
     release(&one, &holder).await;

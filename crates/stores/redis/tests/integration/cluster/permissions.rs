@@ -25,8 +25,10 @@ async fn check(store: &RedisStore, name: &str) -> Check {
 #[tokio::test]
 async fn minimum_permissions_suffice() {
     let cluster = cluster!(with_permissions(&CLUSTER_PERMISSIONS));
-    let (one, two) = (restricted_store(&cluster), restricted_store(&cluster));
-    let (holder, waiter) = (claim("least"), Claim { turn: QueuePolicy::Fifo, ..claim("least") });
+    let one = restricted_store(&cluster);
+    let two = restricted_store(&cluster);
+    let holder = claim("least");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("least") };
     let token = granted(&one, &holder).await;
     let status = two.claim(&waiter).await.unwrap();
     let (slot, from, to) = locate(&cluster, "least");

@@ -21,10 +21,12 @@ async fn waiting(store: &RedisStore, claim: &Claim) -> Cursor {
 #[tokio::test]
 async fn lock_costs_two_scripts_and_handoff_one_notification() {
     let cluster = cluster!(masters_only());
-    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
+    let one = non_polling_store(&cluster.url(""));
+    let two = non_polling_store(&cluster.url(""));
     let (_, node, _) = locate(&cluster, "counted");
     // Do the one-time work first: load scripts and subscribe to channels.
-    let (first, second) = (claim("counted"), claim("counted"));
+    let first = claim("counted");
+    let second = claim("counted");
     granted(&one, &first).await;
     waiting(&two, &second).await;
     release(&two, &second).await;
@@ -41,7 +43,8 @@ async fn lock_costs_two_scripts_and_handoff_one_notification() {
     granted(&one, &first).await;
     release(&one, &first).await;
     assert_eq!(since(), [0, 2, 0, 0, 0, 0]);
-    let (first, second) = (claim("counted"), claim("counted"));
+    let first = claim("counted");
+    let second = claim("counted");
     granted(&one, &first).await;
     let cursor = waiting(&two, &second).await;
     since();
@@ -54,8 +57,10 @@ async fn lock_costs_two_scripts_and_handoff_one_notification() {
 #[tokio::test]
 async fn waiter_is_notified_after_a_migration() {
     let cluster = cluster!(masters_only());
-    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
-    let (holder, waiter) = (claim("told"), Claim { turn: QueuePolicy::Fifo, ..claim("told") });
+    let one = non_polling_store(&cluster.url(""));
+    let two = non_polling_store(&cluster.url(""));
+    let holder = claim("told");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("told") };
     let token = granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     let (slot, _, to) = locate(&cluster, "told");
@@ -96,8 +101,10 @@ async fn broadcast_replaces_denied_shard_channels() {
     let mut shape = masters_only();
     shape.redis = shape.redis.without_login().line("user default on nopass ~* &* +@all -ssubscribe");
     let cluster = cluster!(shape);
-    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
-    let (holder, waiter) = (claim("all"), Claim { turn: QueuePolicy::Fifo, ..claim("all") });
+    let one = non_polling_store(&cluster.url(""));
+    let two = non_polling_store(&cluster.url(""));
+    let holder = claim("all");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("all") };
     granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     release(&one, &holder).await;

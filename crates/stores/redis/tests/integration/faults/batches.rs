@@ -15,7 +15,8 @@ async fn states(server: &Server, claims: &[Claim]) -> Vec<Result<State, leasehol
 async fn grants_only_free_locks_and_only_once() {
     let server = server!();
     let store = store(&server, "");
-    let (released, cooling) = (claim("line"), claim("shut"));
+    let released = claim("line");
+    let cooling = claim("shut");
     for held in [&claim("held"), &shared("read"), &released, &cooling] {
         granted(&store, held).await;
     }
@@ -84,12 +85,16 @@ async fn tokens_rise_and_late_claims_are_rejected() {
 async fn releases_only_own_leases_and_notifies_waiters() {
     let server = server!();
     let (store, releaser) = (store(&server, ""), store(&server, ""));
-    let (own, wanted, reader, before) = (claim("own"), claim("wanted"), shared("read"), claim("theirs"));
+    let own = claim("own");
+    let wanted = claim("wanted");
+    let reader = shared("read");
+    let before = claim("theirs");
     for held in [&own, &wanted, &reader, &before] {
         granted(&store, held).await;
     }
     end(&store, &before).await;
-    let (theirs, next) = (claim("theirs"), claim("wanted"));
+    let theirs = claim("theirs");
+    let next = claim("wanted");
     let token = granted(&store, &theirs).await;
     let cursor = waits(&store, &next).await;
     let all = [own, wanted, reader, before, claim("absent")];
@@ -115,7 +120,8 @@ async fn invalid_name_fails_alone() {
 #[tokio::test]
 async fn full_server_persists_and_releases_but_does_not_grant() {
     let server = server!("--maxmemory-policy", "noeviction");
-    let (store, held) = (store(&server, ""), ["a", "b", "c", "kept"].map(claim));
+    let store = store(&server, "");
+    let held = ["a", "b", "c", "kept"].map(claim);
     fresh_grants(&store, &held).await;
     let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "1"]);
     for refused in fresh(&store, &["new", "newer"].map(claim)).await {
@@ -131,7 +137,9 @@ async fn full_server_persists_and_releases_but_does_not_grant() {
 #[tokio::test]
 async fn timeout_gives_each_request_an_unknown_outcome() {
     let server = server!();
-    let (store, held, new) = (store(&server, ""), ["a", "b"].map(claim), ["c", "d"].map(claim));
+    let store = store(&server, "");
+    let held = ["a", "b"].map(claim);
+    let new = ["c", "d"].map(claim);
     fresh_grants(&store, &held).await;
     server.signal(Signal::STOP);
     let (claimed, ended) = tokio::join!(fresh(&store, &new), settle(&store, &held));

@@ -24,7 +24,8 @@ async fn backward_step_does_not_extend_leases() {
         Err(reason) => return leasehold_testbed::servers::skip(reason),
     };
     let store = store(&server, "");
-    let (plain, reader) = (claim("back"), shared("back:read"));
+    let plain = claim("back");
+    let reader = shared("back:read");
     let tokens = [granted(&store, &plain).await, granted(&store, &reader).await];
     let _: String = command(&server, &["SET", "lock:theirs", "x", "PX", "10000"]);
     step(&server, -3600).await;

@@ -42,8 +42,10 @@ async fn killed_connection_keeps_the_lease() {
 #[tokio::test]
 async fn killed_subscription_wakes_waiters_and_is_restored() {
     let server = server!();
-    let (one, two) = (store(&server, ""), store(&server, ""));
-    let (holder, waiter) = (claim("pushed"), claim("pushed"));
+    let one = store(&server, "");
+    let two = store(&server, "");
+    let holder = claim("pushed");
+    let waiter = claim("pushed");
     granted(&one, &holder).await;
     let status = two.claim(&waiter).await.unwrap();
     let _: i64 = command(&server, &["CLIENT", "KILL", "TYPE", "pubsub"]);
@@ -90,7 +92,8 @@ async fn unreachable_server_fails_without_effect() {
 async fn idle_connection_is_checked_before_use() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
-    let (url, clock) = (format!("redis://{LOGIN}{}?timeout=2s", proxy.address()), Clock::frozen());
+    let url = format!("redis://{LOGIN}{}?timeout=2s", proxy.address());
+    let clock = Clock::frozen();
     let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
     store.mark(&marker("first")).await.unwrap();
     clock.advance(Duration::from_secs(70));

@@ -11,7 +11,8 @@ async fn ends_only_the_owners_cooldown_and_wakes_the_waiter() {
     let one = store(&server, "");
     // The waiter's clock is frozen, so no timer ends its wait.
     let two = RedisStore::open_with(&server.url().parse().unwrap(), Clock::frozen()).unwrap();
-    let (holder, waiter) = (claim("job"), claim("job"));
+    let holder = claim("job");
+    let waiter = claim("job");
     granted(&one, &holder).await;
     assert!(!one.end_cooldown(&holder.name, &holder.owner).await.unwrap());
     let cooldown =

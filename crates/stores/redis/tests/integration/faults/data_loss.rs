@@ -97,7 +97,8 @@ async fn restart_delay_blocks_batches_and_direct_claims() {
 async fn restart_delay_blocks_grants() {
     let mut server = server!();
     let delayed = store(&server, "?restart_delay=1s");
-    let (first, second) = (claim("x"), claim("x"));
+    let first = claim("x");
+    let second = claim("x");
     // The delay also applies to a client that did not see the server start.
     let waits = async |claim: &Claim| {
         let clock = leasehold_core::Clock::system();

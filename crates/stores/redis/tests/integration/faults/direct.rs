@@ -32,7 +32,8 @@ async fn opens_late_with_the_same_login_and_closes_with_the_store() {
             |line: &&str| line.contains(" db=3 ") && line.contains("user=locks") == url.contains("locks:");
         assert_eq!(clients.lines().filter(is_ours).count(), 2, "{clients}");
 
-        let (first, second) = (claim("job"), claim("job"));
+        let first = claim("job");
+        let second = claim("job");
         let token = direct_grant(&store, &first).unwrap().token;
         assert_renewed(&store, &first, token).await;
         assert_eq!(direct_grant(&store, &second), None);
@@ -53,7 +54,8 @@ async fn respects_and_serves_the_queue() {
     let server = server!();
     let (store, other) = (store(&server, "?timeout=30s"), store(&server, "?timeout=30s"));
     open_socket(&store).await;
-    let (holder, waiter) = (claim("job"), Claim { turn: QueuePolicy::Fifo, ..shared("job") });
+    let holder = claim("job");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..shared("job") };
     direct_grant(&store, &holder).unwrap();
     let cursor = waits(&other, &waiter).await;
     store.direct().unwrap().release(&holder.name, holder.id, TIMEOUT).unwrap().unwrap();
@@ -66,7 +68,8 @@ async fn respects_and_serves_the_queue() {
 #[tokio::test]
 async fn timeout_has_an_unknown_outcome_and_discards_the_socket() {
     let server = server!();
-    let (store, late) = (store(&server, "?timeout=30s"), claim("job"));
+    let store = store(&server, "?timeout=30s");
+    let late = claim("job");
     open_socket(&store).await;
     server.signal(Signal::STOP);
     let result = store.direct().unwrap().claim(&late, Duration::from_millis(50));
@@ -83,7 +86,8 @@ async fn timeout_has_an_unknown_outcome_and_discards_the_socket() {
 async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
     let server = server!();
     let url = format!("redis://{LOGIN}{}?timeout=30s", server.running().address());
-    let (store, job) = (RedisStore::open(&url.parse().unwrap()).unwrap(), claim("job"));
+    let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+    let job = claim("job");
     open_socket(&store).await;
     let clients: String = command(&server, &["CLIENT", "LIST"]);
     let ids = clients.lines().filter(|line| line.contains("cmd=eval"));
@@ -132,7 +136,8 @@ async fn works_over_tls_with_a_client_certificate() {
         let server = Server::with_config(redis.line(format!("tls-protocols {protocol}"))).unwrap();
         let identity = Certificates::of(server.running().folder()).identity();
         let url = format!("{}&{identity}&timeout=30s", tls_url(server.running()));
-        let (store, job) = (RedisStore::open(&url.parse().unwrap()).unwrap(), claim("job"));
+        let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+        let job = claim("job");
         open_socket(&store).await;
         let token = direct_grant(&store, &job).unwrap().token;
         assert_renewed(&store, &job, token).await;

@@ -17,7 +17,8 @@ fn start() -> Option<(Server, RedisStore, Clock)> {
         leasehold_testbed::servers::skip(reason);
         return None;
     }
-    let (server, clock) = (Server::with_clock(&[]).unwrap(), Clock::frozen());
+    let server = Server::with_clock(&[]).unwrap();
+    let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
     let url = format!("{}?timeout=20s", server.url());
     let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
@@ -47,7 +48,8 @@ async fn lock_is_free_after_an_upgraded_holder_crashes() {
 #[tokio::test]
 async fn renewal_is_counted_once_in_a_batch_that_finds_an_expired_holder() {
     let Some((server, store, clock)) = start() else { return };
-    let (live, crashed) = (shared("live"), Claim { ttl: Duration::from_secs(1), ..shared("expired") });
+    let live = shared("live");
+    let crashed = Claim { ttl: Duration::from_secs(1), ..shared("expired") };
     let own = shared("expired");
     let mut batch = Vec::new();
     for claim in [&live, &own] {
@@ -79,7 +81,8 @@ fn random_claim(rng: &mut fastrand::Rng) -> Claim {
 #[tokio::test]
 async fn every_key_has_an_expiry() {
     let Some((server, store, clock)) = start() else { return };
-    let (mut rng, mut connection) = (fastrand::Rng::with_seed(1), server.connect());
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut connection = server.connect();
     let mut claims: Vec<Claim> = (0..3).map(|_| random_claim(&mut rng)).collect();
     for step in 0..4000 {
         let claim = &mut claims[rng.usize(..3)];
@@ -88,7 +91,10 @@ async fn every_key_has_an_expiry() {
             0..=4 => {
                 match operation {
                     0 | 1 => *claim = random_claim(&mut rng),
-                    2 => (claim.share, claim.reshape) = (random_claim(&mut rng).share, claim.reshape + 1),
+                    2 => {
+                        claim.share = random_claim(&mut rng).share;
+                        claim.reshape = claim.reshape + 1;
+                    }
                     3 => {
                         *claim =
                             Claim { share: claim.share, succeeds: Some(claim.id), ..random_claim(&mut rng) }

@@ -81,7 +81,8 @@ async fn expiring_key_of_any_type_is_a_held_lock() {
     for write in
         [&["HSET", "lock:a", "uuid:1", "1"][..], &["ZADD", "lock:b", "1", "x"], &["SET", "lock:c", ""]]
     {
-        let (key, lock) = (write[1], write[1].strip_prefix("lock:").unwrap());
+        let key = write[1];
+        let lock = write[1].strip_prefix("lock:").unwrap();
         let _: redis::Value = command(&server, write);
         let _: i64 = command(&server, &["PEXPIRE", key, "600000"]);
         let before: Vec<u8> = command(&server, &["DUMP", key]);

@@ -134,7 +134,8 @@ async fn grant_with_a_lost_reply_is_found_or_released() {
 #[tokio::test]
 async fn replayed_request_is_refused_only_with_the_option() {
     for (options, is_granted_again) in [("", true), ("&tombstones=always", false)] {
-        let (server, claims) = (server!(), claims(1));
+        let server = server!();
+        let claims = claims(1);
         let (store, request) = undelivered(&server, options, &claims).await;
         deliver(&server, &request);
         assert_eq!(settle(&store, &claims).await.remove(0).unwrap(), Release::Released);
@@ -146,7 +147,9 @@ async fn replayed_request_is_refused_only_with_the_option() {
 #[tokio::test]
 async fn persisting_keeps_an_existing_tombstone() {
     let server = server!();
-    let (store, reader, plain) = (store(&server, ""), shared("read"), claim("plain"));
+    let store = store(&server, "");
+    let reader = shared("read");
+    let plain = claim("plain");
     fresh_grants(&store, &[reader.clone(), plain.clone()]).await;
     let tombstone_ttl = |name: &str| {
         let keys: Vec<String> = command(&server, &["KEYS", &format!("lh:{{lock:{name}}}:x:*")]);

@@ -34,7 +34,9 @@ async fn newcomer_overtakes_the_waiter_of_a_freed_lock_only_if_that_is_gone() {
     let second = Clock::system().wall_micros() / 1_000_000 * 1_000_000;
     for (name, is_gone) in [("present", false), ("gone", true)] {
         let (store, other) = (store(&server, "?timeout=20s"), store(&server, "?timeout=20s"));
-        let (holder, waiter, newcomer) = (claim(name), claim(name), claim(name));
+        let holder = claim(name);
+        let waiter = claim(name);
+        let newcomer = claim(name);
         server.set_time(second + u64::from(is_gone) * 100_000);
         granted(&store, &holder).await;
         waits(&other, &waiter).await;

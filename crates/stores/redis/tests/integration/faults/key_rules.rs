@@ -34,10 +34,12 @@ fn fair(text: &str) -> Claim {
 #[tokio::test]
 async fn scripts_declare_their_keys() {
     let Some((servers, proxy)) = behind(Rule::DeclaredKeys, 1) else { return };
-    let (one, two) = (open(&proxy.url()), open(&proxy.url()));
+    let one = open(&proxy.url());
+    let two = open(&proxy.url());
     // This waiter uses undeclared keys, and the releasing client must not.
     let direct = store(&servers[0], "?timeout=30s");
-    let (holder, waiter) = (claim("job"), fair("job"));
+    let holder = claim("job");
+    let waiter = fair("job");
     granted(&one, &holder).await;
     let cursor = waits(&direct, &waiter).await;
     assert_eq!(end(&one, &holder).await, Release::Released);
@@ -72,7 +74,8 @@ async fn full_history_drops_the_oldest_record_of_another_name() {
             if #ids == 2000 then redis.call('ZADD', base .. 'ids', unpack(ids)) ids = {} end end \
         redis.call('HSET', base .. 'all', 1, '01\\31run\\31old\\31\\31') return redis.call('ZADD', base .. 'of:old', 1, 1)";
     let _: i64 = command(&servers[0], &["EVAL", fill, "0"]);
-    let (by, text) = (String::new(), String::new());
+    let by = String::new();
+    let text = String::new();
     let record = Record { kind: RecordKind::Run, name: name("new"), by, text, age: Duration::ZERO };
     open(&proxy.url()).record(&record).await.unwrap();
     assert_eq!(command::<i64>(&servers[0], &["ZCARD", "leasehold:{records}:ids"]), 200_000);
@@ -94,7 +97,8 @@ async fn full_history_drops_skips_before_the_oldest_run() {
     for (writer, removed) in [("busy", "36"), ("busy", "37"), ("new", "2"), ("new", "1"), ("busy", "3")] {
         let is_kept = || command::<bool>(&servers[0], &["HEXISTS", "leasehold:{records}:all", removed]);
         assert!(is_kept(), "record {removed}");
-        let (by, text) = (String::new(), String::new());
+        let by = String::new();
+        let text = String::new();
         store
             .record(&Record { kind: RecordKind::Skip, name: name(writer), by, text, age: Duration::ZERO })
             .await
@@ -126,7 +130,8 @@ async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
             stores[to].changed(&waiter.name, &cursor).await.unwrap();
             let token = granted(&stores[to], &waiter).await;
             assert!(token > last, "{schemes:?}: {token} after {last}");
-            (holder, last) = (waiter, token);
+            holder = waiter;
+            last = token;
         }
     }
     let store = open(&url("tair"));
@@ -139,7 +144,8 @@ async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
 async fn each_lock_stays_on_its_shard() {
     for rule in [Rule::OneSlot, Rule::FirstKey] {
         let Some((_servers, proxy)) = behind(rule, 2) else { return };
-        let (one, two) = (open(&proxy.url()), open(&proxy.url()));
+        let one = open(&proxy.url());
+        let two = open(&proxy.url());
         // On a single server, so many requests at once would be batched.
         let claims = || (0..24).map(|at| non_blocking(claim(&format!("job:{at}")))).collect::<Vec<_>>();
         let holders = claims();

@@ -5,7 +5,8 @@ use leasehold_core::{Code, Ledger, MarkerOutcome, Record, RecordId, RecordKind};
 use crate::faults::*;
 
 async fn write(store: &RedisStore, text: &str) {
-    let (by, text) = ("me".to_owned(), text.to_owned());
+    let by = "me".to_owned();
+    let text = text.to_owned();
     store
         .record(&Record { kind: RecordKind::Run, name: name("job"), by, text, age: Duration::ZERO })
         .await

@@ -15,7 +15,8 @@ async fn deleted_lease_is_lost_and_tokens_rise() {
     let store = store(&server, "?timeout=2s");
     let mut last = None;
     for fault in ["FLUSHALL", "DEL", "restart", "SWAPDB"] {
-        let (plain, reader) = (claim("plain"), shared("reader"));
+        let plain = claim("plain");
+        let reader = shared("reader");
         let tokens = [granted(&store, &plain).await, granted(&store, &reader).await];
         assert!(Some(tokens[0]) > last && tokens[1] > tokens[0], "{fault}: {tokens:?} after {last:?}");
         last = Some(tokens[1]);
@@ -46,7 +47,8 @@ async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
     let renewer =
         RedisStore::open(&format!("redis://{LOGIN}{}?timeout=30s", proxy.address()).parse().unwrap())
             .unwrap();
-    let (store, writer) = (store(&server, ""), claim("x"));
+    let store = store(&server, "");
+    let writer = claim("x");
     let token = granted(&store, &writer).await;
     let reader = Claim { share: LockMode::SHARED, reshape: 1, succeeds: Some(writer.id), ..writer };
     // This connects, and loads the scripts for both forms.
@@ -64,7 +66,8 @@ async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
 async fn readers_are_lost_with_their_placeholder() {
     let server = server!();
     let store = store(&server, "");
-    let (first, second) = (shared("marked"), shared("marked"));
+    let first = shared("marked");
+    let second = shared("marked");
     let tokens = [granted(&store, &first).await, granted(&store, &second).await];
     assert_eq!(command::<i64>(&server, &["DEL", "lock:marked"]), 1);
     assert_eq!(command::<String>(&server, &["SET", "lock:marked", "theirs", "NX"]), "OK");
@@ -114,7 +117,8 @@ async fn ten_thousand_cancelled_acquires_leave_nothing() {
 async fn release_does_not_restore_a_deleted_placeholder() {
     let server = server!();
     let store = store(&server, "");
-    let (first, second) = (shared("readers"), shared("readers"));
+    let first = shared("readers");
+    let second = shared("readers");
     granted(&store, &first).await;
     let token = granted(&store, &second).await;
     assert_eq!(command::<i64>(&server, &["DEL", "lock:readers"]), 1);

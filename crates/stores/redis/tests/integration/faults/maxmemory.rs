@@ -10,8 +10,9 @@ use crate::faults::*;
 async fn renews_and_releases_but_does_not_grant() {
     let server = server!("--maxmemory-policy", "noeviction");
     let store = store(&server, "");
-    let (plain, reader, upgradeable) =
-        (claim("plain"), shared("reader"), Claim { share: LockMode::UPGRADEABLE, ..claim("reader") });
+    let plain = claim("plain");
+    let reader = shared("reader");
+    let upgradeable = Claim { share: LockMode::UPGRADEABLE, ..claim("reader") };
     let mut tokens = Vec::new();
     for claim in [&plain, &reader, &upgradeable] {
         tokens.push((claim, granted(&store, claim).await));

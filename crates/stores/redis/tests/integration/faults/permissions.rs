@@ -27,8 +27,11 @@ async fn minimum_permissions_suffice() {
     };
     allow("on nopass");
     allow(permissions);
-    let (one, two) = (store(&server, ""), store(&server, ""));
-    let (holder, waiter, reader) = (claim("rights"), claim("rights"), shared("rights:read"));
+    let one = store(&server, "");
+    let two = store(&server, "");
+    let holder = claim("rights");
+    let waiter = claim("rights");
+    let reader = shared("rights:read");
     let tokens = [granted(&one, &holder).await, granted(&one, &reader).await];
     waits(&two, &waiter).await;
     assert_renewed(&one, &holder, tokens[0]).await;
@@ -51,7 +54,9 @@ async fn minimum_permissions_suffice() {
     assert_eq!(ledger.mark(&marker).await.unwrap(), MarkerOutcome::Made);
     assert_eq!(ledger.marks(MarkerKind::Once, &marker.name).await.unwrap().len(), 1);
     assert!(ledger.unmark(MarkerKind::Once, &marker.name, "today").await.unwrap());
-    let (name, by, text) = (marker.name.clone(), String::new(), String::new());
+    let name = marker.name.clone();
+    let by = String::new();
+    let text = String::new();
     let record = Record { kind: RecordKind::Run, name, by, text, age: Duration::ZERO };
     ledger.record(&record).await.unwrap();
     assert_eq!(ledger.records(None, RecordId(0), 10).await.unwrap().len(), 1);
@@ -77,7 +82,8 @@ async fn release_works_without_publish() {
     let server = server!();
     let _: () = command(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
     let url = format!("redis://mute:pw@{}", server.running().address());
-    let (mute, other) = (RedisStore::open(&url.parse().unwrap()).unwrap(), store(&server, ""));
+    let mute = RedisStore::open(&url.parse().unwrap()).unwrap();
+    let other = store(&server, "");
     let fair = |text| Claim { turn: QueuePolicy::Fifo, ..claim(text) };
     // Each pair takes another path through the release script.
     for (holder, waiter) in [(claim("a"), claim("a")), (claim("b"), fair("b")), (shared("c"), claim("c"))] {

@@ -43,11 +43,13 @@ fn stored(server: &Server, claim: &Claim) -> Vec<(String, i64)> {
 #[tokio::test]
 async fn a_batch_is_one_script_and_stores_what_single_requests_do() {
     let server = server!();
-    let (node, token) = (node(&server), now());
+    let node = node(&server);
+    let token = now();
     let longer = |claims: Vec<Claim>| -> Vec<Claim> {
         claims.into_iter().map(|claim| Claim { ttl: 20 * LONG_TTL, ..claim }).collect()
     };
-    let (warm, batch) = (proposals("warm", 2, token), longer(proposals("batch", 8, token)));
+    let warm = proposals("warm", 2, token);
+    let batch = longer(proposals("batch", 8, token));
     let single = longer(proposals("single", 1, token)).remove(0);
     fresh_grants(&node, &warm).await;
     settle_all(&node, &warm).await;
@@ -68,7 +70,8 @@ async fn a_batch_is_one_script_and_stores_what_single_requests_do() {
 #[tokio::test]
 async fn each_proposal_is_judged_alone() {
     let server = server!();
-    let (other, token) = (node(&server), now());
+    let other = node(&server);
+    let token = now();
     let mut claims = proposals("job", 7, token);
     let earlier = proposals("job", 2, token);
     fresh_grants(&other, &earlier).await;

@@ -60,8 +60,8 @@ async fn with_replica() -> Option<(Server, Server)> {
 async fn a_batch_has_one_wait_and_is_undone_if_unconfirmed() {
     let Some((master, replica)) = with_replica().await else { return };
     for (layout, key) in [("", "lock:job:39"), ("&layout=redisson", "job:39")] {
-        let (store, warm) =
-            (store(&master, &format!("?min_replicas=1&timeout=30s{layout}")), numbered("warm", 2));
+        let store = store(&master, &format!("?min_replicas=1&timeout=30s{layout}"));
+        let warm = numbered("warm", 2);
         fresh_grants(&store, &warm).await;
         settle_all(&store, &warm).await;
         take_calls(master.running(), []);
@@ -70,7 +70,8 @@ async fn a_batch_has_one_wait_and_is_undone_if_unconfirmed() {
         assert!(command::<bool>(&replica, &["EXISTS", key]));
     }
     replica.signal(Signal::STOP);
-    let (store, claims) = (store(&master, "?min_replicas=1&timeout=3s"), numbered("unconfirmed", 40));
+    let store = store(&master, "?min_replicas=1&timeout=3s");
+    let claims = numbered("unconfirmed", 40);
     for result in fresh(&store, &claims).await {
         let error = result.unwrap_err();
         assert!(error.to_string().contains("fewer than 1 replicas") && !error.outcome_unknown(), "{error}");
@@ -144,7 +145,9 @@ async fn repeated_claim_waits_for_replicas() {
     let Some((primary, _replica)) = with_stalled_replica().await else { return };
     // This client stands for a first attempt whose connection was cut during `WAIT`.
     let first = store(&primary, "");
-    let (exclusive, reader, together) = (claim("exclusive"), shared("reader"), claim("together"));
+    let exclusive = claim("exclusive");
+    let reader = shared("reader");
+    let together = claim("together");
     for claim in [&exclusive, &reader, &together] {
         granted(&first, claim).await;
     }
@@ -156,8 +159,10 @@ async fn repeated_claim_waits_for_replicas() {
 #[tokio::test]
 async fn handoff_gives_no_unreplicated_grant() {
     let Some((primary, _replica)) = with_stalled_replica().await else { return };
-    let (one, two) = (store(&primary, ""), store(&primary, REPLICATED));
-    let (holder, waiter) = (claim("handed"), Claim { turn: QueuePolicy::Fifo, ..claim("handed") });
+    let one = store(&primary, "");
+    let two = store(&primary, REPLICATED);
+    let holder = claim("handed");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("handed") };
     granted(&one, &holder).await;
     waits(&two, &waiter).await;
     end(&one, &holder).await;
@@ -202,7 +207,8 @@ async fn loss_is_reported_without_replicas() {
 #[tokio::test]
 async fn concurrent_claims_and_a_renewal_share_their_waits() {
     let Some((primary, _replica)) = with_replica().await else { return };
-    let (store, held) = (store(&primary, "?min_replicas=1&timeout=30s"), claim("held"));
+    let store = store(&primary, "?min_replicas=1&timeout=30s");
+    let held = claim("held");
     let token = granted(&store, &held).await;
     let claims: Vec<_> = (0..300).map(|at| claim(&format!("order:{at}"))).collect();
     let _: () = command(&primary, &["CONFIG", "RESETSTAT"]);

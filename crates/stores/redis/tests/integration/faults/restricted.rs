@@ -21,7 +21,8 @@ async fn locks_work_and_doctor_says_what_it_cannot_check() {
         (&["ROLE", "INFO", "HELLO", "CONFIG"], "role unknown", "without INFO and ROLE"),
     ] {
         let Some(server) = without(disabled) else { return };
-        let (store, holder) = (store(&server, "?timeout=30s"), claim("job"));
+        let store = store(&server, "?timeout=30s");
+        let holder = claim("job");
         let token = granted(&store, &holder).await;
         assert_renewed(&store, &holder, token).await;
         assert_eq!(end(&store, &holder).await, Release::Released);

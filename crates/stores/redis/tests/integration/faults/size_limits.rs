@@ -62,7 +62,8 @@ async fn queue_markers_and_records_stay_on_the_server() {
 async fn overwritten_counter_is_refused() {
     let server = server!();
     let store = store(&server, "?timeout=30s");
-    let (holder, waiter) = (claim("held"), Claim { turn: QueuePolicy::Fifo, ..claim("held") });
+    let holder = claim("held");
+    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("held") };
     granted(&store, &holder).await;
     waits(&store, &waiter).await;
     fill(&server, "redis.call('MSET', 'leasehold:tokens', huge, 'leasehold:{records}:last', huge)");
@@ -98,7 +99,8 @@ async fn any_other_reply_is_cut_off() {
 async fn huge_message_ends_only_the_subscription() {
     let server = server!();
     let store = store(&server, "?timeout=30s");
-    let (holder, waiter) = (claim("job"), claim("job"));
+    let holder = claim("job");
+    let waiter = claim("job");
     granted(&store, &holder).await;
     waits(&store, &waiter).await;
     let channels = || command::<Vec<String>>(&server, &["PUBSUB", "CHANNELS"]);

@@ -26,7 +26,8 @@ async fn a_batch_is_one_script_and_stores_what_a_single_claim_does() {
     let Some(deployment) = Deployment::single() else { return };
     let Deployment::Single(server) = &deployment else { return };
     for (layout, counters) in [("redisson", 1), ("redisson-fenced", 20)] {
-        let (store, warm) = (store(&deployment, layout), numbered("warm", 2));
+        let store = store(&deployment, layout);
+        let warm = numbered("warm", 2);
         fresh_grants(&store, &warm).await;
         settle_all(&store, &warm).await;
         let note = Note::parse("100% |%s").unwrap();
@@ -89,7 +90,8 @@ async fn a_counter_ahead_of_the_clock_is_respected() {
         [("redisson", "leasehold:tokens"), ("redisson-fenced", "redisson_lock_token:{job:1}")]
     {
         let () = deployment.on("SET", counter, &AHEAD.to_string());
-        let (store, claims) = (store(&deployment, layout), numbered("job", 2));
+        let store = store(&deployment, layout);
+        let claims = numbered("job", 2);
         assert!(fresh_grants(&store, &claims).await[1].get() > AHEAD, "{layout}");
         settle_all(&store, &claims).await;
     }
@@ -107,7 +109,8 @@ async fn a_user_who_cannot_set_ttls_leaves_no_hash() {
 async fn direct_requests_cost_one_script_each() {
     let Some(deployment) = Deployment::single() else { return };
     let Deployment::Single(server) = &deployment else { return };
-    let (store, job) = (store(&deployment, "redisson"), claim("job"));
+    let store = store(&deployment, "redisson");
+    let job = claim("job");
     open_socket(&store).await;
     deployment.lock_as_redisson("theirs", 600_000);
     assert_eq!(direct_grant(&store, &claim("theirs")), None);
@@ -147,7 +150,8 @@ async fn batches_pass_through_proxies() {
 async fn batches_and_direct_requests_are_confirmed_behind_sentinels() {
     let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
     let url = deployment.url("?timeout=30s&min_replicas=1&layout=redisson");
-    let (store, claims) = (RedisStore::open(&url.parse().unwrap()).unwrap(), numbered("job", 10));
+    let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+    let claims = numbered("job", 10);
     let tokens = fresh_grants(&store, &claims).await;
     assert_eq!(tokens, [tokens[0]; 10], "they shared a script");
     settle_all(&store, &claims).await;

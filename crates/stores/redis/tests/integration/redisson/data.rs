@@ -6,7 +6,8 @@ use super::*;
 
 /// Writes keys that are not Redisson's locks, and returns their names.
 fn write_data(deployment: &Deployment) -> [&'static str; 8] {
-    let (owner, extra) = (format!("{REDISSON_OWNER} 1"), format!("{REDISSON_OWNER} 1 mode read"));
+    let owner = format!("{REDISSON_OWNER} 1");
+    let extra = format!("{REDISSON_OWNER} 1 mode read");
     [
         ("SET", "string", "1", false),
         ("SET", "cached", "1", true),
@@ -54,7 +55,8 @@ async fn a_name_that_collides_with_data_fails_and_changes_nothing() {
     for key in write_data(&deployment) {
         let state =
             || (deployment.on::<Vec<u8>>("DUMP", key, ""), deployment.on::<i64>("PEXPIRETIME", key, ""));
-        let (before, claim) = (state(), claim(key));
+        let before = state();
+        let claim = claim(key);
         for error in [store.claim(&claim).await.unwrap_err(), store.inspect(&claim.name).await.unwrap_err()] {
             assert!(error.to_string().contains(&format!("the key {key} holds a")), "{error}");
             assert!(!error.is_retryable() && !error.outcome_unknown() && error.help().is_some(), "{error:?}");

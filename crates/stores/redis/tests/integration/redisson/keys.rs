@@ -15,7 +15,8 @@ fn assert_hash_with_ttl(deployment: &Deployment, key: &str, state: &str) {
 #[tokio::test]
 async fn the_key_is_absent_or_a_hash_with_a_ttl_in_every_state() {
     for deployment in Deployment::both() {
-        let (store, key) = (deployment.store("redisson"), "order:17");
+        let store = deployment.store("redisson");
+        let key = "order:17";
         let first = claim(key);
         let token = granted(&store, &first).await;
         assert_hash_with_ttl(&deployment, key, "held");
@@ -49,7 +50,8 @@ async fn the_key_is_absent_or_a_hash_with_a_ttl_in_every_state() {
 #[tokio::test]
 async fn force_unlock_is_a_loss_and_the_next_holder_is_left_alone() {
     for deployment in Deployment::both() {
-        let (store, holder) = (deployment.store("redisson"), claim("forced"));
+        let store = deployment.store("redisson");
+        let holder = claim("forced");
         let token = granted(&store, &holder).await;
         let () = deployment.on("DEL", "forced", "");
         assert_eq!(renewed(&store, &holder, token).await.unwrap(), Renewal::Lost);
@@ -67,7 +69,8 @@ async fn force_unlock_is_a_loss_and_the_next_holder_is_left_alone() {
 #[tokio::test]
 async fn a_full_server_renews_and_releases_but_grants_nothing() {
     let Some(deployment) = Deployment::single() else { return };
-    let (store, holder) = (deployment.store("redisson-fenced"), claim("held"));
+    let store = deployment.store("redisson-fenced");
+    let holder = claim("held");
     let token = granted(&store, &holder).await;
     let () = deployment.send("", "CONFIG SET maxmemory 1");
     assert!(store.claim(&claim("new")).await.unwrap_err().to_string().contains("maxmemory"));
@@ -81,11 +84,13 @@ async fn a_full_server_renews_and_releases_but_grants_nothing() {
 async fn a_lease_is_renewed_while_its_slot_migrates() {
     let Some(deployment) = Deployment::cluster() else { return };
     let Deployment::Cluster(cluster) = &deployment else { unreachable!() };
-    let (store, holder) = (deployment.store("redisson"), claim("moving"));
+    let store = deployment.store("redisson");
+    let holder = claim("moving");
     let token = granted(&store, &holder).await;
     let slot = cluster.slot_of("moving").unwrap();
     let from = cluster.master_of(slot).unwrap();
-    let (source, target) = (&cluster.servers[from], &cluster.servers[(from + 1) % 3]);
+    let source = &cluster.servers[from];
+    let target = &cluster.servers[(from + 1) % 3];
     let id =
         |server| query(server, &["CLUSTER", "MYID"]).unwrap().split_whitespace().last().unwrap().to_owned();
     query(target, &["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", &id(source)]).unwrap();

@@ -48,7 +48,8 @@ async fn doctor_accepts_the_documented_acl_and_names_what_is_missing() {
 async fn without_the_channel_waiters_poll() {
     let Some(deployment) = Deployment::single() else { return };
     let store = store_with(&deployment, "resetchannels", "redisson");
-    let (holder, waiter) = (claim("mute"), claim("mute"));
+    let holder = claim("mute");
+    let waiter = claim("mute");
     granted(&store, &holder).await;
     let cursor = blocked(&store, &waiter).await;
     let release = async {

@@ -19,7 +19,8 @@ async fn take_tokens(store: &RedisStore, key: &str, tokens: u32) -> Grant {
 #[tokio::test]
 async fn the_plain_layout_leaves_the_counter_alone() {
     for deployment in Deployment::both() {
-        let (store, [(key, counter), (new_key, new_counter)]) = (deployment.store("redisson"), COUNTERS);
+        let store = deployment.store("redisson");
+        let [(key, counter), (new_key, new_counter)] = COUNTERS;
         let () = deployment.on("SET", counter, "41");
         take_tokens(&store, key, 5).await;
         take_tokens(&store, new_key, 1).await;
@@ -53,7 +54,8 @@ async fn fenced_tokens_rise_across_both_clients() {
 #[tokio::test]
 async fn a_counter_that_cannot_be_used_is_left_alone() {
     let Some(deployment) = Deployment::cluster() else { return };
-    let (store, (key, counter)) = (deployment.store("redisson-fenced"), COUNTERS[0]);
+    let store = deployment.store("redisson-fenced");
+    let (key, counter) = COUNTERS[0];
     for value in ["text", "9223372036854775807"] {
         let () = deployment.on("SET", counter, value);
         assert!(!store.claim(&claim(key)).await.unwrap_err().is_retryable(), "{value}");

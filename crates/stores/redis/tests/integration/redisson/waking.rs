@@ -48,7 +48,8 @@ impl<'a> Subscription<'a> {
 #[tokio::test]
 async fn every_deletion_and_every_shorter_ttl_is_published() {
     for deployment in Deployment::both() {
-        let (store, other) = (deployment.store("redisson"), deployment.store("redisson"));
+        let store = deployment.store("redisson");
+        let other = deployment.store("redisson");
         for (kind, (key, channel)) in
             kinds_of_channel(&deployment).iter().flat_map(|kind| CHANNELS.map(|lock| (kind, lock)))
         {
@@ -95,7 +96,8 @@ async fn redissons_message_wakes_a_waiter() {
         for (key, channel) in CHANNELS {
             deployment.lock_as_redisson(key, 600_000);
             for kind in kinds_of_channel(&deployment) {
-                let (store, waiter) = (deployment.store("redisson"), claim(key));
+                let store = deployment.store("redisson");
+                let waiter = claim(key);
                 let cursor = blocked(&store, &waiter).await;
                 let publish = wait_until("the wake-up", async || {
                     let () = deployment.send(key, &format!("{kind}PUBLISH {channel} 0"));
@@ -115,7 +117,8 @@ async fn a_waiter_notices_an_expiry_and_a_deletion_without_a_message() {
     let Some(deployment) = Deployment::single() else { return };
     let store = RedisStore::open(&deployment.url("redisson").parse().unwrap()).unwrap();
     for (command, rest) in [("PEXPIRE", "1"), ("DEL", "")] {
-        let (key, waiter) = (command, claim(command));
+        let key = command;
+        let waiter = claim(command);
         deployment.lock_as_redisson(key, 600_000);
         let cursor = blocked(&store, &waiter).await;
         let () = deployment.send(key, "CONFIG RESETSTAT");
@@ -135,7 +138,8 @@ async fn a_waiter_notices_an_expiry_and_a_deletion_without_a_message() {
 #[tokio::test]
 async fn a_waiter_wakes_when_its_subscription_is_cut() {
     let Some(deployment) = Deployment::single() else { return };
-    let (store, waiter) = (deployment.store("redisson"), claim("cut"));
+    let store = deployment.store("redisson");
+    let waiter = claim("cut");
     deployment.lock_as_redisson("cut", 600_000);
     let cursor = blocked(&store, &waiter).await;
     // The second wait needs a new subscription.
@@ -163,7 +167,8 @@ async fn a_release_wakes_the_first_live_waiter_of_a_fair_lock() {
             kinds_of_channel(&deployment).iter().flat_map(|kind| CHANNELS.map(|lock| (kind, lock)))
         {
             let derived = |name| channel.replace("_channel", name);
-            let (queue, deadlines) = (derived("queue"), derived("timeout"));
+            let queue = derived("queue");
+            let deadlines = derived("timeout");
             let () = deployment.on("DEL", &queue, "");
             let () = deployment.on("RPUSH", &queue, "dead:1 first:1 second:1");
             let () = deployment.on("ZADD", &deadlines, "1 dead:1 9e12 first:1 9e12 second:1");

@@ -62,7 +62,8 @@ pub(crate) fn numbered(stem: &str, count: usize) -> Vec<Claim> {
 
 /// Takes and releases a lock as the engine does for a blocking caller. Returns whether the socket was used.
 pub(crate) async fn cycle(store: &dyn Store) -> bool {
-    let (direct, claims) = (store.direct().unwrap(), [claim("cycle", QueuePolicy::Any)]);
+    let direct = store.direct().unwrap();
+    let claims = [claim("cycle", QueuePolicy::Any)];
     let is_direct = direct.claim(&claims[0], TIMEOUT).transpose().unwrap().is_some();
     if !is_direct {
         fresh_grants(store, &claims).await;

@@ -35,7 +35,8 @@ impl Directory {
             made => made.map(|()| true)?,
         };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let (fd, group) = (rustix::fs::open(path, flags, Mode::empty())?, sharing.map(Gid::from_raw));
+        let fd = rustix::fs::open(path, flags, Mode::empty())?;
+        let group = sharing.map(Gid::from_raw);
         if created && group.is_some() {
             rustix::fs::fchown(&fd, None, group)?;
             rustix::fs::fchmod(&fd, Mode::RWXU | Mode::RWXG)?;

@@ -54,7 +54,8 @@ pub(super) fn id_of(stat: &rustix::fs::Stat) -> FileId {
 /// this process holds on it.
 pub(crate) fn stat(path: &Path) -> io::Result<Stat> {
     let found = rustix::fs::lstat(path)?;
-    let (kind, mode) = (FileType::from_raw_mode(found.st_mode), Mode::from_raw_mode(found.st_mode));
+    let kind = FileType::from_raw_mode(found.st_mode);
+    let mode = Mode::from_raw_mode(found.st_mode);
     Ok(Stat {
         id: id_of(&found),
         size: found.st_size as u64,

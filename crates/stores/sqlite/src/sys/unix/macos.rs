@@ -10,7 +10,8 @@ pub(super) use libc::{F_OFD_GETLK, F_OFD_SETLK};
 pub(crate) const BOOT_ID_SOURCE: &str = "kern.bootsessionuuid";
 
 pub(crate) fn boot_id() -> io::Result<String> {
-    let (name, mut bytes) = (c"kern.bootsessionuuid", [0_u8; 64]);
+    let name = c"kern.bootsessionuuid";
+    let mut bytes = [0_u8; 64];
     let mut length = bytes.len();
     // SAFETY: the name is a C string, and the buffer has `length` bytes.
     let status = unsafe {
@@ -23,7 +24,8 @@ pub(crate) fn boot_id() -> io::Result<String> {
 }
 
 pub(crate) fn machine_id() -> Option<String> {
-    let (mut id, wait) = ([0_u8; 16], libc::timespec { tv_sec: 1, tv_nsec: 0 });
+    let mut id = [0_u8; 16];
+    let wait = libc::timespec { tv_sec: 1, tv_nsec: 0 };
     // SAFETY: a UUID has 16 bytes.
     let status = unsafe { libc::gethostuuid(id.as_mut_ptr(), &raw const wait) };
     (status == 0).then(|| format!("{:032x}", u128::from_be_bytes(id)))

@@ -38,7 +38,8 @@ pub(crate) fn error_kind(error: &io::Error) -> StoreErrorKind {
 pub(crate) fn stat(path: &Path) -> io::Result<Stat> {
     let flags = FILE_FLAG_BACKUP_SEMANTICS | FILE_FLAG_OPEN_REPARSE_POINT;
     let file = OpenOptions::new().access_mode(0).custom_flags(flags).open(path)?;
-    let (metadata, mut found) = (file.metadata()?, BY_HANDLE_FILE_INFORMATION::default());
+    let metadata = file.metadata()?;
+    let mut found = BY_HANDLE_FILE_INFORMATION::default();
     // SAFETY: the handle is open, and the structure is writable.
     if unsafe { GetFileInformationByHandle(file.as_raw_handle(), &raw mut found) } == 0 {
         return Err(io::Error::last_os_error());
@@ -75,7 +76,8 @@ pub(crate) fn share(_path: &Path, _group: u32) -> io::Result<()> {
 
 /// Returns the bytes that this user can still write to the volume of `directory`.
 pub(crate) fn free_space(directory: &Path) -> io::Result<u64> {
-    let (name, mut free) = (Vec::from_iter(directory.as_os_str().encode_wide().chain([0])), 0);
+    let name = Vec::from_iter(directory.as_os_str().encode_wide().chain([0]));
+    let mut free = 0;
     // SAFETY: the name ends with a zero, and the last two results are optional.
     if unsafe { GetDiskFreeSpaceExW(name.as_ptr(), &raw mut free, ptr::null_mut(), ptr::null_mut()) } == 0 {
         return Err(io::Error::last_os_error());

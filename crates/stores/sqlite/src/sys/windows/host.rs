@@ -35,7 +35,8 @@ pub(crate) fn boot_id() -> io::Result<String> {
 }
 
 fn first_boot_time() -> io::Result<i64> {
-    let (mut found, size) = (TimeOfDay::default(), size_of::<TimeOfDay>() as u32);
+    let mut found = TimeOfDay::default();
+    let size = size_of::<TimeOfDay>() as u32;
     // SAFETY: the structure has `size` bytes of integers, and the returned length is optional.
     let status = unsafe {
         NtQuerySystemInformation(SystemTimeOfDayInformation, (&raw mut found).cast(), size, ptr::null_mut())

@@ -62,7 +62,8 @@ pub(super) fn directive(list: &[u8], name: &str) -> Option<String> {
     let mut chars = str::from_utf8(list).ok()?.chars().peekable();
     while chars.peek().is_some() {
         let key: String = chars.by_ref().take_while(|char| *char != '=').collect();
-        let (mut value, mut quoted) = (String::new(), false);
+        let mut value = String::new();
+        let mut quoted = false;
         while let Some(char) = chars.next() {
             match char {
                 '"' => quoted = !quoted,

@@ -72,7 +72,8 @@ impl Driver {
         // The servers time the session, so a test's clock does not apply.
         let clock = Clock::system();
         loop {
-            let (mut traffic, server) = (Traffic::default(), link.server);
+            let mut traffic = Traffic::default();
+            let server = link.server;
             let Err(broken) = self.serve(link, &mut traffic, &clock).await;
             let error = broken.error();
             if error.ends_session() {
@@ -96,7 +97,8 @@ impl Driver {
 
     /// Tries one server at a time, because each server that sees the session takes it away from the others.
     async fn reconnect(&mut self, clock: &Clock) -> Result<Link, Error> {
-        let (mut pause, mut is_first_round) = (FIRST_PAUSE, true);
+        let mut pause = FIRST_PAUSE;
+        let mut is_first_round = true;
         loop {
             let mut password = self.read_password().await;
             for server in in_order(&self.dialer.servers) {
@@ -131,7 +133,8 @@ impl Driver {
                 }
             }
             sleep(pause.mul_f64(1.0 - fastrand::f64() / 2.0)).await;
-            (pause, is_first_round) = ((pause * 2).min(MAX_PAUSE), false);
+            pause = (pause * 2).min(MAX_PAUSE);
+            is_first_round = false;
         }
     }
 
@@ -158,7 +161,9 @@ impl Driver {
         let tick = (self.ticket.timeout / 20).min(self.dialer.timeout / 6).max(Duration::from_millis(1));
         let mut ticks = interval(tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut last_sent, mut flushed, mut closing) = (clock.now(), true, false);
+        let mut last_sent = clock.now();
+        let mut flushed = true;
+        let mut closing = false;
         self.last_received = last_sent;
         // For how long the server has owed a response and sent nothing. It is counted in ticks, so that a pause of
         // this process does not count.

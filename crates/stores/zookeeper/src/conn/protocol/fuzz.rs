@@ -51,7 +51,9 @@ fn converse<'a>(first: u8, fragments: impl IntoIterator<Item = &'a [u8]>) -> Vec
     let client = Client::new(&Ticket::new(SessionOptions::default().timeout), sender, state.subscribe());
     let responses: Vec<_> =
         (0..KINDS).map(|at| request(&client, (at + usize::from(first)) % KINDS)).collect();
-    let (mut traffic, mut input, mut zxid) = (Traffic::default(), Vec::new(), 0);
+    let mut traffic = Traffic::default();
+    let mut input = Vec::new();
+    let mut zxid = 0;
     std::iter::from_fn(|| commands.try_recv().ok()).for_each(|command| traffic.accept(command));
     let end = fragments.into_iter().try_for_each(|fragment| {
         input.extend(fragment);

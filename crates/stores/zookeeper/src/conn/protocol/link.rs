@@ -165,7 +165,8 @@ impl Dialer {
             let limit = ticket.max_silence().max(share).max(2 * self.pace.patience.response_time());
             (server, self.open(server, &mut ticket, limit).await.map(|link| (link, ticket)))
         };
-        let (mut untried, mut attempts) = (in_order(&self.servers).into_iter(), FuturesUnordered::new());
+        let mut untried = in_order(&self.servers).into_iter();
+        let mut attempts = FuturesUnordered::new();
         let mut reported = Failure::from(Error::NoHosts);
         loop {
             attempts.extend(untried.next().map(&attempt));
@@ -276,7 +277,10 @@ impl Dialer {
 
 pub(super) fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(), Error> {
     let mut reader = Reader(response);
-    let (version, millis, id, password) = (reader.int()?, reader.int()?, reader.long()?, reader.bytes()?);
+    let version = reader.int()?;
+    let millis = reader.int()?;
+    let id = reader.long()?;
+    let password = reader.bytes()?;
     if id == 0 || millis <= 0 {
         return Err(Error::SessionExpired);
     }
@@ -284,7 +288,8 @@ pub(super) fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(),
     if version != 0 || read_only || (ticket.id != 0 && ticket.id != id) {
         return Err(Error::Malformed);
     }
-    (ticket.id, ticket.password) = (id, password.to_vec());
+    ticket.id = id;
+    ticket.password = password.to_vec();
     ticket.timeout = Duration::from_millis(millis.unsigned_abs().into());
     Ok(())
 }

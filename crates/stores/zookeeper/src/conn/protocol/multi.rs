@@ -142,6 +142,8 @@ impl Operations {
 
 /// Returns the operation code of the next result, or `None` at the end.
 fn next_result(reader: &mut Reader<'_>) -> Result<Option<i32>, Error> {
-    let (op, end, _code) = (reader.int()?, reader.flag()?, reader.int()?);
+    let op = reader.int()?;
+    let end = reader.flag()?;
+    let _code = reader.int()?;
     Ok((!end).then_some(op))
 }

@@ -121,7 +121,8 @@ impl Client {
         data: &[u8],
         options: &CreateOptions<'_>,
     ) -> impl Response<(Stat, i64)> + use<> {
-        let ((op, body), prefix) = (options.request(path, data), path.len());
+        let (op, body) = options.request(path, data);
+        let prefix = path.len();
         self.request(op, body, None, |reader| Ok((reader.text()?, Stat::read(reader)?))).map(move |created| {
             let (path, stat) = created?;
             match path.get(prefix..).ok_or(Error::Malformed)? {
@@ -182,9 +183,11 @@ impl Client {
     }
 
     fn watch(&self, kind: Kind, path: &str) -> ((Key, oneshot::Sender<()>), Watcher) {
-        let (key, (sender, fired)) = ((kind, path.to_owned()), oneshot::channel());
+        let key = (kind, path.to_owned());
+        let (sender, fired) = oneshot::channel();
         // A watcher must not keep the session open.
-        let (commands, unwatch) = (self.commands.downgrade(), Command::Unwatch(key.clone()));
+        let commands = self.commands.downgrade();
+        let unwatch = Command::Unwatch(key.clone());
         let on_drop = move || drop(commands.upgrade().map(|commands| commands.send(unwatch)));
         ((key, sender), Watcher::new(fired, on_drop))
     }

@@ -89,7 +89,9 @@ impl Traffic {
             xid::PING => self.is_pinging = false,
             xid::EVENT => {
                 let mut event = Reader(reply.body?);
-                let (event_type, _state, path) = (event.int()?, event.int()?, event.text()?);
+                let event_type = event.int()?;
+                let _state = event.int()?;
+                let path = event.text()?;
                 self.watches.fire(event_type, &path, self.answered);
             }
             xid if xid == xid_of(self.answered) => {
@@ -127,7 +129,8 @@ mod tests {
 
     #[test]
     fn response_out_of_order_fails_the_connection() {
-        let (mut traffic, mut zxid) = (Traffic::default(), 0);
+        let mut traffic = Traffic::default();
+        let mut zxid = 0;
         for _ in 0..2 {
             traffic.push(op::SYNC, &Writer::default(), None);
         }

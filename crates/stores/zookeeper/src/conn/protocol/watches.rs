@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn event_wakes_only_watchers_whose_request_was_answered() {
         let mut watches = Watches::default();
-        let (mut answered, mut in_flight) = (add(&mut watches, 0), add(&mut watches, 1));
+        let mut answered = add(&mut watches, 0);
+        let mut in_flight = add(&mut watches, 1);
         watches.fire(2, "/a", 1);
         assert_eq!(answered.try_recv(), Err(TryRecvError::Closed));
         assert_eq!(in_flight.try_recv(), Err(TryRecvError::Empty));
@@ -100,8 +101,10 @@ mod tests {
 
     #[test]
     fn watch_is_removed_with_its_last_watcher() {
-        let (mut watches, key) = (Watches::default(), (Kind::Data, "/a".to_owned()));
-        let (first, second) = (add(&mut watches, 0), add(&mut watches, 1));
+        let mut watches = Watches::default();
+        let key = (Kind::Data, "/a".to_owned());
+        let first = add(&mut watches, 0);
+        let second = add(&mut watches, 1);
         drop(first);
         assert!(!watches.prune(&key));
         drop(second);

@@ -139,7 +139,8 @@ impl<'a> Reply<'a> {
     /// Fails if the message is malformed, or says that the session has ended.
     pub(super) fn parse(frame: &'a [u8]) -> Result<Self, Error> {
         let mut reader = Reader(frame);
-        let (xid, zxid) = (reader.int()?, reader.long()?);
+        let xid = reader.int()?;
+        let zxid = reader.long()?;
         match Error::check(reader.int()?) {
             Err(error) if error.ends_session() => Err(error),
             result => Ok(Self { xid, zxid, body: result.map(|()| reader.0) }),

@@ -21,8 +21,10 @@ pub(super) async fn create_with_directory(
     session: &Session,
     claim: &Claim,
 ) -> Result<Option<Created>> {
-    let (queue, prefix) = (cx.paths.queue(&claim.name), node_prefix(claim.id, claim.share));
-    let (node, data) = (format!("{prefix}{:010}", 0), session.claim_value(claim).to_bytes());
+    let queue = cx.paths.queue(&claim.name);
+    let prefix = node_prefix(claim.id, claim.share);
+    let node = format!("{prefix}{:010}", 0);
+    let data = session.claim_value(claim).to_bytes();
     let mut multi = session.client().new_multi_writer();
     multi.add_create(&queue, b"", &CreateMode::Container.with_acls(session.acls()));
     let sequential = CreateMode::EphemeralSequential.with_acls(session.acls());
@@ -59,8 +61,10 @@ async fn look_around(
     claim: &Claim,
     path: &str,
 ) -> Result<(Option<Stat>, bool), Error> {
-    let (tombstone, cooldown) = (cx.paths.tombstone(claim.id), cx.paths.cooldown(&claim.name));
-    let (client, deferred) = (session.client(), cx.paths.deferred_cooldowns(&claim.name));
+    let tombstone = cx.paths.tombstone(claim.id);
+    let cooldown = cx.paths.cooldown(&claim.name);
+    let client = session.client();
+    let deferred = cx.paths.deferred_cooldowns(&claim.name);
     if cx.multi_read.is_enabled() {
         // This request has no test for existence, so it reads the part of each node that is empty.
         let mut reader = client.new_multi_reader();

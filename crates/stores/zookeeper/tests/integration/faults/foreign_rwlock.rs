@@ -33,7 +33,8 @@ async fn foreign_readers_share_with_readers_and_block_writers() {
     let client = zookeeper::client(&server).await.unwrap();
     for stem in READERS {
         let theirs = enqueue_foreign(&client, stem).await;
-        let (reader, writer) = (claim_in_mode(LockMode::SHARED), claim_in_mode(LockMode::EXCLUSIVE));
+        let reader = claim_in_mode(LockMode::SHARED);
+        let writer = claim_in_mode(LockMode::EXCLUSIVE);
         granted(&store, &reader).await;
         let cursor = waits(&store, &writer).await;
         let snapshot = store.inspect(&reader.name).await.unwrap();
@@ -102,7 +103,8 @@ async fn curator_read_node_may_reuse_its_write_position() {
     let reader = format!("/leasehold/job/{}{}", READERS[0], &writer[writer.len() - 10..]);
     let ephemeral = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
     client.create(&reader, b"", &ephemeral).await.unwrap();
-    let (ours, after) = (claim_in_mode(LockMode::SHARED), claim_in_mode(LockMode::EXCLUSIVE));
+    let ours = claim_in_mode(LockMode::SHARED);
+    let after = claim_in_mode(LockMode::EXCLUSIVE);
     let cursor = waits(&store, &ours).await;
     let later = waits(&store, &after).await;
     client.delete(&writer, None).await.unwrap();

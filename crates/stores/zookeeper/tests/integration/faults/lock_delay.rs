@@ -58,13 +58,15 @@ async fn wait_until_granted(store: &ZooKeeperStore, waiter: &Claim) {
 async fn unreleased_lease_starts_its_cooldown() {
     let Some(server) = or_skip(server_config().start()) else { return };
     // `long` must exceed the session timeout, or the session alone would cover the cooldown.
-    let (second, long) = (Duration::from_secs(1), Duration::from_secs(6));
+    let second = Duration::from_secs(1);
+    let long = Duration::from_secs(6);
     let clock = Clock::system();
     for (delay, at_least, min_wait) in
         [(Duration::ZERO, long, long), (second, Duration::ZERO, TTL + second), (second, long, long)]
     {
         let proxy = Proxy::start(server.address(), 1).unwrap();
-        let (proxied, store) = (open(&zookeeper::url_at(&server, proxy.address())), open(&url(&server)));
+        let proxied = open(&zookeeper::url_at(&server, proxy.address()));
+        let store = open(&url(&server));
         let dying = claim_with_delay(delay, at_least);
         // Connect first, so that this client sees the lease while it is held.
         assert!(store.inspect(&dying.name).await.unwrap().holders.is_empty());
@@ -104,7 +106,8 @@ async fn unreleased_lease_starts_its_cooldown() {
 #[tokio::test]
 async fn released_lease_leaves_no_deferred_cooldown() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let hour = Duration::from_secs(3600);
     let cooldown =
         ReleaseMode::Closed { lasting: Duration::from_millis(300), note: leasehold_core::Note::NONE };

@@ -21,7 +21,8 @@ const WATCH_XID: [u8; 4] = (-1_i32).to_be_bytes();
 /// Starts a proxy that forwards everything except watch events, which it counts.
 async fn drop_watch_events(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (address, lost) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let address = listener.local_addr().unwrap();
+    let lost = Arc::new(AtomicUsize::new(0));
     let counter = lost.clone();
     tokio::spawn(async move {
         loop {
@@ -59,11 +60,13 @@ pub(super) async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8
 async fn waiter_polls_when_its_watch_event_is_lost() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let (address, lost) = drop_watch_events(server.address()).await;
-    let (store, clock) = (open(&url(&server)), Clock::frozen());
+    let store = open(&url(&server));
+    let clock = Clock::frozen();
     let proxied =
         ZooKeeperStore::open_with(&zookeeper::url_at(&server, address).parse().unwrap(), clock.clone())
             .unwrap();
-    let (held, waiter) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiter = claim("job");
     granted(&store, &held).await;
     let cursor = waits(&proxied, &waiter).await;
     let turn = proxied.changed(&waiter.name, &cursor);

@@ -38,7 +38,8 @@ type Log = Arc<Mutex<Vec<i32>>>;
 /// Starts a proxy that logs operation codes. With `old`, the server treats a multi-read as unknown, as 3.5 does.
 async fn log_requests(target: SocketAddr, old: bool) -> (SocketAddr, Log) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (address, log) = (listener.local_addr().unwrap(), Log::default());
+    let address = listener.local_addr().unwrap();
+    let log = Log::default();
     let shared = log.clone();
     tokio::spawn(async move {
         loop {
@@ -111,7 +112,8 @@ impl Setup {
     async fn start(old: bool) -> Option<Self> {
         let server = or_skip(server_config().line("minSessionTimeout=20000").start())?;
         let (address, log) = log_requests(server.address(), old).await;
-        let (proxy, clock) = (Proxy::start(address, 1).unwrap(), Clock::frozen());
+        let proxy = Proxy::start(address, 1).unwrap();
+        let clock = Clock::frozen();
         let proxied = format!("{}?timeout=30s", zookeeper::url_at(&server, proxy.address())).parse().unwrap();
         let store = ZooKeeperStore::open_with(&proxied, clock.clone()).unwrap();
         let client = zookeeper::client(&server).await.unwrap();
@@ -174,7 +176,8 @@ async fn short_hold_takes_two_writes_and_three_reads() {
     assert_eq!(log, [CREATE, MULTI_READ, EXISTS, MULTI_READ, DELETE]);
 
     // A combined read sees tombstones and cooldowns.
-    let (late, held) = (claim("job"), claim("job"));
+    let late = claim("job");
+    let held = claim("job");
     end(&setup.other, &late).await;
     assert_eq!(setup.store.claim(&late).await.unwrap().state, State::Spent);
     granted(&setup.other, &held).await;
@@ -240,7 +243,8 @@ async fn server_without_multi_reads_disturbs_no_session() {
 #[tokio::test]
 async fn first_renewal_moves_the_node_and_gives_the_full_ttl() {
     let Some(setup) = Setup::start(false).await else { return };
-    let (Setup { store, other, .. }, waiter) = (&setup, claim("job"));
+    let Setup { store, other, .. } = &setup;
+    let waiter = claim("job");
     let Grant { token, ttl, .. } = setup.grant_after_wait(&waiter).await;
     assert_eq!(ttl, SHORT_GRANT);
     let cursor = store.claim(&waiter).await.unwrap().cursor;

@@ -10,8 +10,10 @@ use leasehold_testbed::servers::zookeeper::{self, url};
 #[tokio::test]
 async fn renewal_from_another_session_takes_over() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
-    let (held, waiter) = (claim("job"), claim("job"));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
+    let held = claim("job");
+    let waiter = claim("job");
     let token = granted(&store, &held).await;
     let cursor = waits(&store, &waiter).await;
     let client = zookeeper::client(&server).await.unwrap();
@@ -50,7 +52,8 @@ const TAKEOVERS: usize = 100;
 #[tokio::test]
 async fn lock_is_never_free_during_a_takeover() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
     let client = zookeeper::client(&server).await.unwrap();

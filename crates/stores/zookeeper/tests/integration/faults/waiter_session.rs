@@ -14,8 +14,11 @@ use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_c
 async fn dead_waiter_does_not_block_for_its_ttl() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&zookeeper::url_at(&server, proxy.address())));
-    let (held, dying, next) = (claim("job"), claim("job"), claim("job"));
+    let store = open(&url(&server));
+    let proxied = open(&zookeeper::url_at(&server, proxy.address()));
+    let held = claim("job");
+    let dying = claim("job");
+    let next = claim("job");
     granted(&store, &held).await;
     waits(&proxied, &dying).await;
     // The node moves to the short session on the repeated claim, not on the first.
@@ -41,7 +44,8 @@ async fn dead_waiter_does_not_block_for_its_ttl() {
 #[tokio::test]
 async fn moved_node_keeps_its_position_and_token() {
     let Some(server) = or_skip(server_config().start()) else { return };
-    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let store = open(&url(&server));
+    let other = open(&url(&server));
     let client = zookeeper::client(&server).await.unwrap();
     let mut last = granted(&store, &claim("other")).await;
     let held = claim("job");
@@ -82,11 +86,12 @@ async fn slow_response_keeps_the_position() {
         ZooKeeperStore::open_with(&format!("{url}?timeout=20s").parse().unwrap(), clock.clone()).unwrap()
     };
     let clock = Clock::frozen();
-    let (proxied, store) = (
-        open_with_clock(zookeeper::url_at(&server, proxy.address()), &clock),
-        open_with_clock(url(&server), &Clock::frozen()),
-    );
-    let (held, slow, next, abandoned) = (claim("job"), claim("job"), claim("job"), claim("job"));
+    let proxied = open_with_clock(zookeeper::url_at(&server, proxy.address()), &clock);
+    let store = open_with_clock(url(&server), &Clock::frozen());
+    let held = claim("job");
+    let slow = claim("job");
+    let next = claim("job");
+    let abandoned = claim("job");
     granted(&store, &held).await;
     waits(&proxied, &slow).await;
     waits(&store, &next).await;
@@ -118,12 +123,14 @@ async fn slow_response_keeps_the_position() {
 async fn lost_response_keeps_the_position_and_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, proxied) = (open(&url(&server)), open(&zookeeper::url_at(&server, proxy.address())));
+    let store = open(&url(&server));
+    let proxied = open(&zookeeper::url_at(&server, proxy.address()));
     let client = zookeeper::client(&server).await.unwrap();
     // After the first round, the sessions and the directory already exist.
     for abandons in [false, true, false, true] {
         for lost_replies in [1, 2] {
-            let (held, waiter) = (claim("job"), claim("job"));
+            let held = claim("job");
+            let waiter = claim("job");
             granted(&store, &held).await;
             let cursor = waits(&proxied, &waiter).await;
             let second = claim("job");
@@ -197,7 +204,9 @@ async fn claim_whose_response_was_lost_still_finds_its_tombstone() {
     let proxied =
         leasehold_zookeeper::ZooKeeperStore::open_with(&through_proxy, leasehold_core::Clock::frozen())
             .unwrap();
-    let (store, earlier, late) = (open(&url(&server)), claim("job"), claim("job"));
+    let store = open(&url(&server));
+    let earlier = claim("job");
+    let late = claim("job");
     granted(&proxied, &earlier).await;
     end(&proxied, &earlier).await;
     end(&store, &late).await;

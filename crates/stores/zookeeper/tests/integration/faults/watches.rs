@@ -31,7 +31,8 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
         Clock::frozen(),
     )
     .unwrap();
-    let (held, waiter) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiter = claim("job");
     granted(&store, &held).await;
     let cursor = waits(&proxied, &waiter).await;
     let release_unnoticed = async {
@@ -53,7 +54,8 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
 async fn cancelled_wait_leaves_no_watch_on_the_server() {
     let Some(server) = or_skip(server_config().line("minSessionTimeout=60000").start()) else { return };
     let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
-    let (held, waiter) = (claim("job"), claim("job"));
+    let held = claim("job");
+    let waiter = claim("job");
     granted(&store, &held).await;
     let cursor = waits(&store, &waiter).await;
     tokio::select! {

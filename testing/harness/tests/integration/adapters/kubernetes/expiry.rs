@@ -29,7 +29,8 @@ async fn briefly_waits(url: &str, name: &str) -> bool {
 #[tokio::test]
 async fn short_lived_programs_get_a_dead_holders_lock_after_the_margin() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
-    let (host, clock) = (Host::new(cluster.url()), Clock::system());
+    let host = Host::new(cluster.url());
+    let clock = Clock::system();
     host.expect("leasehold acquire untouched --ttl 8s", 0, &[]);
     let crashed = clock.now();
     host.expect("leasehold acquire busy --ttl 8s", 0, &[]);

@@ -76,7 +76,8 @@ struct Pool {
 static POOL: Mutex<Pool> = Mutex::new(Pool { pid: 0, used: Vec::new(), unused: Vec::new() });
 
 fn pool() -> MutexGuard<'static, Pool> {
-    let (mut pool, pid) = (POOL.lock().unwrap_or_else(PoisonError::into_inner), std::process::id());
+    let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+    let pid = std::process::id();
     if pool.pid != pid {
         // After a fork that ran no handlers, these would share their locks with the parent.
         mem::forget(mem::replace(&mut *pool, Pool { pid, used: Vec::new(), unused: Vec::new() }));
@@ -124,7 +125,8 @@ fn fcntl(file: &File, command: c_int, lock: Lock, bytes: Bytes) -> io::Result<Lo
     let mut request: libc::flock = unsafe { mem::zeroed() };
     request.l_type = lock.code();
     request.l_whence = libc::SEEK_SET as c_short;
-    (request.l_start, request.l_len) = (libc::off_t::from(bytes.start), libc::off_t::from(bytes.count));
+    request.l_start = libc::off_t::from(bytes.start);
+    request.l_len = libc::off_t::from(bytes.count);
     // SAFETY: the descriptor is open, and the lock commands take a pointer to a `flock`.
     if unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut request) } != 0 {
         return Err(io::Error::last_os_error());
@@ -186,7 +188,8 @@ impl Descriptor {
 
     /// Maps a part of the file as shared memory.
     pub(super) fn map(&self, start: usize, length: usize) -> io::Result<Mapping> {
-        let (fd, protection) = (self.file.as_raw_fd(), libc::PROT_READ | libc::PROT_WRITE);
+        let fd = self.file.as_raw_fd();
+        let protection = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: the kernel picks an unused address, and only SQLite accesses the memory.
         let address = unsafe {
             libc::mmap(ptr::null_mut(), length, protection, libc::MAP_SHARED, fd, start as libc::off_t)

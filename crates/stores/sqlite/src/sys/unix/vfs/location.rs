@@ -64,7 +64,8 @@ fn lock(database: &Descriptor, own: c_int, path: &Path) -> Status<bool> {
 /// Returns the byte of a location. A directory has the same device and inode wherever it is mounted.
 fn byte_of(path: &Path) -> Option<c_int> {
     let directory = path.parent()?.metadata().ok()?;
-    let (device, inode) = (directory.dev().to_le_bytes(), directory.ino().to_le_bytes());
+    let device = directory.dev().to_le_bytes();
+    let inode = directory.ino().to_le_bytes();
     let bytes = device.iter().chain(&inode).chain(path.file_name()?.as_encoded_bytes());
     // FNV-1a, because the standard library's hash may change between releases.
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

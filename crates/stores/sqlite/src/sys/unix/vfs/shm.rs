@@ -55,9 +55,11 @@ impl Shm {
     pub(super) fn region(&mut self, index: usize, size: usize, extend: bool) -> Status<*mut c_void> {
         // A mapping covers whole pages, which may hold several regions.
         let length = size.max(page_size());
-        let (wanted, offset) = (index * size / length, index * size % length);
+        let wanted = index * size / length;
+        let offset = index * size % length;
         while self.mappings.len() <= wanted {
-            let (file, start) = (self.descriptor.file(), self.mappings.len() * length);
+            let file = self.descriptor.file();
+            let start = self.mappings.len() * length;
             let present = file.metadata().or(Err(ffi::SQLITE_IOERR_SHMSIZE))?.len() as usize;
             if present < start + length && !extend {
                 return Ok(ptr::null_mut());
