@@ -1,15 +1,16 @@
 //! An operation in progress. It advances only while the binding polls it, and is cancelled when it is dropped.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::bindings::poll_blocking;
 use leasehold::{Clock, Result};
 
-use crate::handles::{Table, lock, new_handle};
+use crate::handles::{Table, new_handle};
 use crate::message::{Reply, Request, Status};
 use crate::worker::{Handle, Worker};
 
@@ -44,8 +45,10 @@ struct Signal {
 impl Signal {
     /// Returns whether it was woken in time. If not, later wake-ups are forwarded.
     fn wait(&self, timeout: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(lock(&self.state), timeout, |it| *it == State::Waiting);
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        let waited = self
+            .changed
+            .wait_timeout_while(self.state.lock().ignore_poison(), timeout, |it| *it == State::Waiting);
+        let mut state = waited.ignore_poison().0;
         let woken = *state == State::Woken;
         *state = if woken { State::Waiting } else { State::Forwarding };
         woken
@@ -54,7 +57,7 @@ impl Signal {
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock().ignore_poison();
         if *state == State::Forwarding {
             return self.worker.wake(self.call);
         }
@@ -68,7 +71,7 @@ impl Call {
     /// Returns the result if this poll has produced it.
     fn poll(&self, is_blocking: bool) -> Option<Result<Reply>> {
         // Taken out, so that a panic drops it.
-        let mut slot = lock(&self.future);
+        let mut slot = self.future.lock().ignore_poison();
         let mut future = slot.take()?;
         let waker = Waker::from(self.signal.clone());
         let context = &mut Context::from_waker(&waker);
@@ -108,7 +111,7 @@ fn pending() -> Result<Reply> {
 /// Polls without waiting. A call that has ended is reported as pending.
 pub fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
-    *lock(&call.signal.state) = State::Forwarding;
+    *call.signal.state.lock().ignore_poison() = State::Forwarding;
     call.poll(false).unwrap_or_else(pending)
 }
 
@@ -131,7 +134,7 @@ pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
 /// Drops a call. It does nothing once the call has ended.
 pub fn cancel(call: Handle, _: Request<'_>) -> Result<Reply> {
     if let Some(call) = CALLS.remove(call) {
-        drop(lock(&call.future).take());
+        drop(call.future.lock().ignore_poison().take());
     }
     Ok(Reply::done())
 }

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use leasehold::bindings::IgnorePoison as _;
 
 use crate::worker::{Handle, Worker};
 
 pub(crate) fn new_handle() -> Handle {
     static NEXT: AtomicI64 = AtomicI64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
-}
-
-/// Locks a mutex, even after a panic.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The objects of one type, each with the worker that owns it.
@@ -26,7 +23,7 @@ impl<T> Table<T> {
     }
 
     pub(crate) fn insert(&self, handle: Handle, value: T) {
-        lock(&self.0).insert(handle, (Worker::current(), value));
+        self.0.lock().ignore_poison().insert(handle, (Worker::current(), value));
     }
 
     pub(crate) fn add(&self, value: T) -> Handle {
@@ -37,16 +34,16 @@ impl<T> Table<T> {
 
     /// Reads an object while the table is locked, so `read` must not wait.
     pub(crate) fn read<R>(&self, handle: Handle, read: impl FnOnce(&T) -> R) -> Option<R> {
-        lock(&self.0).get(&handle).map(|(_, value)| read(value))
+        self.0.lock().ignore_poison().get(&handle).map(|(_, value)| read(value))
     }
 
     pub(crate) fn remove(&self, handle: Handle) -> Option<T> {
-        lock(&self.0).remove(&handle).map(|(_, value)| value)
+        self.0.lock().ignore_poison().remove(&handle).map(|(_, value)| value)
     }
 
     /// Removes the objects of a worker.
     pub(crate) fn remove_all(&self, worker: &Worker) -> Vec<(Handle, T)> {
-        let mut objects = lock(&self.0);
+        let mut objects = self.0.lock().ignore_poison();
         let removed = objects.extract_if(.., |_, (owner, _)| std::ptr::eq(&**owner, worker));
         removed.map(|(handle, (_, value))| (handle, value)).collect()
     }

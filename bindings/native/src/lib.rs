@@ -33,3 +33,5 @@ pub mod worker;
 
 pub mod message;
 mod queue;
+
+pub use leasehold::bindings::IgnorePoison;

@@ -3,9 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold::Result;
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::bindings::log::forward;
 
-use crate::handles::{lock, new_handle};
+use crate::handles::new_handle;
 use crate::message::{Reply, Request};
 use crate::queue::Queue;
 use crate::worker::{Handle, Worker};
@@ -16,7 +17,7 @@ static LISTENERS: Mutex<Vec<(Arc<Worker>, Handle)>> = Mutex::new(Vec::new());
 
 fn push(level: u8, text: String) {
     RECORDS.push((level, text));
-    if let Some((worker, handle)) = lock(&LISTENERS).last() {
+    if let Some((worker, handle)) = LISTENERS.lock().ignore_poison().last() {
         worker.wake(*handle);
     }
 }
@@ -25,7 +26,7 @@ fn push(level: u8, text: String) {
 /// says whether this worker takes precedence over those that listen already.
 pub fn listen(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let handle = new_handle();
-    let mut listeners = lock(&LISTENERS);
+    let mut listeners = LISTENERS.lock().ignore_poison();
     let position = if request.flag() { listeners.len() } else { 0 };
     listeners.insert(position, (Worker::current(), handle));
     Ok(Reply::done().number(handle))
@@ -56,5 +57,5 @@ pub fn take_records(_: Handle, _: Request<'_>) -> Result<Reply> {
 
 /// Stops waking a worker.
 pub(crate) fn end_worker(worker: &Worker) {
-    lock(&LISTENERS).retain(|(listener, _)| !std::ptr::eq(&**listener, worker));
+    LISTENERS.lock().ignore_poison().retain(|(listener, _)| !std::ptr::eq(&**listener, worker));
 }

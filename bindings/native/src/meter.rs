@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{Event, Metrics, Observer, Result, Scheme};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-use crate::handles::{Table, lock};
+use crate::handles::Table;
 use crate::message::{Reply, Request};
 use crate::worker::Handle;
 
@@ -45,7 +46,7 @@ impl Meter {
     }
 
     fn series(&self, key: &Key) -> Arc<Series> {
-        lock(&self.series).entry(key.clone()).or_default().clone()
+        self.series.lock().ignore_poison().entry(key.clone()).or_default().clone()
     }
 }
 
@@ -77,7 +78,7 @@ impl Recorder for Meter {
 
 impl CounterFn for Series {
     fn increment(&self, by: u64) {
-        lock(&self.0).count += by;
+        self.0.lock().ignore_poison().count += by;
     }
 
     /// [`Metrics`] only increments.
@@ -86,7 +87,7 @@ impl CounterFn for Series {
 
 impl HistogramFn for Series {
     fn record(&self, seconds: f64) {
-        let mut values = lock(&self.0);
+        let mut values = self.0.lock().ignore_poison();
         values.count += 1;
         if values.times.len() < MAX_TIMES {
             values.times.push(Duration::try_from_secs_f64(seconds).unwrap_or_default());
@@ -101,8 +102,10 @@ pub(crate) fn forget(client: Handle) {
 /// Returns what was measured since the last call, or nothing for a client without a meter.
 pub fn take(client: Handle, _: Request<'_>) -> Result<Reply> {
     let read = |meter: &Arc<Meter>| -> Vec<_> {
-        let take = |(key, series): (&Key, &Arc<Series>)| (key.clone(), std::mem::take(&mut *lock(&series.0)));
-        lock(&meter.series).iter().map(take).filter(|(_, values)| values.count > 0).collect()
+        let take = |(key, series): (&Key, &Arc<Series>)| {
+            (key.clone(), std::mem::take(&mut *series.0.lock().ignore_poison()))
+        };
+        meter.series.lock().ignore_poison().iter().map(take).filter(|(_, values)| values.count > 0).collect()
     };
     Ok(Reply::done().list(
         METERS.read(client, read).unwrap_or_default(),

@@ -1,6 +1,8 @@
 //! A queue that the engine fills without waiting, and that a thread of the binding empties.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard};
+
+use leasehold::bindings::IgnorePoison as _;
 
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
@@ -23,7 +25,7 @@ impl<T> Queue<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// Adds an item, and returns whether it is the first.
@@ -44,7 +46,7 @@ impl<T> Queue<T> {
     pub(crate) fn wait(&self) {
         let waited =
             self.filled.wait_while(self.lock(), |state| state.items.is_empty() && !state.is_interrupted);
-        waited.unwrap_or_else(PoisonError::into_inner).is_interrupted = false;
+        waited.ignore_poison().is_interrupted = false;
     }
 
     /// Ends the current or the next wait.

@@ -2,8 +2,9 @@
 //!
 //! Nothing here waits, and no engine thread runs JavaScript. A wake-up only asks the event loop to poll.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use leasehold_native::IgnorePoison as _;
 use leasehold_native::message::Status;
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::worker::Worker;
@@ -88,13 +89,13 @@ impl NativeWorker {
         let slot = Arc::new(Mutex::new(Some(function)));
         let notified = slot.clone();
         let worker = Worker::new(move || {
-            if let Some(function) = &*notified.lock().unwrap_or_else(PoisonError::into_inner) {
+            if let Some(function) = &*notified.lock().ignore_poison() {
                 function.call((), ThreadsafeFunctionCallMode::NonBlocking);
             }
         });
         // Hooks run in reverse order, so this one takes the function from the engine's threads before Node.js frees it.
         env.add_env_cleanup_hook(worker.clone(), move |worker| {
-            drop(slot.lock().unwrap_or_else(PoisonError::into_inner).take());
+            drop(slot.lock().ignore_poison().take());
             teardown::end_worker(&worker);
         })?;
         Ok(Self { worker })

@@ -1,11 +1,12 @@
 //! An operation in progress. It advances only while Python polls it, and is cancelled when it is dropped.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::bindings::poll_blocking;
 use pyo3::prelude::*;
 
@@ -95,15 +96,15 @@ struct Parker {
 impl Parker {
     /// Returns whether it was woken in time.
     fn wait(&self, timeout: Duration) -> bool {
-        let woken = self.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let woken = self.woken.lock().ignore_poison();
         let waited = self.changed.wait_timeout_while(woken, timeout, |woken| !*woken);
-        std::mem::take(&mut waited.unwrap_or_else(PoisonError::into_inner).0)
+        std::mem::take(&mut waited.ignore_poison().0)
     }
 }
 
 impl Wake for Parker {
     fn wake(self: Arc<Self>) {
-        *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.woken.lock().ignore_poison() = true;
         self.changed.notify_one();
     }
 }

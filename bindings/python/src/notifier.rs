@@ -1,9 +1,10 @@
 //! Wakes an event loop from any thread, through a file descriptor and without the GIL.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
+use leasehold::bindings::IgnorePoison as _;
 use pyo3::prelude::*;
 
 use crate::sys::Bell;
@@ -26,7 +27,7 @@ impl<T> Queue<T> {
 
     /// Adds an item, unless the queue has `limit` already.
     pub(crate) fn push(&self, item: T, limit: usize) {
-        let mut items = self.items.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut items = self.items.lock().ignore_poison();
         let was_empty = items.is_empty();
         if items.len() < limit {
             items.push(item);
@@ -39,7 +40,7 @@ impl<T> Queue<T> {
 
     pub(crate) fn take(&self) -> Vec<T> {
         self.bell.clear();
-        std::mem::take(&mut self.items.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.items.lock().ignore_poison())
     }
 }
 

@@ -1,9 +1,10 @@
 //! Keeps the engine's objects safe across `fork`, the closing of all descriptors, and at the interpreter's exit.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use leasehold::bindings::Epoch;
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{Lost, LostReason};
 use pyo3::prelude::*;
 
@@ -45,7 +46,7 @@ impl<T> Owned<T> {
     /// Returns the value, unless it has been taken. Only threads that hold the GIL lock the mutex, so it is never
     /// locked at a fork.
     pub(crate) fn get(&self, _gil: Python<'_>) -> MutexGuard<'_, Option<T>> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+        self.value.lock().ignore_poison()
     }
 
     /// Reads a value that stands for a lease. Fails if it has been taken or belongs to another epoch.
@@ -61,11 +62,11 @@ impl<T> Owned<T> {
 
     /// Returns the value, if dropping this will drop it.
     pub(crate) fn dropped_value(&mut self) -> Option<&T> {
-        let is_taken = self.value.get_mut().unwrap_or_else(PoisonError::into_inner).is_none();
+        let is_taken = self.value.get_mut().ignore_poison().is_none();
         if is_taken || self.check_epoch().is_err() || KEEP_LEASES.load(Ordering::SeqCst) {
             return None;
         }
-        self.value.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref()
+        self.value.get_mut().ignore_poison().as_ref()
     }
 
     fn check_epoch(&self) -> Result<(), Lost> {
@@ -95,7 +96,7 @@ impl<T: Default> PerProcess<T> {
 
     /// Returns `None` if the program has closed the descriptors of a value that `has_descriptors`.
     pub(crate) fn get(&self, py: Python<'_>, has_descriptors: fn(&T) -> bool) -> Option<Arc<T>> {
-        let mut owned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owned = self.0.lock().ignore_poison();
         if owned.check_epoch().is_err() {
             if owned.epoch.is_this_process() && owned.get(py).as_deref().is_some_and(has_descriptors) {
                 return None;

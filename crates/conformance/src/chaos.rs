@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, Clock, Direct, Grant, Ledger, LockName, Marker, MarkerKind, MarkerOutcome,
     OnResult, Op, Record, RecordId, RecordPage, RecordScan, Release, Result, ServerTime, Store, StoreError,
@@ -113,7 +114,7 @@ impl Chaos {
     }
 
     fn plan(&self) -> std::sync::MutexGuard<'_, Plan> {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+        self.plan.lock().ignore_poison()
     }
 
     fn next(&self, op: Op) -> Option<InjectedFault> {

@@ -2,9 +2,10 @@
 
 use std::ops::Deref;
 use std::slice;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BatchResult, Claim, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note, Release, ReleaseMode,
     Renew, Renewal, Snapshot, State, Store, Token,
@@ -206,13 +207,13 @@ impl<T> Results<T> {
     }
 
     pub(crate) fn push(&self, index: usize, result: T) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((index, result));
+        self.0.lock().ignore_poison().push((index, result));
     }
 
     /// Returns the result of each request, if it has one. Fails if one has several.
     pub(crate) fn so_far(self, requests: usize) -> Check<Vec<Option<T>>> {
         let mut ordered: Vec<Option<T>> = (0..requests).map(|_| None).collect();
-        for (index, result) in self.0.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        for (index, result) in self.0.into_inner().ignore_poison() {
             ensure!(index < requests, "a batch of {requests} got a result with index {index}");
             ensure!(ordered[index].replace(result).is_none(), "request {index} of a batch got two results");
         }

@@ -1,10 +1,11 @@
 //! A store wrapper that tracks calls in flight, so that a hung case can report where it hangs.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Claim, ClaimStatus, Direct, LockName, OnResult, Op, Result, Store};
 
 /// The calls in flight, oldest first.
@@ -13,7 +14,7 @@ pub(crate) struct InFlightCalls(Arc<Mutex<Vec<(u64, String)>>>);
 
 impl InFlightCalls {
     fn enter(&self, what: String) -> Entered {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock().ignore_poison();
         let number = open.last().map_or(0, |(number, _)| number + 1);
         open.push((number, what));
         Entered { calls: self.clone(), number }
@@ -21,7 +22,7 @@ impl InFlightCalls {
 
     /// Describes the calls in flight.
     pub(crate) fn describe(&self) -> String {
-        let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.0.lock().ignore_poison();
         let calls: Vec<&str> = open.iter().map(|(_, what)| what.as_str()).collect();
         if calls.is_empty() {
             "outside any store call".to_owned()
@@ -38,7 +39,7 @@ struct Entered {
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        let mut open = self.calls.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.calls.0.lock().ignore_poison();
         open.retain(|(number, _)| *number != self.number);
     }
 }

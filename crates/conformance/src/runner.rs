@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold_core::Capabilities;
+use leasehold_core::poison::IgnorePoison as _;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::cases::{self, Case};
@@ -256,7 +257,7 @@ fn run_group(factory: &Factory, cases: Vec<&'static Case>, threads: usize) -> Ve
     let queue = Mutex::new(cases);
     let work = || {
         // Pop from the end, where the longest cases are.
-        let cases = std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).pop());
+        let cases = std::iter::from_fn(|| queue.lock().ignore_poison().pop());
         let failed =
             |case: &'static Case| Some(format!("{}: {}", case.name, run(case, factory.clone()).err()?));
         cases.filter_map(failed).collect::<Vec<_>>()

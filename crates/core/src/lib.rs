@@ -36,6 +36,8 @@ mod memory;
 mod name;
 mod notification;
 mod owner;
+#[doc(hidden)]
+pub mod poison;
 mod queue;
 pub mod quorum;
 mod status;

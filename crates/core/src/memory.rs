@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
+use crate::poison::IgnorePoison as _;
 use crate::store_support::{ClaimKind, batch_result, check_distinct_names, queue_claim_status, retention};
 use crate::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
@@ -109,7 +110,7 @@ impl MemoryStore {
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         // A panic elsewhere cannot leave a queue half updated: each operation is one call into `Queue`.
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.inner.lock().ignore_poison()
     }
 
     fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {

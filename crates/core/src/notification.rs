@@ -1,10 +1,11 @@
 //! Notifications for waiters: waiter tags, notification kinds, and a client's registry of listeners.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::watch;
 
+use crate::poison::IgnorePoison as _;
 use crate::{ClaimId, Queue, QueueEntry};
 
 /// A notification for a waiter.
@@ -86,7 +87,7 @@ impl WaiterRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<WaiterTag, watch::Sender<NotificationCounts>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

@@ -1,7 +1,8 @@
 //! An in-memory recorder that puts the events of one process's tasks in a total order.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, Clock};
 
 use crate::{EventKind, FaultKind, Record};
@@ -22,7 +23,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Record>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock().ignore_poison()
     }
 
     /// Records an event of a claim and returns its timestamp.

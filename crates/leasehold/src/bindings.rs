@@ -18,6 +18,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub use leasehold_core::Process;
+pub use leasehold_core::poison::IgnorePoison;
 use leasehold_core::{Check, Health, Result};
 
 pub use self::closing::{abandon, abandon_term, close_when_idle, let_expire, let_term_expire, stopped};

@@ -14,11 +14,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, Op, Owner, Process, Reach,
     ReleaseMode, Result, Store,
@@ -275,7 +276,7 @@ impl Client {
     }
 
     fn start(&self) -> Result<&Handle> {
-        let _guard = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.starting.lock().ignore_poison();
         if self.handle.get().is_none() {
             let store = self.store.clone();
             let (handle, _opened) = thread::start(self.shared.clone(), Box::new(move || Ok(store)))?;

@@ -50,9 +50,10 @@ mod time;
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, MemoryStore, Owner, Store};
 use tokio::sync::Mutex;
 
@@ -169,7 +170,7 @@ impl Sim {
         // The wire uses the host's clock, which advances after the store's, so a delayed response cannot
         // arrive before the delay has passed on the host.
         let wire = FaultStore::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
-        wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
+        wire.delay(*self.0.delay.lock().ignore_poison());
         let wire = Arc::new(wire);
         let idle = IdleCounter::default();
         let number = u32::try_from(hosts.len()).unwrap_or(0);
@@ -233,7 +234,7 @@ impl Sim {
 
     /// Delays every response to every host by `each`.
     pub fn delay(&self, each: Duration) {
-        *self.0.delay.lock().unwrap_or_else(PoisonError::into_inner) = each;
+        *self.0.delay.lock().ignore_poison() = each;
         for host in self.hosts().iter() {
             host.wire.delay(each);
         }
@@ -253,7 +254,7 @@ impl Sim {
         }
         clock.advance(self.0.clock.now().since(clock.now()));
         wire.heal();
-        wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
+        wire.delay(*self.0.delay.lock().ignore_poison());
         self.settle().await;
     }
 
@@ -310,7 +311,7 @@ impl Sim {
     }
 
     fn hosts(&self) -> MutexGuard<'_, Vec<Host>> {
-        self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.hosts.lock().ignore_poison()
     }
 
     fn find(&self, host: &impl OnHost) -> Host {

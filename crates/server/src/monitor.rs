@@ -12,9 +12,10 @@ mod sampler;
 pub(crate) mod update;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::config::Config;
 use leasehold::{Leasehold, StoreUrl};
 use leasehold_query::events::Event;
@@ -62,10 +63,6 @@ pub(crate) struct Monitor {
     recent: Mutex<VecDeque<Event>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Monitor {
     pub(crate) fn new(
         client: Leasehold,
@@ -104,7 +101,8 @@ impl Monitor {
 
     /// Returns the newest `limit` events that `select` keeps, oldest first.
     pub(crate) fn recent_events(&self, limit: usize, select: impl Fn(&Event) -> Option<Event>) -> Vec<Event> {
-        let mut events: Vec<_> = lock(&self.recent).iter().rev().filter_map(select).take(limit).collect();
+        let mut events: Vec<_> =
+            self.recent.lock().ignore_poison().iter().rev().filter_map(select).take(limit).collect();
         events.reverse();
         events
     }
@@ -148,7 +146,7 @@ impl Monitor {
     }
 
     fn publish_events(&self, events: Vec<Event>) {
-        let mut recent = lock(&self.recent);
+        let mut recent = self.recent.lock().ignore_poison();
         recent.extend(events.iter().cloned());
         // A sample finds events from before those that this server has caused since.
         recent.make_contiguous().sort_by_key(|event| event.at);

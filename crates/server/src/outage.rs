@@ -1,9 +1,10 @@
 //! Logs one line when the store begins to fail, and one when it works again.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, Clock};
 use leasehold_query::format::humanize;
 
@@ -46,7 +47,7 @@ impl OutageLog {
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Outage>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock().ignore_poison()
     }
 
     pub(crate) fn is_open(&self) -> bool {

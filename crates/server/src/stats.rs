@@ -3,9 +3,10 @@
 mod fates;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::config::Pattern;
 use leasehold::{
     BootTime, Clock, Error, Event, LockName, LostReason, Metrics, Observer as _, Op, Owner, Scheme, Token,
@@ -108,11 +109,11 @@ impl Stats {
     }
 
     fn changes(&self) -> MutexGuard<'_, Vec<(u64, Change)>> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changes.lock().ignore_poison()
     }
 
     fn fates(&self) -> MutexGuard<'_, Fates> {
-        self.fates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fates.lock().ignore_poison()
     }
 
     /// Notes the deadline that a client is told.

@@ -4,11 +4,12 @@ use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockMode, LockName, Observer, Token};
 use leasehold_core::QueuePolicy;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_history::{EventKind, HistoryWriter, Record};
 
 use crate::BoxError;
@@ -65,7 +66,7 @@ pub struct FileRecorder {
 
 impl FileRecorder {
     fn held(&self) -> MutexGuard<'_, Option<(Token, BootTime)>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock().ignore_poison()
     }
 
     fn granted(&self, delivery: &Delivery) {
@@ -80,7 +81,7 @@ impl FileRecorder {
     }
 
     fn write_at(&self, at: BootTime, what: EventKind) {
-        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writer = self.writer.lock().ignore_poison();
         let claim = self.claim.load(Ordering::SeqCst);
         let record = Record { at, process: self.process, claim, what };
         if let Err(error) = writer.write(&record) {

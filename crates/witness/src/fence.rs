@@ -1,8 +1,9 @@
 //! A simulated resource that the locks protect, in two copies: one checks fencing tokens and one does not.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use leasehold::Token;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// A fenced and an unfenced set for each lock. A holder reads a set and later writes it back with one more
 /// element, which overwrites any write made in between.
@@ -50,7 +51,7 @@ impl Fence {
     }
 
     fn sets(&self) -> MutexGuard<'_, Vec<Sets>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Reads both sets and registers the token. If reads did not register it, the previous holder could still

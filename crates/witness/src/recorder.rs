@@ -1,9 +1,10 @@
 //! An in-memory history recorder for one client, written by both its task and its engine thread.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use leasehold::{Clock, Event, Lease, LockMode, LockName, Observer, Token};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, QueuePolicy};
 use leasehold_history::{DELIVERED_LOST, EventKind, Record};
 
@@ -52,7 +53,7 @@ impl MemoryRecorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().ignore_poison()
     }
 
     /// Records the start of an acquire.

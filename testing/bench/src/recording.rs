@@ -3,12 +3,13 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use async_trait::async_trait;
 use leasehold::{Clock, Leasehold};
 use leasehold_core::StoreUrl;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_harness::BoxError;
 use leasehold_redis::{Dial, RedisStore, Wire};
 use redis::aio::MultiplexedConnection;
@@ -92,7 +93,7 @@ pub async fn record(url: &str) -> Result<Commands, BoxError> {
         Arc::new(Recorder(sent.clone())),
     )?;
     let client = Leasehold::builder().store(Arc::new(store));
-    let take = || std::mem::take(&mut *sent.lock().unwrap_or_else(PoisonError::into_inner));
+    let take = || std::mem::take(&mut *sent.lock().ignore_poison());
     let lock = client.lock(NAME);
     // The first pair also loads the scripts.
     lock.acquire().await?.release().await?;
@@ -201,7 +202,7 @@ impl AsyncWrite for RecordingStream {
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         if let Poll::Ready(Ok(count)) = &written {
-            self.sent.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&bytes[..*count]);
+            self.sent.lock().ignore_poison().extend_from_slice(&bytes[..*count]);
         }
         written
     }

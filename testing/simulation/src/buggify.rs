@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
 use futures_util::future::{Either, join_all, select};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockName, OnResult, Op, Release, ReleaseMode,
     Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind, SuspectedLoss,
@@ -89,15 +90,15 @@ impl Points {
     /// Disables all points and returns how often each fired.
     #[must_use]
     pub fn end(&self) -> BTreeMap<Point, u64> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).fired)
+        std::mem::take(&mut self.0.lock().ignore_poison().fired)
     }
 
     fn is_on(&self, point: Point) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).fired.contains_key(&point)
+        self.0.lock().ignore_poison().fired.contains_key(&point)
     }
 
     fn fires(&self, point: Point) -> bool {
-        let PointState { rng, fired } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let PointState { rng, fired } = &mut *self.0.lock().ignore_poison();
         fired.get_mut(&point).filter(|_| rng.u8(..ODDS) == 0).map(|times| *times += 1).is_some()
     }
 }
@@ -216,7 +217,7 @@ impl leasehold_core::wrapper::Wrapper for Buggified {
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let mut answers = self.delayed(self.store.renew(batch)).await;
-        let mut failed_renewals = self.failed_renewals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed_renewals = self.failed_renewals.lock().ignore_poison();
         for (renew, answer) in batch.iter().zip(&mut answers) {
             let which = (renew.claim.id, renew.renewals);
             if !failed_renewals.contains(&which) && self.points.fires(Point::RenewalUnknown) {

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock};
 use leasehold_simulation::buggify::Point;
 use leasehold_simulation::scenario::Scenario;
@@ -184,12 +185,12 @@ fn run_all<S: DeserializeOwned + Send>(
                         break;
                     }
                     let summary = run_in_child(first.wrapping_add(number), flags);
-                    summaries.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(summary);
+                    summaries.lock().ignore_poison().push(summary);
                 }
             });
         }
     });
-    summaries.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)
+    summaries.into_inner().ignore_poison()
 }
 
 /// Runs a scenario in a child process.

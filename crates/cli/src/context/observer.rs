@@ -1,7 +1,8 @@
 //! Observes library events: keeps what later messages need, and prints the events under `-vv`.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{Error, ErrorDetail, Event, Observer};
 use leasehold_query::format::{self, humanize, millis};
 use leasehold_query::view;
@@ -51,7 +52,7 @@ impl ClientObserver {
 
     fn lock(&self) -> MutexGuard<'_, ObservedState> {
         // Poisoning is harmless, because each update is a single assignment.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 }
 

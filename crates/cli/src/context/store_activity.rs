@@ -5,9 +5,10 @@
 //! connections are inspected per process, and a process that takes a lease talks to one store.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, Clock, Error};
 
 use crate::context::connect::is_down;
@@ -37,7 +38,7 @@ struct Activity {
 fn activity() -> MutexGuard<'static, Activity> {
     static ACTIVITY: Mutex<Activity> =
         Mutex::new(Activity { last_response: None, slowest: None, error: None, abandoned: false });
-    ACTIVITY.lock().unwrap_or_else(PoisonError::into_inner)
+    ACTIVITY.lock().ignore_poison()
 }
 
 /// Records the outcome of a request to the store.

@@ -12,10 +12,11 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::config::{Config, LogTo, Origin, Setting};
 use leasehold::{Clock, Code, Token};
 
@@ -103,7 +104,7 @@ impl Log {
     pub(crate) fn follow_stderr(&self) {
         let destination = Destination { to: LogTo::Journal, path: JOURNAL.into(), receives_stderr: true };
         if is_journal(io::stderr()) && destination.probe().is_ok() {
-            *lock(&self.destination) = destination;
+            *self.destination.lock().ignore_poison() = destination;
         }
     }
 
@@ -117,7 +118,7 @@ impl Log {
         };
         let destination = Destination { to: choice.value.clone(), path, receives_stderr };
         destination.probe().map_err(|error| unusable(choice, &destination.path, &error))?;
-        *lock(&self.destination) = destination;
+        *self.destination.lock().ignore_poison() = destination;
         Ok(())
     }
 
@@ -125,7 +126,8 @@ impl Log {
     /// set one.
     pub(crate) fn set_lock(&self, name: &OsStr, config: &Config) -> Result<(), Failure> {
         let name = name.to_string_lossy();
-        *lock(&self.lease) = LeaseFields { name: Some(name.clone().into_owned()), ..LeaseFields::default() };
+        *self.lease.lock().ignore_poison() =
+            LeaseFields { name: Some(name.clone().into_owned()), ..LeaseFields::default() };
         match config.log(Some(&name)).filter(|choice| matches!(choice.origin, Origin::File { .. })) {
             Some(choice) => self.switch_to(&choice),
             None => Ok(()),
@@ -136,26 +138,28 @@ impl Log {
     pub(crate) fn set_lease(&self, names: String, token: Option<Token>, holder: Option<&str>) {
         let token = token.map(|token| token.to_string());
         let holder = holder.map(str::to_owned);
-        *lock(&self.lease) = LeaseFields { name: Some(names), token, holder };
+        *self.lease.lock().ignore_poison() = LeaseFields { name: Some(names), token, holder };
     }
 
     /// Returns the destination as a `--log` value for helper processes, or `None` for stderr.
     pub(crate) fn choice(&self) -> Option<String> {
-        Some(lock(&self.destination).to.clone()).filter(|to| *to != LogTo::Stderr).map(|to| to.to_string())
+        Some(self.destination.lock().ignore_poison().to.clone())
+            .filter(|to| *to != LogTo::Stderr)
+            .map(|to| to.to_string())
     }
 
     pub(crate) fn receives_stderr(&self) -> bool {
-        lock(&self.destination).receives_stderr
+        self.destination.lock().ignore_poison().receives_stderr
     }
 
     /// Logs a message. Returns `false` if the caller should print it to stderr instead. Calls `report` on the
     /// first failure.
     pub(crate) fn write(&self, message: Message<'_>, report: impl FnOnce(&str)) -> bool {
-        let destination = lock(&self.destination).clone();
+        let destination = self.destination.lock().ignore_poison().clone();
         if destination.to == LogTo::Stderr {
             return false;
         }
-        let lease = lock(&self.lease).clone();
+        let lease = self.lease.lock().ignore_poison().clone();
         let written = destination.write(message, lease, !self.failed.load(Ordering::Relaxed));
         if let Err(error) = &written
             && !self.failed.swap(true, Ordering::Relaxed)
@@ -167,11 +171,6 @@ impl Log {
         }
         written.is_ok()
     }
-}
-
-/// Ignores poisoning, which is harmless because each update is a single assignment.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Destination {

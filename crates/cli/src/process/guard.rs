@@ -22,13 +22,14 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
 pub(crate) use killed_run::KilledRun;
 use leasehold::Clock;
+use leasehold::bindings::IgnorePoison as _;
 pub(crate) use protocol::{Cooldown, Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
 use rustix::process::{Pid, WaitOptions, getpid, waitpid};
 use tokio::net::UnixStream;
@@ -68,7 +69,7 @@ pub(crate) fn prepare_system() -> Result<Option<io::Error>, &'static str> {
 /// Waits for the dismissed guards, and reaps them and their commands. Otherwise they would remain as zombies under a
 /// process 1 that does not reap, and their CPU time would not count as this process's.
 pub(crate) fn reap_dismissed() {
-    let dismissed = std::mem::take(&mut *DISMISSED.lock().unwrap_or_else(PoisonError::into_inner));
+    let dismissed = std::mem::take(&mut *DISMISSED.lock().ignore_poison());
     let clock = Clock::system();
     let end = clock.now().after(EXIT_TIMEOUT);
     for guard in &dismissed {
@@ -212,7 +213,7 @@ impl Drop for Guard {
     /// writes. The guard exits when the socket closes.
     fn drop(&mut self) {
         let _ = self.send(&GuardRequest::OnDeath(None), None);
-        DISMISSED.lock().unwrap_or_else(PoisonError::into_inner).extend(self.pid());
+        DISMISSED.lock().ignore_poison().extend(self.pid());
     }
 }
 

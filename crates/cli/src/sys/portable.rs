@@ -7,9 +7,10 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, Clock};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, FdFlags};
@@ -129,7 +130,7 @@ pub(crate) fn kill_on_event(_: BorrowedFd<'_>, target: KillTarget) -> io::Result
 pub(crate) fn tcp_idle_time() -> Option<Duration> {
     /// The count of each descriptor, and when it was first seen.
     static SEEN: Mutex<BTreeMap<i32, (u64, BootTime)>> = Mutex::new(BTreeMap::new());
-    let mut seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut seen = SEEN.lock().ignore_poison();
     let now = Clock::system().now();
     let look = |number: i32| {
         let count = ffi::tcp_counter(number, kernel::RECEIVED_BYTES).filter(|count| *count > 0)?;

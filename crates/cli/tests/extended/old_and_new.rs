@@ -4,8 +4,10 @@ mod export;
 mod http;
 mod library;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+
+use leasehold::bindings::IgnorePoison as _;
 
 use crate::backend::{Backend, Store};
 use crate::fixture::wait_until;
@@ -120,7 +122,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
 /// lease if the processors are too busy to renew it.
 fn contention_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    TURN.lock().ignore_poison()
 }
 
 fn contention(sandbox: &Sandbox, release: Version) {

@@ -1,9 +1,10 @@
 //! Keeps the rest of a scan between two pages of `Store::list`.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::poison::IgnorePoison as _;
 use crate::{BootTime, LockName};
 
 /// How many unfinished listings are kept.
@@ -41,7 +42,7 @@ impl<T> Listings<T> {
     }
 
     fn lock(&self, now: BootTime) -> MutexGuard<'_, VecDeque<Paused<T>>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         all.retain(|paused| now.since(paused.since) < MAX_PAUSE);
         all
     }

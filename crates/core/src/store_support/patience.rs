@@ -4,11 +4,12 @@
 //! that is merely silent is therefore left as soon as ever.
 
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::poison::IgnorePoison as _;
 use crate::{StoreUrl, UrlError};
 
 /// A request may take this many times as long as recent ones.
@@ -134,7 +135,7 @@ impl Patience {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock().ignore_poison()
     }
 }
 

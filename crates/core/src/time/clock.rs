@@ -6,12 +6,13 @@ use std::future::poll_fn;
 use std::ops::Bound;
 use std::pin::pin;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::poison::IgnorePoison as _;
 use crate::sys::boot_nanos;
 
 /// An instant on the boot clock: nanoseconds since this machine started, including time suspended.
@@ -120,7 +121,7 @@ impl Inner {
     }
 
     fn timers(&self) -> MutexGuard<'_, BTreeSet<(BootTime, u64)>> {
-        self.timers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.timers.lock().ignore_poison()
     }
 }
 

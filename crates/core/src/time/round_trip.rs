@@ -1,7 +1,9 @@
 //! Tracks a store's round-trip time, so that timeouts measure silence and not distance.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use crate::poison::IgnorePoison as _;
 
 /// Below this round-trip time, every call fits into the usual timeouts.
 const SLOW: Duration = Duration::from_millis(250);
@@ -17,14 +19,14 @@ pub struct RoundTrip(Mutex<[Option<Duration>; 3]>);
 impl RoundTrip {
     /// Records the duration of a request that was answered.
     pub fn record(&self, took: Duration) {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock().ignore_poison();
         *recent = [Some(took), recent[0], recent[1]];
     }
 
     /// The current estimate; zero before the first answer.
     #[must_use]
     pub fn get(&self) -> Duration {
-        let recent = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = *self.0.lock().ignore_poison();
         recent.into_iter().flatten().min().unwrap_or_default()
     }
 

@@ -5,9 +5,10 @@ use std::fmt;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::UrlError;
+use crate::poison::IgnorePoison as _;
 
 /// The maximum size of any file, in MiB. A system's whole CA bundle takes about a quarter of one.
 const MAX_FILE_MIB: usize = 4;
@@ -22,7 +23,7 @@ pub struct MemoryFile(String);
 
 fn memory_files() -> MutexGuard<'static, BTreeMap<String, Vec<u8>>> {
     static FILES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
-    FILES.lock().unwrap_or_else(PoisonError::into_inner)
+    FILES.lock().ignore_poison()
 }
 
 impl MemoryFile {
@@ -133,7 +134,7 @@ impl RotatedFile {
     }
 
     fn contents(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.last.lock().ignore_poison()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Storage for the highest token of each lock.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{LockName, Token};
 
 /// The error returned by a [`Keeper`].
@@ -58,7 +59,7 @@ impl MemoryKeeper {
     }
 
     fn record(&self, name: &LockName, token: Token) -> Token {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock().ignore_poison();
         let Seen { highest, by_token, evicted } = &mut *seen;
         let before = highest.get(name).copied().or(*evicted);
         if let Some(before) = before.filter(|before| *before > token) {

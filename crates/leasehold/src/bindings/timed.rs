@@ -6,11 +6,12 @@ mod stored;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{ClaimId, ConfigError, Entry, Error, Lost, LostReason, Note, Result, Token};
 
 use self::sharing::Sharing;
@@ -251,7 +252,7 @@ impl TimedLease {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     fn view(&self) -> Result<View, Lost> {

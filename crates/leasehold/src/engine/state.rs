@@ -9,9 +9,10 @@ pub(crate) mod status;
 pub(crate) mod terms;
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, Clock, LockMode, LockName, Lost, LostReason, Tenure, Token, fault};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -477,11 +478,11 @@ impl LeaseInner {
     }
 
     fn set_gathering(&self, gathering: Gathering) {
-        *self.extras().gathering.lock().unwrap_or_else(PoisonError::into_inner) = Some(gathering);
+        *self.extras().gathering.lock().ignore_poison() = Some(gathering);
     }
 
     fn gathering(&self) -> Option<Gathering> {
-        self.extras.get()?.gathering.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.extras.get()?.gathering.lock().ignore_poison().clone()
     }
 
     /// Returns when the lease reaches its maximum hold time, if it has one. Time spent waiting for its caller, or

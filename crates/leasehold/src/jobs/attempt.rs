@@ -23,11 +23,12 @@ pub(super) mod standby;
 pub(super) mod statement;
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join3};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Error, LockName, Marker, MarkerKind, Owner, Result, Token, fault};
 use serde_json::json;
 
@@ -325,7 +326,7 @@ impl Attempt {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// Reads the pauses and the marker, and returns why the job must not start.

@@ -1,10 +1,11 @@
 //! Takes the leases of a [`Job`], and gives up those of a run that was cancelled.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Busy, Error, LockName, Op, Result, StoreError, StoreErrorKind};
 
 use super::Attempt;
@@ -57,7 +58,7 @@ impl Job {
             async move { engine.watchdog.leases(|lease| lease.name == name).await }.boxed_local()
         });
         let live = live.await?;
-        let ending = client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let ending = client.ending_runs.lock().ignore_poison();
         if live.is_empty() {
             // A lease that was kept looks the same, and may be in use elsewhere.
             return Ok(!client.has_kept_lease.load(Ordering::Relaxed));
@@ -136,7 +137,7 @@ pub(super) struct EndingLeases(Vec<Lease>);
 
 impl EndingLeases {
     pub(super) fn new(client: &Leasehold, leases: Vec<Lease>) -> Self {
-        let mut ending = client.client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ending = client.client.ending_runs.lock().ignore_poison();
         ending.extend(leases.iter().map(|lease| lease.shared().renewal_id));
         Self(leases)
     }
@@ -148,7 +149,7 @@ impl Drop for EndingLeases {
             let client = lease.client().clone();
             let id = lease.shared().renewal_id;
             drop(lease);
-            client.ending_runs.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+            client.ending_runs.lock().ignore_poison().remove(&id);
         }
     }
 }

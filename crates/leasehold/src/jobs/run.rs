@@ -1,10 +1,11 @@
 //! A run of a [`Job`](crate::Job) from the start of its work, and how it is finished.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{OptionFuture, join, join_all};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BootTime, Code, ConfigError, Error, LockMode, Lost, LostReason, Op, RecordKind, Result, StoreError,
     StoreErrorKind, Token,
@@ -243,7 +244,7 @@ impl JobRun {
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock().ignore_poison()
     }
 
     /// Sets the reason that is recorded if the job fails, instead of the error's type. Only its first line is kept, up to

@@ -1,8 +1,9 @@
 //! Reference counts for reentrant locking: the leases of one scope share a lock, and the last one ends it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, LockMode, LockName, ReleaseMode, Result, fault};
 use tokio::sync::Notify;
 
@@ -80,7 +81,7 @@ impl ScopeState {
 
     fn entries(&self) -> MutexGuard<'_, HashMap<Key, Entry>> {
         // Poisoning is harmless: every update completes before anything can panic.
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().ignore_poison()
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, Clock, Holder, LockName, OnResult, Op, Release, ReleaseMode, Renew, Renewal,
@@ -191,7 +192,7 @@ impl FaultStore {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {

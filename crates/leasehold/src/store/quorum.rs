@@ -20,11 +20,12 @@ mod unreleased;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::quorum::majority;
 use leasehold_core::{
     BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
@@ -276,20 +277,20 @@ impl Quorum {
     }
 
     fn cache(&self) -> MutexGuard<'_, HashMap<LockName, LockCache>> {
-        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.cache.lock().ignore_poison()
     }
 
     /// Records a grant, so that a retry of the claim returns the same grant. The entry lasts as long as the
     /// nodes remember the ID.
     fn remember(&self, claim: &Claim) {
         let now = self.0.clock.now();
-        let mut granted = self.0.granted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut granted = self.0.granted.lock().ignore_poison();
         prune(&mut granted, |until| *until > now);
         granted.insert(claim.id, now.after(claim::id_lifetime(claim.ttl)));
     }
 
     fn was_granted(&self, id: ClaimId) -> bool {
-        let granted = self.0.granted.lock().unwrap_or_else(PoisonError::into_inner);
+        let granted = self.0.granted.lock().ignore_poison();
         granted.get(&id).is_some_and(|until| *until > self.0.clock.now())
     }
 

@@ -1,8 +1,9 @@
 //! Takes part in an election for a program beside the server, which polls the result.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::config::exact;
 use leasehold::{BootTime, LockName, Token};
 
@@ -36,12 +37,12 @@ impl Candidate {
 
     /// Returns the token and the time left, while this server leads.
     pub(crate) fn term(&self, now: BootTime) -> Option<(Token, Duration)> {
-        let (token, until) = (*self.term.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (token, until) = (*self.term.lock().ignore_poison())?;
         (now < until).then(|| (token, until.since(now)))
     }
 
     fn set_term(&self, term: Option<(Token, BootTime)>) {
-        *self.term.lock().unwrap_or_else(PoisonError::into_inner) = term;
+        *self.term.lock().ignore_poison() = term;
     }
 
     /// Campaigns forever. A term is never released, because the program may count on the time that it was told.

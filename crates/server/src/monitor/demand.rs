@@ -3,10 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, Clock};
 use tokio::sync::Notify;
-
-use super::lock;
 
 /// How long sampling goes on after the last request for its results.
 const LINGER: Duration = Duration::from_secs(600);
@@ -24,12 +23,12 @@ impl Demand {
     }
 
     pub(super) fn renew(&self) {
-        *lock(&self.last) = Some(self.clock.now());
+        *self.last.lock().ignore_poison() = Some(self.clock.now());
         self.renewed.notify_one();
     }
 
     pub(super) fn is_recent(&self) -> bool {
-        lock(&self.last).is_some_and(|last| self.clock.now().since(last) < LINGER)
+        self.last.lock().ignore_poison().is_some_and(|last| self.clock.now().since(last) < LINGER)
     }
 
     /// Waits until there is a recent request.

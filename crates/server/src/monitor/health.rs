@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::bindings::SharedRead;
 use leasehold::config::DEFAULT_TTL;
 use leasehold::markers::eviction_warning;
@@ -11,7 +12,6 @@ use leasehold::{BootTime, Check, Code, Leasehold};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::lock;
 use crate::outage::Use;
 use crate::problem::{Problem, Result};
 use crate::stats::Stats;
@@ -103,7 +103,7 @@ impl Health {
                 Ok(_) => self.stats.outages.worked(Use::Probe),
                 Err(problem) => self.stats.outages.failed(Use::Probe, &problem.0.detail),
             }
-            let mut probes = lock(&self.probes);
+            let mut probes = self.probes.lock().ignore_poison();
             probes.push_back(Probe { at, took, result: result.clone() });
             while probes.len() > MAX_PROBES
                 || probes.front().is_some_and(|oldest| at.since(oldest.at) > WINDOW)
@@ -117,16 +117,16 @@ impl Health {
 
     /// Returns the failure of the latest probe.
     pub(crate) fn failure(&self) -> Option<Problem> {
-        lock(&self.probes).back()?.result.clone().err()
+        self.probes.lock().ignore_poison().back()?.result.clone().err()
     }
 
     /// Returns whether the latest probe succeeded. A silent store leaves the first one open for a while.
     pub(super) fn is_up(&self) -> bool {
-        lock(&self.probes).back().is_some_and(|probe| probe.result.is_ok())
+        self.probes.lock().ignore_poison().back().is_some_and(|probe| probe.result.is_ok())
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let probes = lock(&self.probes);
+        let probes = self.probes.lock().ignore_poison();
         let mut answered: Vec<_> =
             probes.iter().filter_map(|probe| Some((probe.took, *probe.result.as_ref().ok()?))).collect();
         answered.sort_unstable();
@@ -154,7 +154,7 @@ impl Health {
                 Check::warning("eviction", Code::EVICTION, says, "set maxmemory-policy noeviction")
             }));
             let checkup = (clock.wall_micros(), checks.into());
-            lock(&self.last_checkup).insert(checkup).clone()
+            self.last_checkup.lock().ignore_poison().insert(checkup).clone()
         };
         // The start and the end of an outage should not take a minute to show.
         let is_failing = self.failing_checks().is_some_and(|count| count > 0) || self.failure().is_some();
@@ -164,7 +164,7 @@ impl Health {
 
     /// Returns `None` before the first checkup.
     pub(super) fn failing_checks(&self) -> Option<usize> {
-        let (_, checks) = lock(&self.last_checkup).clone()?;
+        let (_, checks) = self.last_checkup.lock().ignore_poison().clone()?;
         Some(checks.iter().filter(|check| check.health == leasehold::Health::Failed).count())
     }
 }

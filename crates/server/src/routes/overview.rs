@@ -1,12 +1,13 @@
 //! What the dashboard shows. It comes from the shared sample or a cache, so viewers add no load to the store.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, LockName};
 use leasehold_query::events::WatchEvent;
 use leasehold_query::format::millis;
@@ -192,7 +193,7 @@ pub(super) struct Histories {
 
 impl Histories {
     fn cached(&self) -> std::sync::MutexGuard<'_, HashMap<LockName, (BootTime, Arc<Runs>)>> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cached.lock().ignore_poison()
     }
 
     async fn get(&self, app: &App, name: &LockName) -> Result<Arc<Runs>> {

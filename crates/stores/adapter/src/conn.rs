@@ -3,11 +3,12 @@
 mod overdue;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, RoundTrip, StoreErrorKind};
 use tokio::sync::Semaphore;
 
@@ -227,7 +228,7 @@ impl<B: Backend> Link<B> {
     }
 
     fn state(&self) -> MutexGuard<'_, State<B::Connection>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 }
 

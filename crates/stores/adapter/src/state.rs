@@ -7,9 +7,10 @@ pub(crate) mod view;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::hex_id;
 use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
 use tokio::sync::Semaphore;
@@ -119,7 +120,7 @@ impl<B: Backend> Client<B> {
         };
         let Timed { value, sent, received } = self.link.read(lane, request).await?;
         let mut loaded = Loaded::of(value, sent, received);
-        *locked(&self.sample) = Some((loaded.now, sent));
+        *self.sample.lock().ignore_poison() = Some((loaded.now, sent));
         if !may_be_stale {
             loaded.source = Source::Current;
         }
@@ -162,7 +163,7 @@ impl<B: Backend> Client<B> {
             sent,
             received,
         );
-        *locked(&self.sample) = Some((loaded.now, sent));
+        *self.sample.lock().ignore_poison() = Some((loaded.now, sent));
         Ok(Some(loaded))
     }
 
@@ -292,10 +293,10 @@ impl<B: Backend> Client<B> {
 
     /// Returns what a lock probably contains, so that it can be changed without a read.
     fn guess(&self, key: &Key, lane: Lane) -> Option<Loaded<Version<B>>> {
-        let document = locked(&self.copies).remove(key);
+        let document = self.copies.lock().ignore_poison().remove(key);
         let local = self.link.clock.now();
         let (time, sent) =
-            (*locked(&self.sample)).filter(|(_, sent)| local.since(*sent) <= MAX_SAMPLE_AGE)?;
+            (*self.sample.lock().ignore_poison()).filter(|(_, sent)| local.since(*sent) <= MAX_SAMPLE_AGE)?;
         let is_new = key.kind == Kind::Lock
             && lane == Lane::Ordinary
             && self.expects_new_names.load(Ordering::Relaxed)
@@ -311,14 +312,10 @@ impl<B: Backend> Client<B> {
     }
 
     pub(crate) fn remember(&self, key: &Key, copy: Document<Version<B>>) {
-        let mut copies = locked(&self.copies);
+        let mut copies = self.copies.lock().ignore_poison();
         if copies.len() >= MAX_COPIES {
             copies.clear();
         }
         copies.insert(key.clone(), copy);
     }
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Backoff, BootTime, Cursor, LockName, Queue, Readiness, Wake, Watch};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -12,8 +13,8 @@ use tokio::task::JoinHandle;
 use crate::backend::{Backend, Connection as _, Key, Kind};
 use crate::conn::{Lane, Link};
 use crate::error::Result;
+use crate::state::Client;
 use crate::state::view::View;
-use crate::state::{Client, locked};
 
 /// The most locks with notifications. Each takes a connection.
 const MAX_STREAMS: usize = 8;
@@ -96,14 +97,14 @@ impl Streams {
     }
 
     fn subscribe(&self, key: &Key) -> Option<watch::Receiver<bool>> {
-        let mut streams = locked(&self.0);
+        let mut streams = self.0.lock().ignore_poison();
         streams.retain(|_, stream| !stream.1.is_finished());
         streams.get(key).map(|stream| stream.0.subscribe())
     }
 
     /// Starts a lock's stream. Its first notification comes when it is open.
     fn open<B: Backend>(&self, link: &Arc<Link<B>>, key: &Key) -> Option<watch::Receiver<bool>> {
-        let mut streams = locked(&self.0);
+        let mut streams = self.0.lock().ignore_poison();
         if link.profile.wake == Wake::Push && streams.len() < MAX_STREAMS && !streams.contains_key(key) {
             let sender = Arc::new(watch::Sender::new(false));
             let changes = sender.subscribe();
@@ -118,7 +119,7 @@ impl Streams {
     }
 
     pub(crate) fn close(&self) {
-        locked(&self.0).clear();
+        self.0.lock().ignore_poison().clear();
     }
 }
 

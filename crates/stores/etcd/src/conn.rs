@@ -13,11 +13,12 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
@@ -340,12 +341,12 @@ impl Connection {
 
     /// Returns the highest revision seen since the cluster was last replaced or restored.
     pub(crate) fn revision(&self) -> i64 {
-        lock(&self.seen).revision
+        self.seen.lock().ignore_poison().revision
     }
 
     /// Returns the highest revision ever seen.
     pub(crate) fn highest(&self) -> i64 {
-        lock(&self.seen).highest
+        self.seen.lock().ignore_poison().highest
     }
 
     /// Records the revision of a response. `before` is the highest revision seen when the request was sent. A
@@ -354,7 +355,7 @@ impl Connection {
         let Some(ResponseHeader { cluster_id, revision, .. }) = header else {
             return Err(Failure::malformed("missing revision"));
         };
-        let mut seen = lock(&self.seen);
+        let mut seen = self.seen.lock().ignore_poison();
         let replaced = seen.cluster != 0 && *cluster_id != 0 && seen.cluster != *cluster_id;
         if *cluster_id != 0 {
             seen.cluster = *cluster_id;
@@ -371,7 +372,7 @@ impl Connection {
     }
 
     pub(crate) fn suspect_loss(&self, loss: SuspectedLoss) {
-        let mut pending = lock(&self.loss);
+        let mut pending = self.loss.lock().ignore_poison();
         if *pending != Some(SuspectedLoss::Replaced) {
             *pending = Some(loss);
         }
@@ -381,7 +382,7 @@ impl Connection {
 
     pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
         loop {
-            if let Some(loss) = lock(&self.loss).take() {
+            if let Some(loss) = self.loss.lock().ignore_poison().take() {
                 return loss;
             }
             self.loss_notify.notified().await;
@@ -418,8 +419,4 @@ async fn timed<T: 'static>(
 /// Returns whether a result comes from the server, and not from the transport.
 fn is_response<T>(result: &Result<T, Status>) -> bool {
     result.as_ref().err().is_none_or(|status| status.message().starts_with("etcdserver:"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

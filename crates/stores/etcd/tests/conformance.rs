@@ -4,10 +4,11 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, Members, start_proxy, url};
 use leasehold_testbed::servers::{Server, StartError, require};
@@ -49,7 +50,7 @@ fn main() -> ExitCode {
         suite("etcd behind a gRPC proxy", &all[2], Cluster::proxied).called("proxied").a_tenth(),
     ]);
     for shared in all {
-        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        shared.lock().ignore_poison().take();
     }
     exit_code
 }
@@ -67,7 +68,7 @@ fn suite(name: &str, shared: &SharedCluster, start: fn() -> Result<Cluster, Star
 /// Creates two clients that share a fresh key prefix.
 fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, StartError>) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = shared.lock().ignore_poison();
     let cluster = match &mut *shared {
         Some(cluster) => cluster,
         none => none.insert(start()?),

@@ -5,7 +5,7 @@ mod token_file;
 mod transport;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -13,6 +13,7 @@ use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
 use leasehold_adapter::{Failure, Result};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Backoff, BootTime, Clock, ServerTime, StoreErrorKind};
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -163,7 +164,7 @@ impl Api {
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response<Body>> {
-        let pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner).0.since(self.clock.now());
+        let pause = self.pause.lock().ignore_poison().0.since(self.clock.now());
         if pause > self.timeout / 2 {
             return Err(error::throttled());
         } else if !pause.is_zero() {
@@ -179,7 +180,7 @@ impl Api {
                 .map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))
         };
         let response = self.transport.send(build).await?;
-        let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pause = self.pause.lock().ignore_poison();
         if response.status() == StatusCode::TOO_MANY_REQUESTS {
             let asked =
                 response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());

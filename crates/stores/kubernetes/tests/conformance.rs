@@ -2,9 +2,10 @@
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_kubernetes::open;
 use leasehold_testbed::servers::kubernetes::Kubernetes;
 use leasehold_testbed::servers::require;
@@ -16,13 +17,13 @@ fn main() -> ExitCode {
     let subject = move || std::future::ready(fixture(&for_cases));
     let missing = require("kube-apiserver").err().map(|missing| missing.to_string());
     let exit_code = Suite::new("Kubernetes", subject).unless(missing).as_one().main();
-    shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+    shared.lock().ignore_poison().take();
     exit_code
 }
 
 fn fixture(shared: &Mutex<Option<Kubernetes>>) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = shared.lock().ignore_poison();
     let cluster = match &mut *shared {
         Some(cluster) => cluster,
         none => none.insert(Kubernetes::start()?),

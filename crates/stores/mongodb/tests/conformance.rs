@@ -4,9 +4,10 @@
 use std::any::Any;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_mongodb::open;
 use leasehold_testbed::servers::mongodb::{Config, MongoDb, Sharded};
 use leasehold_testbed::servers::{StartError, require};
@@ -29,7 +30,7 @@ fn main() -> ExitCode {
         suite("a sharded MongoDB", &all[2], sharded).called("sharded"),
     ]);
     for shared in all {
-        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        shared.lock().ignore_poison().take();
     }
     exit_code
 }
@@ -52,7 +53,7 @@ fn suite(name: &str, shared: &Shared, start: Start) -> Suite {
 
 fn fixture(shared: &Shared, start: Start) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = shared.lock().ignore_poison();
     let deployment = match &mut *shared {
         Some(deployment) => deployment,
         none => none.insert(start()?),

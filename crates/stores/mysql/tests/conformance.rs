@@ -3,9 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{LockName, Store as _};
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query};
@@ -23,7 +24,7 @@ fn main() -> ExitCode {
     let ended =
         Suite::all([suite("mariadb", Flavor::MariaDb, &mariadb), suite("mysql", Flavor::MySql, &mysql)]);
     for shared in [mariadb, mysql] {
-        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        shared.lock().ignore_poison().take();
     }
     ended
 }
@@ -43,7 +44,7 @@ fn suite(name: &str, flavor: Flavor, shared: &Shared) -> Suite {
 /// Creates two clients that share an otherwise unused database.
 async fn fixture(shared: &Shared, flavor: Flavor, pool: SchemaPool) -> Check<Fixture> {
     let (url, case) = {
-        let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = shared.lock().ignore_poison();
         let server = match &mut *shared {
             Some(server) => server,
             // Each case has two clients with a few connections each.

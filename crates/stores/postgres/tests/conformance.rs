@@ -3,9 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{LockName, Store as _};
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
@@ -75,7 +76,7 @@ fn main() -> ExitCode {
         suite("beside ShedLock", "postgres", &all[2], Servers::shedlock).called("beside").a_tenth().as_one(),
     ]);
     for shared in all {
-        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        shared.lock().ignore_poison().take();
     }
     ended
 }
@@ -104,7 +105,7 @@ async fn fixture(
     pool: SchemaPool,
 ) -> Check<Fixture> {
     let (url, schema) = {
-        let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = shared.lock().ignore_poison();
         let servers = match &mut *shared {
             Some(servers) => servers,
             none => none.insert(start()?),

@@ -9,6 +9,7 @@ mod polling;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Claim, LockName, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
 use tokio::task::JoinHandle;
 
@@ -18,7 +19,6 @@ use self::notice::Notice;
 use self::polling::MAX_POLL;
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::pool::lock;
 use crate::error::{Failure, Result};
 use crate::schema::rows::Loaded;
 use crate::state::read::read_queue;
@@ -64,14 +64,14 @@ impl<D: Database> Watcher<D> {
 
     /// Starts the listener on the current runtime, unless it is already running.
     fn start_listener(self: &Arc<Self>) {
-        let mut task = lock(&self.task);
+        let mut task = self.task.lock().ignore_poison();
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
             *task = Some(tokio::spawn(listen(self.clone())));
         }
     }
 
     pub(crate) fn stop_listener(&self) {
-        if let Some(task) = lock(&self.task).take() {
+        if let Some(task) = self.task.lock().ignore_poison().take() {
             task.abort();
         }
     }

@@ -4,8 +4,9 @@ mod events;
 mod poll;
 mod replaced;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     LockName, Op, Readiness, Result, StoreErrorKind, Subscription, WaiterRegistry, WaiterTag, Watch,
 };
@@ -127,7 +128,7 @@ impl Watcher {
             failure.into_error(op, Some(name), &client.label)
         })?;
         let Some(socket) = socket else { return Ok(false) };
-        let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receiver = self.receiver.lock().ignore_poison();
         if receiver.as_ref().is_none_or(JoinHandle::is_finished) {
             *receiver = Some(tokio::spawn(receive(self.registry.clone(), socket)));
         }
@@ -136,12 +137,12 @@ impl Watcher {
 
     /// Returns whether the notification listener is running.
     fn is_listening(&self) -> bool {
-        let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        let receiver = self.receiver.lock().ignore_poison();
         receiver.as_ref().is_some_and(|task| !task.is_finished())
     }
 
     pub(crate) fn stop_listener(&self) {
-        if let Some(receiver) = self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(receiver) = self.receiver.lock().ignore_poison().take() {
             receiver.abort();
         }
     }

@@ -16,9 +16,10 @@ pub(crate) mod tls;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, Clock};
 use tokio::sync::watch;
 
@@ -85,7 +86,7 @@ impl Session {
     }
 
     fn heartbeats(&self) -> MutexGuard<'_, Heartbeats> {
-        self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heartbeats.lock().ignore_poison()
     }
 
     /// Records a successful write that was sent at `sent`.

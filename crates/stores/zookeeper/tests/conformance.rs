@@ -4,9 +4,10 @@
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_testbed::servers::zookeeper::{Ensemble, TOOL, ZooKeeper};
 use leasehold_testbed::servers::{StartError, require};
 use leasehold_zookeeper::ZooKeeperStore;
@@ -22,7 +23,7 @@ fn main() -> ExitCode {
         suite("three members of zookeeper", 3, &three).called("members").a_tenth().as_one(),
     ]);
     for shared in [one, three] {
-        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        shared.lock().ignore_poison().take();
     }
     exit_code
 }
@@ -40,7 +41,7 @@ fn suite(name: &str, members: usize, shared: &SharedCluster) -> Suite {
 /// Creates two clients that share a fresh root path.
 fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = shared.lock().ignore_poison();
     let servers = match &mut *shared {
         Some(servers) => servers,
         none => none.insert(start(members)?),

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_harness::BoxError;
 use leasehold_harness::interop::clients::{Language, interpreter};
 use leasehold_harness::servers::require;
@@ -133,7 +134,7 @@ fn output(name: &str) -> Result<PathBuf, BoxError> {
 /// Runs a build command, unless it has already succeeded in this run.
 fn build(command: &mut Command, folder: &str) -> Result<(), BoxError> {
     static DONE: Mutex<Vec<String>> = Mutex::new(Vec::new());
-    let mut done = DONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut done = DONE.lock().ignore_poison();
     let line = format!("{command:?}");
     if done.contains(&line) {
         return Ok(());

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_conformance::{Check, EventKind, Failure, ensure};
 use leasehold_core::Clock;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_witness::contention::ContentionTest;
 use leasehold_witness::latency::takeovers;
 
@@ -110,7 +111,7 @@ pub fn torture(cases: &[TestCase], lasting: Duration, parallelism: u32, seed: u6
         missing: None,
     };
     let schedule = Mutex::new(schedule);
-    let lock = || schedule.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = || schedule.lock().ignore_poison();
     std::thread::scope(|scope| {
         for _ in 0..parallelism.max(1) {
             scope.spawn(|| {
@@ -122,7 +123,7 @@ pub fn torture(cases: &[TestCase], lasting: Duration, parallelism: u32, seed: u6
             });
         }
     });
-    let Schedule { summary, missing, .. } = schedule.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let Schedule { summary, missing, .. } = schedule.into_inner().ignore_poison();
     ensure!(missing.is_none(), "missing {}", missing.unwrap_or_default());
     Ok(summary)
 }

@@ -1,10 +1,11 @@
 //! Records the calls and results of all tasks in one total order.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock};
+use leasehold_core::poison::IgnorePoison as _;
 
 use super::model::{Kind, LeaseId, Mode};
 
@@ -105,7 +106,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Records, LeaseId)> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock().ignore_poison()
     }
 
     /// Records the start of an acquire and returns its ID.

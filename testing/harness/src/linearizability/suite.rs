@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold_conformance::{Check, Failure};
+use leasehold_core::poison::IgnorePoison as _;
 
 use super::driver::{self, RunResult};
 use super::environment::{Backend, Environment};
@@ -215,7 +216,7 @@ fn add_runs(coverage: Coverage, backend: &impl Backend, first: u64, runs: u64) -
             }
             let seed = first.wrapping_add(number);
             let done = runtime.block_on(run_seed(backend, seed));
-            let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = all.lock().ignore_poison();
             match done {
                 Ok((result, histories)) => all.0.add(&result, &histories),
                 Err(failure) => {
@@ -234,7 +235,7 @@ fn add_runs(coverage: Coverage, backend: &impl Backend, first: u64, runs: u64) -
         }
         Ok::<(), Failure>(())
     })?;
-    let (coverage, failure) = all.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let (coverage, failure) = all.into_inner().ignore_poison();
     match failure {
         Some(failure) => Err(failure),
         None => Ok(coverage),

@@ -1,9 +1,10 @@
 //! Runs a plan in virtual time: starts a process for each firing, and waits until all have ended.
 
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, MemoryStore};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep};
@@ -31,7 +32,7 @@ impl World {
     }
 
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock().ignore_poison()
     }
 
     /// Returns a clock whose wall time is ahead by `skew`.

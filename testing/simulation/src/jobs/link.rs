@@ -1,9 +1,10 @@
 //! The connection of one process to the store. It delays requests, and lets the process's fault strike between them.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::wrapper::Wrapper;
 use leasehold_core::{
@@ -50,7 +51,7 @@ impl Link {
     }
 
     fn with_pending<T>(&self, change: impl FnOnce(&mut Option<Pending>) -> T) -> T {
-        change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.pending.lock().ignore_poison())
     }
 
     /// Starts counting steps, if the fault follows this milestone.

@@ -7,9 +7,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -120,7 +121,7 @@ impl Shared {
 
     /// Counts one request toward the scheduled fault, and returns the fault if it is due.
     fn due_fault(&self) -> Option<Fault> {
-        let mut scheduled = lock(&self.fault);
+        let mut scheduled = self.fault.lock().ignore_poison();
         match scheduled.take()? {
             (0, fault) => return Some(fault),
             (left, fault) => *scheduled = Some((left - 1, fault)),
@@ -186,18 +187,18 @@ impl Proxy {
 
     /// Lets `index` more requests pass, counted over all connections, and injects the fault at the next one.
     pub fn fail_at_request(&self, index: u64, fault: Fault) {
-        *lock(&self.shared.fault) = Some((index, fault));
+        *self.shared.fault.lock().ignore_poison() = Some((index, fault));
     }
 
     /// Whether a fault scheduled by [`fail_at_request`](Self::fail_at_request) has yet to be injected.
     #[must_use]
     pub fn has_pending_fault(&self) -> bool {
-        lock(&self.shared.fault).is_some()
+        self.shared.fault.lock().ignore_poison().is_some()
     }
 
     /// Sets random per-message faults, in addition to the mode.
     pub fn set_fault_rates(&self, rates: FaultRates) {
-        *lock(&self.shared.rates) = rates;
+        *self.shared.rates.lock().ignore_poison() = rates;
     }
 
     /// Drops the next `count` replies and closes their connections, in any mode.
@@ -207,7 +208,7 @@ impl Proxy {
 
     /// Switches to another server, like a DNS change, and closes existing connections.
     pub fn redirect_to(&self, target: SocketAddr) {
-        *lock(&self.shared.target) = target;
+        *self.shared.target.lock().ignore_poison() = target;
         self.cut();
     }
 
@@ -240,10 +241,6 @@ impl Drop for Proxy {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 async fn serve(shared: Arc<Shared>, listener: std::net::TcpListener) {
     let Ok(listener) = TcpListener::from_std(listener) else { return };
     loop {
@@ -259,7 +256,7 @@ async fn serve(shared: Arc<Shared>, listener: std::net::TcpListener) {
 async fn connect(shared: Arc<Shared>, client: TcpStream) {
     let mut generation = shared.generation.subscribe();
     generation.mark_unchanged();
-    let target = *lock(&shared.target);
+    let target = *shared.target.lock().ignore_poison();
     let Ok(server) = TcpStream::connect(target).await else { return };
     // Disable Nagle's algorithm: latency matters here, not throughput.
     drop(client.set_nodelay(true).and_then(|()| server.set_nodelay(true)));
@@ -357,7 +354,7 @@ async fn deliver(
         let _ = match mode {
             Mode::Trickle(pause) => trickle(&mut to, &bytes, pause).await,
             Mode::Duplicate(by) if direction == Direction::Request => {
-                duplicator.clone().repeat(*lock(&shared.target), bytes.clone(), by);
+                duplicator.clone().repeat(*shared.target.lock().ignore_poison(), bytes.clone(), by);
                 to.write_all(&bytes).await.is_ok()
             }
             _ => to.write_all(&bytes).await.is_ok(),
@@ -414,17 +411,17 @@ fn should_drop(shared: &Shared, direction: Direction, mode: Mode) -> bool {
     if direction == Direction::Reply && next.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
         return true;
     }
-    let rates = *lock(&shared.rates);
+    let rates = *shared.rates.lock().ignore_poison();
     let percent = if direction == Direction::Reply { rates.drop_reply } else { rates.drop_request };
-    lock(&shared.rng).u8(..100) < percent
+    shared.rng.lock().ignore_poison().u8(..100) < percent
 }
 
 fn delay_for(shared: &Shared, mode: Mode) -> Duration {
     if let Mode::Delay(by) = mode {
         return by;
     }
-    let FaultRates { late, late_by, .. } = *lock(&shared.rates);
-    let mut rng = lock(&shared.rng);
+    let FaultRates { late, late_by, .. } = *shared.rates.lock().ignore_poison();
+    let mut rng = shared.rng.lock().ignore_poison();
     if rng.u8(..100) < late { late_by.mul_f64(rng.f64()) } else { Duration::ZERO }
 }
 

@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
+
 use super::{StartError, find};
 
 /// Keeps a namespace until its standard input ends.
@@ -120,7 +122,7 @@ impl Net {
                 format!("rule add {CUT} from {from} to {to} blackhole")
             })
             .collect();
-        let mut cuts = self.cuts.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut cuts = self.cuts.lock().ignore_poison();
         *cuts += lines.len();
         batch(&self.at_hub, &self.ip, &lines.join("\n"))
     }
@@ -131,7 +133,7 @@ impl Net {
     ///
     /// Fails if the rules cannot be deleted.
     pub fn heal(&self) -> io::Result<()> {
-        let mut cuts = self.cuts.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut cuts = self.cuts.lock().ignore_poison();
         let lines = vec![format!("rule del {CUT}"); std::mem::take(&mut *cuts)];
         batch(&self.at_hub, &self.ip, &lines.join("\n"))
     }

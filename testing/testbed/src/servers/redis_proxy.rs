@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use crc::{CRC_16_XMODEM, Crc};
+use leasehold_core::poison::IgnorePoison as _;
 
 use super::redis::LOGIN;
 
@@ -149,7 +150,7 @@ impl Shared {
             Rule::OneSlot | Rule::ScriptCheck | Rule::FirstKey | Rule::FirstKeyWithoutTags => return,
         };
         let [name, script, ..] = words else { return };
-        let mut hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hashes = self.hashes.lock().ignore_poison();
         let hash = |source: &str| redis::Script::new(source).get_hash().as_bytes().to_vec();
         if name == b"EVAL" {
             let source = String::from_utf8_lossy(script);

@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use leasehold_core::poison::IgnorePoison as _;
 
 /// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
 const MIN_IDLE: usize = 4;
@@ -16,7 +18,7 @@ impl SchemaPool {
     #[must_use]
     pub fn take(&self) -> (String, bool) {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.0.lock().ignore_poison();
         let reused = if idle.len() > MIN_IDLE { idle.pop_front() } else { None };
         let is_new = reused.is_none();
         (reused.unwrap_or_else(|| format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed))), is_new)
@@ -29,6 +31,6 @@ pub struct InUse(pub String, pub SchemaPool);
 
 impl Drop for InUse {
     fn drop(&mut self) {
-        self.1.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(std::mem::take(&mut self.0));
+        self.1.0.lock().ignore_poison().push_back(std::mem::take(&mut self.0));
     }
 }

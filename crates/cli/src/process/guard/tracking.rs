@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use leasehold::bindings::IgnorePoison as _;
 use rustix::process::Pid;
 
 use crate::sys::{os, processes};
@@ -25,7 +26,7 @@ struct Tracked {
 }
 
 fn tracked() -> MutexGuard<'static, Option<Tracked>> {
-    TRACKED.lock().unwrap_or_else(PoisonError::into_inner)
+    TRACKED.lock().ignore_poison()
 }
 
 /// Makes this process a subreaper if the system has them. Fails if it should have them, but refuses.

@@ -1,7 +1,7 @@
 //! Builds the rustls configuration, and rebuilds it when the certificate files change.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
@@ -14,6 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use super::verifier::{Trust, Verifier};
 use super::{TlsOptions, Verify};
 use crate::UrlError;
+use crate::poison::IgnorePoison as _;
 use crate::url::files::RotatedFile;
 
 const PEM_HELP: &str = "use a file of certificates in PEM format";
@@ -60,7 +61,7 @@ impl TlsClient {
     /// middle of a rotation, leave the previous configuration in use.
     #[must_use]
     pub fn current(&self) -> Arc<Loaded> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock().ignore_poison();
         let TlsOptions { ca, identity, .. } = &*self.options;
         let files = ca.iter().chain(identity.iter().flat_map(|(cert, key)| [cert, key]));
         files.for_each(|file| drop(file.reload(|_| Ok(()))));

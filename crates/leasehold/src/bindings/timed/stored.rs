@@ -2,12 +2,13 @@
 
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BootTime, Claim, Clock, Error, Lost, LostReason, Op, Release, ReleaseMode, Renew, Result,
 };
@@ -50,7 +51,7 @@ impl Stored {
     }
 
     fn expiry(&self) -> MutexGuard<'_, Expiry> {
-        self.expiry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expiry.lock().ignore_poison()
     }
 
     /// Like [`end`](Self::end), but a blocking caller makes the first attempt for a fresh lease on its own thread.

@@ -3,10 +3,11 @@
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BootTime, Claim, Cursor, Error, LockName, OnResult, Op, Result, ServerTime, Snapshot, StoreError,
     StoreErrorKind,
@@ -168,7 +169,7 @@ impl Engine {
         };
         // The store's future must be `Send`, so it cannot call into the engine.
         let results = Mutex::new(SmallVec::<[_; 1]>::with_capacity(requests.len()));
-        let lock = || results.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || results.lock().ignore_poison();
         let outcome = {
             let collect = |index: usize, result: Result<T>| lock().push((index, result));
             let mut call = pin!(call(&collect));

@@ -4,9 +4,10 @@
 //! skipped only once a probe of many names has had no answer either.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Error, LockName, Result};
 
 /// How long an acquire takes before other names are probed, unless the timeout is short.
@@ -50,7 +51,7 @@ impl Breaker {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// Returns the outage's error, unless the caller should try the store.

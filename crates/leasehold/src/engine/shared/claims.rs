@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, ClaimId, Clock, Grant, Note, Owner, Result, ServerTime, Token};
 
 use crate::engine::options::{AcquireOptions, Limits};
@@ -57,7 +58,7 @@ impl ClaimFactory {
 
     /// Returns the terms of a lease, shared with recent leases that have the same ones.
     pub(crate) fn terms(&self, claim: &Claim, limits: Limits, note: &Note) -> Arc<Terms> {
-        let mut recent = self.recent_terms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent_terms.lock().ignore_poison();
         if let Some(terms) = recent.iter().find(|terms| terms.describe(claim, limits, note)) {
             return terms.clone();
         }
@@ -83,12 +84,12 @@ impl ClaimFactory {
     /// Records the store's time. `None` clears it, after an error that may mean that the store's clock stepped.
     pub(crate) fn record_server_time(&self, server_time: Option<ServerTime>) {
         let received = server_time.map(|server_time| (server_time, self.clock.now()));
-        *self.server_time.lock().unwrap_or_else(PoisonError::into_inner) = received;
+        *self.server_time.lock().ignore_poison() = received;
     }
 
     /// Returns the deadline, by the store's clock, for executing a claim that is sent now.
     pub(crate) fn not_after(&self) -> Option<ServerTime> {
-        let (server_time, then) = (*self.server_time.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (server_time, then) = (*self.server_time.lock().ignore_poison())?;
         Some(server_time.after(self.clock.now().since(then)).after(MAX_CLAIM_IN_FLIGHT))
     }
 }

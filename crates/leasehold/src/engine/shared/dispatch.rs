@@ -3,9 +3,10 @@
 //! The sender waits for each delivery, so an event is normally seen before the call that caused it returns. That
 //! waiting has a budget; once it is used up, events queue.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, mpsc};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock};
 
 use crate::engine::panics;
@@ -47,14 +48,14 @@ struct State {
 
 impl Backlog {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// Waits until the events that have been sent so far are delivered.
     fn wait<'a>(&self, state: MutexGuard<'a, State>, timeout: Duration) -> MutexGuard<'a, State> {
         let sent = state.sent;
         let waited = self.progress.wait_timeout_while(state, timeout, |state| state.delivered < sent);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut state, _) = waited.ignore_poison();
         state.is_behind |= state.delivered < sent;
         state
     }

@@ -4,9 +4,10 @@
 //! The engine normally notices first. Only leases that have a listener are watched, by a thread that starts
 //! with the first such lease and stops with the engine.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock};
 
 use crate::engine::state::LeaseInner;
@@ -31,7 +32,7 @@ struct State {
 
 impl ExpiryTimer {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// Marks this lease as lost when it expires.
@@ -80,7 +81,7 @@ impl ExpiryTimer {
         while !state.stopped {
             let pause = state.next_scan.map(|next| next.since(clock.now()));
             state = match pause {
-                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                None => self.changed.wait(state).ignore_poison(),
                 Some(Duration::ZERO) => {
                     let expired = state.take_expired(clock.now());
                     // Unlock first: a waker may run its task inline.
@@ -88,9 +89,7 @@ impl ExpiryTimer {
                     expired.iter().for_each(|lease| drop(lease.check()));
                     self.state()
                 }
-                Some(pause) => {
-                    self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0
-                }
+                Some(pause) => self.changed.wait_timeout(state, pause).ignore_poison().0,
             };
         }
     }

@@ -3,8 +3,10 @@
 //! The engine empties the inbox before each command and at a short interval. Until then, a lease can be
 //! released from its holder's thread too.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+
+use leasehold_core::poison::IgnorePoison as _;
 
 use crate::engine::state::LeaseInner;
 use crate::engine::state::renewal::RenewalState;
@@ -29,7 +31,7 @@ struct State {
 
 impl Inbox {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Adds a lease. Returns whether the caller must have the engine start its task, or gives the renewal state

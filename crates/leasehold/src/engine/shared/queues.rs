@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Busy, Error, LockName, LostReason, Result, fault};
 use tokio::sync::Notify;
 
@@ -58,7 +59,7 @@ pub(crate) struct TimedOut {
 
 impl LocalQueues {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().ignore_poison()
     }
 
     /// Changes a queue, and then lets its waiters proceed as far as they can.

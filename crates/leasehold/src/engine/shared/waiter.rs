@@ -2,10 +2,11 @@
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Error};
 use smallvec::SmallVec;
 
@@ -164,7 +165,7 @@ struct Slot {
 
 impl ReplySlot {
     fn lock(&self) -> MutexGuard<'_, Slot> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Takes the reply if there is one. Called by the future.

@@ -1,8 +1,9 @@
 //! The time at which a lease is released, which its holder may move.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock};
 
 /// The clock is read under the mutex, so a deadline that any thread has seen pass can no longer be moved.
@@ -11,7 +12,7 @@ pub(super) struct Deadline(Mutex<Option<BootTime>>);
 
 impl Deadline {
     fn lock(&self) -> MutexGuard<'_, Option<BootTime>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(super) fn get(&self) -> Option<BootTime> {

@@ -1,9 +1,10 @@
 //! A lease's mode, which upgrades and downgrades change while it is held.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_core::LockMode;
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync;
 
 /// The current mode of a lease, and its conversions.
@@ -27,11 +28,11 @@ impl ModeState {
     }
 
     pub(crate) fn mode(&self) -> LockMode {
-        *self.mode.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.mode.lock().ignore_poison()
     }
 
     pub(super) fn set(&self, mode: LockMode) {
-        *self.mode.lock().unwrap_or_else(PoisonError::into_inner) = mode;
+        *self.mode.lock().ignore_poison() = mode;
     }
 
     /// Returns the mode after a downgrade. A writer that was acquired as an upgradeable reader becomes one

@@ -1,8 +1,9 @@
 //! A lease's status, for polling and for listeners. The notification channels are created only on demand.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use leasehold_core::LostReason;
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +66,7 @@ impl StatusCell {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(crate) fn read(&self) -> Status {

@@ -4,10 +4,11 @@
 
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, Process};
 use tokio::sync::mpsc::WeakUnboundedSender;
 
@@ -35,7 +36,7 @@ struct Flush {
 
 impl Flush {
     fn done(&self) -> MutexGuard<'_, bool> {
-        self.done.lock().unwrap_or_else(PoisonError::into_inner)
+        self.done.lock().ignore_poison()
     }
 
     fn finish(&self) {
@@ -121,6 +122,6 @@ pub fn flush_before_exit() {
         let waited =
             flush.changed.wait_timeout_while(flush.done(), deadline.since(clock.now()), |done| !*done);
         // The exit handlers may run after all.
-        *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
+        *waited.ignore_poison().0 = false;
     }
 }

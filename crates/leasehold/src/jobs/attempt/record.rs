@@ -1,11 +1,12 @@
 //! Records a run or a skip in the history and in the list of jobs, and checks whether the job is overdue.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture, join, join3};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     Code, Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId, RecordKind,
     Result,
@@ -193,7 +194,7 @@ impl AsyncLedger<Option<Overdue>> for WriteRecord {
 
 impl WriteRecord {
     async fn past(&self, ledger: &dyn Ledger) -> Result<Past> {
-        let ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let ahead = self.ahead.lock().ignore_poison().take();
         match OptionFuture::from(ahead).await {
             Some(Ok(past)) => Ok(past.aged_to(self.read.clock.now())),
             Some(Err(_)) | None => self.read.clone().run(ledger).await,

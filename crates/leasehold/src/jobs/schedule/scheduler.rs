@@ -3,10 +3,11 @@
 use std::fmt;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Code, ConfigError, LockName, MAX_DURATION, RecordKind, Result};
 
 use super::catch_up::{self, Verdict};
@@ -85,7 +86,7 @@ impl Progress {
     }
 
     fn position(&self) -> MutexGuard<'_, Position> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

@@ -2,10 +2,11 @@
 //! its own votes, and whatever follows its first proposal is sent alone.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, LockName, OnResult, Op, Release, ReleaseMode, Result, Store as _,
@@ -200,6 +201,6 @@ impl<R, F> Outstanding<R, F> {
     }
 
     fn state(&self) -> MutexGuard<'_, Progress<R>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 }

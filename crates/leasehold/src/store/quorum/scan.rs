@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{cursor_at, name_at};
 use leasehold_core::{Cursor, LockName, Op, Result, StoreError, StoreErrorKind};
 use tokio::task::JoinHandle;
@@ -30,7 +31,7 @@ pub(super) struct PendingPages {
 
 impl PendingPages {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Page>> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pages.lock().ignore_poison()
     }
 
     fn keep(&self, page: Page) -> u64 {

@@ -5,9 +5,10 @@
 //! node responded late, the node could count toward a majority and then drop the claim.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, ClaimId, Clock, fault};
 use tokio::sync::watch;
 
@@ -33,7 +34,7 @@ pub(super) struct Spent {
 
 impl Spent {
     fn states(&self) -> MutexGuard<'_, HashMap<ClaimId, (IdState, BootTime)>> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        self.states.lock().ignore_poison()
     }
 
     fn set(&self, id: ClaimId, state: IdState, now: BootTime, lifetime: Duration) {

@@ -2,9 +2,10 @@
 //! remain held.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, ClaimId, LockName};
 
 use super::claim::id_lifetime;
@@ -34,24 +35,24 @@ pub(super) struct Pending {
 
 impl Unreleased {
     fn claims(&self) -> MutexGuard<'_, HashMap<ClaimId, Entry>> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claims.lock().ignore_poison()
     }
 
     /// Records the TTL of a claim that is about to be sent or renewed.
     pub(super) fn sending(&self, claim: &Claim, now: BootTime) {
-        let mut ttls = self.ttls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ttls = self.ttls.lock().ignore_poison();
         prune(&mut ttls, |(_, until)| *until > now);
         ttls.insert(claim.id, (claim.ttl, now.after(id_lifetime(claim.ttl))));
     }
 
     /// Returns the TTL of a claim, if this client has sent it.
     pub(super) fn ttl(&self, id: ClaimId) -> Option<Duration> {
-        self.ttls.lock().unwrap_or_else(PoisonError::into_inner).get(&id).map(|(ttl, _)| *ttl)
+        self.ttls.lock().ignore_poison().get(&id).map(|(ttl, _)| *ttl)
     }
 
     /// Forgets the TTL of a claim that a majority has released.
     pub(super) fn forget(&self, id: ClaimId) {
-        self.ttls.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.ttls.lock().ignore_poison().remove(&id);
     }
 
     pub(super) fn track(

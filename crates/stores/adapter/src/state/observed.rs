@@ -1,10 +1,11 @@
 //! For how long this client has seen each lease go unrenewed, on its boot clock.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_core::BootTime;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// Beyond this many held locks, the half that was looked at longest ago is forgotten. That only delays a takeover.
 const MAX_LOCKS: usize = 100_000;
@@ -56,7 +57,7 @@ impl Observations {
         received: BootTime,
         evidence: Evidence,
     ) -> Observation {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         let is_own = evidence == Evidence::OwnWrite;
         let confirmed = (evidence != Evidence::StaleRead).then_some(sent);
         let first = Observation {
@@ -91,18 +92,18 @@ impl Observations {
 
     /// Returns what is known of a renewal, without a new look.
     pub(crate) fn of(&self, name: &str, renewal: Renewal) -> Option<Observation> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock().ignore_poison();
         all.get(name).copied().filter(|known| known.renewal == renewal)
     }
 
     /// Returns whether the lock had a holder when it was last looked at.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(name)
+        self.0.lock().ignore_poison().contains_key(name)
     }
 
     /// Records that a request has found no document. A holder may have renewed its lease until just before.
     pub(crate) fn miss(&self, name: &str, sent: BootTime, received: BootTime) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         let Some(known) = all.get_mut(name) else { return };
         let was_live = known.looked.since(known.latest) < known.renewal.ttl;
         if was_live && sent.since(known.looked) < KEEP_IDLE {
@@ -112,14 +113,14 @@ impl Observations {
 
     /// Returns the TTL of the holder of a deleted lock, and how much longer it may believe that it holds the lock.
     pub(crate) fn orphan(&self, name: &str, now: BootTime) -> Option<(Duration, Duration)> {
-        let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name)?;
+        let known = *self.0.lock().ignore_poison().get(name)?;
         let left = known.deleted?.after(known.renewal.ttl).since(now);
         (!left.is_zero()).then_some((known.renewal.ttl, left))
     }
 
     /// Records that a request has found the lock free.
     pub(crate) fn forget(&self, name: &str, sent: BootTime) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         if all.get(name).is_some_and(|known| known.looked <= sent) {
             all.remove(name);
         }

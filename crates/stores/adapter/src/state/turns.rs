@@ -1,8 +1,9 @@
 //! Lets one task of a client change a document at a time, since concurrent writes would only conflict.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::backend::Key;
@@ -19,7 +20,7 @@ impl Turns {
     }
 
     fn mutex(&self, key: &Key) -> Arc<tokio::sync::Mutex<()>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         if let Some(mutex) = all.get(key).and_then(Weak::upgrade) {
             return mutex;
         }

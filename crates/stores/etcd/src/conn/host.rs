@@ -5,10 +5,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_core::StoreErrorKind;
+use leasehold_core::poison::IgnorePoison as _;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 
 use super::dial::Dialer;
-use super::lock;
 use crate::config::Settings;
 use crate::error::{Failure, Result};
 
@@ -35,12 +35,12 @@ impl Host {
     }
 
     pub(super) fn generation(&self) -> usize {
-        lock(&self.state).generation
+        self.state.lock().ignore_poison().generation
     }
 
     /// Returns the channel, creating it with the current certificates on first use or after a disconnect.
     pub(super) async fn channel(&self, settings: &Settings) -> Result<Channel> {
-        let generation = match &*lock(&self.state) {
+        let generation = match &*self.state.lock().ignore_poison() {
             State { channel: Some(channel), .. } => return Ok(channel.clone()),
             State { channel: None, generation } => *generation,
         };
@@ -53,13 +53,13 @@ impl Host {
         }
         let endpoint = endpoint(&self.address, target, settings)?;
         let connect = || endpoint.connect_with_connector_lazy(Dialer::new(settings.patience.longest()));
-        Ok(lock(&self.state).channel.get_or_insert_with(connect).clone())
+        Ok(self.state.lock().ignore_poison().channel.get_or_insert_with(connect).clone())
     }
 
     /// Gives up the channel of `generation`. Returns `false` if another request has done so already: the many requests
     /// that fail on one channel must not each close its successor.
     pub(super) fn disconnect(&self, generation: usize) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock().ignore_poison();
         let is_current = state.generation == generation;
         if is_current {
             *state = State { channel: None, generation: generation.wrapping_add(1) };

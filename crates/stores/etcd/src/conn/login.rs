@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold_core::Secret;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::Patience;
 use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -14,7 +15,7 @@ use tonic::transport::Channel;
 use super::client::until_silent;
 use super::proto::AuthenticateRequest;
 use super::proto::auth_client::AuthClient;
-use super::{Leaderless, is_response, lock};
+use super::{Leaderless, is_response};
 use crate::error::{Failure, Result};
 
 /// How long a login may take, unless the timeout of a request is longer.
@@ -49,7 +50,7 @@ impl Login {
         let mut pending = {
             // The token stays locked, so that a login cannot end between the two checks.
             let token = self.token.borrow();
-            let mut all = lock(&self.pending);
+            let mut all = self.pending.lock().ignore_poison();
             if let Some(token) = &*token {
                 return Ok(token.clone());
             }
@@ -71,7 +72,7 @@ impl Login {
 
     /// Ends the logins that no request waits for.
     pub(super) fn close(&self) {
-        lock(&self.pending).clear();
+        self.pending.lock().ignore_poison().clear();
     }
 
     fn start(&self, channel: &Channel, address: &str, leaderless: Leaderless) -> Pending {

@@ -1,8 +1,9 @@
 //! Local state of this client's claims: their etcd leases and expiry times.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, ClaimId, LockMode};
 
 use crate::schema::value::ClaimValue;
@@ -71,7 +72,7 @@ pub(crate) struct LocalClaims(Mutex<HashMap<ClaimId, LocalClaim>>);
 
 impl LocalClaims {
     fn lock(&self) -> MutexGuard<'_, HashMap<ClaimId, LocalClaim>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(crate) fn get(&self, id: ClaimId) -> Option<LocalClaim> {

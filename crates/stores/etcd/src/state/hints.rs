@@ -1,9 +1,10 @@
 //! What this client has learned about the cluster and its locks. A wrong hint only costs time.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use leasehold_core::LockName;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// After this many consecutive claims found an empty queue, the next one expects the same.
 const MIN_EMPTY_STREAK: usize = 8;
@@ -43,12 +44,11 @@ pub(crate) struct LongQueue(Mutex<Option<LockName>>);
 
 impl LongQueue {
     pub(crate) fn record(&self, name: &LockName, length: usize) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            (length >= MIN_LONG_QUEUE).then(|| name.clone());
+        *self.0.lock().ignore_poison() = (length >= MIN_LONG_QUEUE).then(|| name.clone());
     }
 
     pub(crate) fn is(&self, name: &LockName) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(name)
+        self.0.lock().ignore_poison().as_ref() == Some(name)
     }
 }
 

@@ -4,9 +4,10 @@
 //! owner abandoned would then live as long as the process.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, SHORT_GRANT, TOMBSTONE_TTL, WAITER_TTL};
 
 use crate::conn::Connection;
@@ -41,7 +42,7 @@ impl SharedLeases {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<(Duration, Duration), Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock().ignore_poison()
     }
 
     /// Returns a lease that lasts at least `ttl` from now, and at most a second longer than a lease of the

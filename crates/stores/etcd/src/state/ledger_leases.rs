@@ -3,7 +3,9 @@
 //! A read asks for their TTLs beside the keys, instead of afterwards. A wrong hint only costs time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use leasehold_core::poison::IgnorePoison as _;
 
 const MAX_PREFIXES: usize = 1024;
 /// The most leases that are remembered of one prefix. A read asks for this many TTLs at once.
@@ -15,7 +17,7 @@ pub(crate) struct LedgerLeases(Arc<Mutex<HashMap<Vec<u8>, Vec<i64>>>>);
 
 impl LedgerLeases {
     fn lock(&self) -> MutexGuard<'_, HashMap<Vec<u8>, Vec<i64>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(crate) fn is_known(&self, prefix: &[u8]) -> bool {

@@ -2,9 +2,10 @@
 //! of the others would cost the cluster three writes.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use leasehold_core::LockName;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// Held by the try that writes. The value is whether the last one found the lock busy.
 pub(crate) type TryMutex = tokio::sync::Mutex<bool>;
@@ -14,7 +15,7 @@ pub(crate) struct Tries(Mutex<HashMap<LockName, Weak<TryMutex>>>);
 
 impl Tries {
     pub(crate) fn mutex(&self, name: &LockName) -> Arc<TryMutex> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         if let Some(mutex) = all.get(name).and_then(Weak::upgrade) {
             return mutex;
         }

@@ -6,9 +6,10 @@
 //! something needs it.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{ClaimId, LockMode, SuspectedLoss, Verdict, admit, fault};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -202,12 +203,12 @@ impl Waiters {
     }
 
     fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.lock().ignore_poison()
     }
 
     /// Starts the watch task with `spawn`, unless it is already running.
     pub(crate) fn ensure_watch(&self, spawn: impl FnOnce() -> JoinHandle<()>) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = self.task.lock().ignore_poison();
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
             self.since.send_replace(None);
             *task = Some(spawn());
@@ -273,7 +274,7 @@ impl Waiters {
     }
 
     pub(crate) fn close(&self) {
-        if let Some(task) = self.task.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(task) = self.task.lock().ignore_poison().take() {
             task.abort();
         }
     }

@@ -1,8 +1,9 @@
 //! How fast the API server responds. An acquire is up to three requests, which a slow server stretches beyond its timeout.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, RoundTrip};
 
 /// A server that is silent for this many round trips is no longer merely slow.
@@ -20,13 +21,12 @@ struct Response {
 
 impl Pace {
     pub(crate) fn record(&self, sent: BootTime, received: BootTime) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Response { took: received.since(sent), received };
+        *self.0.lock().ignore_poison() = Response { took: received.since(sent), received };
     }
 
     /// Returns how much longer than its timeout a call may take. It is zero unless slow responses keep arriving.
     pub(crate) fn extra_time(&self, now: BootTime) -> Duration {
-        let Response { took, received } = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Response { took, received } = *self.0.lock().ignore_poison();
         if now.since(received) > took * SILENT_ROUND_TRIPS {
             return Duration::ZERO;
         }

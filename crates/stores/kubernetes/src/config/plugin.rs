@@ -4,11 +4,12 @@ mod program;
 
 use std::fmt;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kube::Config;
 use leasehold_adapter::{Failure, Result};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, StoreErrorKind};
 use tokio::sync::watch;
 
@@ -54,7 +55,7 @@ impl PluginSlot {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Arc<Plugin>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

@@ -1,12 +1,13 @@
 //! A token in a file, which kubelet or an operator replaces. `kube` cannot use a file that ends in a newline.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use http::HeaderValue;
 use kube::config::AuthInfo;
 use leasehold_adapter::{Failure, Result};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, StoreErrorKind};
 
 /// The interval at which client-go reads the file.
@@ -31,7 +32,7 @@ impl TokenFile {
 
     /// Returns the `Authorization` header. It keeps the previous token while the file is unusable.
     pub(super) async fn header(&self, now: BootTime) -> HeaderValue {
-        let cached = || self.header.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = || self.header.lock().ignore_poison();
         if now.since(cached().1) >= MAX_AGE {
             cached().1 = now;
             if let Ok(header) = read(self.path.clone()).await {

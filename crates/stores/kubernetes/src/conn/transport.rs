@@ -1,6 +1,6 @@
 //! Sends requests with the current credentials: a token file's, a login plug-in's, or the kubeconfig's own.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +9,7 @@ use http::{Request, Response, StatusCode};
 use kube::client::Body;
 use kube::{Client, Config};
 use leasehold_adapter::{Failure, Result};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, StoreErrorKind};
 
 use super::token_file::TokenFile;
@@ -69,7 +70,7 @@ impl Transport {
                 return Ok(response);
             };
             if response.status() != StatusCode::UNAUTHORIZED {
-                self.pool.lock().unwrap_or_else(PoisonError::into_inner).has_logged_in = true;
+                self.pool.lock().ignore_poison().has_logged_in = true;
                 return Ok(response);
             }
             // The adapter repeats a refused request on a new connection, but takes the refusal of a new one as final.
@@ -85,7 +86,7 @@ impl Transport {
     /// Returns the connections for the plug-in's newest credential. Another certificate needs new ones.
     fn current_pool(&self) -> Result<Pool> {
         let newest = self.plugin.as_ref().and_then(|plugin| plugin.newest());
-        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.pool.lock().ignore_poison();
         if newest.as_ref().map(|it| &it.identity) == pool.credential.as_ref().map(|it| &it.identity) {
             pool.credential = newest;
         } else {

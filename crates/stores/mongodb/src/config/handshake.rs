@@ -1,9 +1,10 @@
 //! The part of a store's timeouts that is measured, and not set in the URL.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold_core::RoundTrip;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// How long a primary or router has last taken to greet a new connection. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -14,11 +15,11 @@ impl Handshake {
     pub(crate) fn record(&self, took: Duration) {
         let latest = RoundTrip::default();
         latest.record(took);
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = latest;
+        *self.0.lock().ignore_poison() = latest;
     }
 
     /// Half as much again as on other stores, because concurrent requests need a second login after the first.
     pub(crate) fn extra_time(&self) -> Duration {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extra_time() * 3 / 2
+        self.0.lock().ignore_poison().extra_time() * 3 / 2
     }
 }

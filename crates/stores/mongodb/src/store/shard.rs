@@ -3,10 +3,9 @@
 //! A router evaluates `$$NOW` on its own clock, and only `$currentDate` in an update is left to the shard. So a read
 //! through a router is an update of one field, which keeps the version and wakes nobody.
 
-use std::sync::PoisonError;
-
 use leasehold_adapter::{Read, Result};
 use leasehold_core::ServerTime;
+use leasehold_core::poison::IgnorePoison as _;
 use mongodb::bson::{Document, doc};
 use mongodb::options::{Acknowledgment, ReturnDocument, WriteConcern};
 
@@ -27,7 +26,7 @@ impl Server {
     /// Reads a document with its shard's time. Returns `None` if the server refuses updates, as it does a reader's.
     pub(super) async fn read_on_shard(&self, id: &str, may_be_stale: bool) -> Result<Option<Read<i64>>> {
         let Some((stored, dated)) = self.unless_refused(self.find_dated(id, may_be_stale).await)? else {
-            self.timed_by_router.lock().unwrap_or_else(PoisonError::into_inner).insert(id.to_owned());
+            self.timed_by_router.lock().ignore_poison().insert(id.to_owned());
             return Ok(None);
         };
         let document = stored.as_ref().map(parse).transpose()?;
@@ -45,7 +44,7 @@ impl Server {
 
     /// Returns whether a write must wait for another read, because it may have been decided on a router's time.
     pub(super) async fn needs_new_read(&self, id: &str) -> Result<bool> {
-        if !self.timed_by_router.lock().unwrap_or_else(PoisonError::into_inner).remove(id) {
+        if !self.timed_by_router.lock().ignore_poison().remove(id) {
             return Ok(false);
         }
         // If updates are still refused, that is the write's error.

@@ -1,7 +1,8 @@
 //! The TLS options of the `mysql` client, and their spellings in other drivers.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity};
 use leasehold_core::{Check, Code, Scheme, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
@@ -47,7 +48,7 @@ impl DriverOptions {
     /// Returns the options for a new connection.
     pub(crate) fn current(&self) -> MySqlConnectOptions {
         let loaded = self.tls.current();
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock().ignore_poison();
         if let Some((_, options)) = latest.as_ref().filter(|(before, _)| Arc::ptr_eq(before, &loaded)) {
             return options.clone();
         }

@@ -9,11 +9,12 @@ pub(crate) mod slots;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::Patience;
 use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss, fault};
 
@@ -93,11 +94,11 @@ impl Cluster {
     }
 
     fn view(&self) -> MutexGuard<'_, View> {
-        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.lock().ignore_poison()
     }
 
     fn patience(&self) -> MutexGuard<'_, HashMap<Address, Arc<Patience>>> {
-        self.patience.lock().unwrap_or_else(PoisonError::into_inner)
+        self.patience.lock().ignore_poison()
     }
 
     /// Returns how much longer a call may take because a node is slow.

@@ -4,8 +4,9 @@
 //! connection, and only while that connection is usable.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock};
 
 use crate::conn::blocking::Socket;
@@ -103,7 +104,7 @@ impl Lender {
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slot.lock().ignore_poison()
     }
 }
 

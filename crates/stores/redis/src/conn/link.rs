@@ -8,12 +8,13 @@ mod pipeline;
 mod replicas;
 
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{Patience, within};
 use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss};
 use redis::aio::{MultiplexedConnection, PubSubSink};
@@ -369,7 +370,7 @@ impl Link {
 
     /// Starts the sentinel listeners, unless they are already running.
     fn watch(&self, sentinel_client: &Arc<SentinelClient>) {
-        let mut tasks = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.listeners.lock().ignore_poison();
         // These tasks end only when their runtime shuts down.
         if !tasks.is_empty() && tasks.try_join_next().is_none() {
             return;
@@ -473,7 +474,7 @@ impl Link {
 
     /// Closes the connection and stops the sentinel listeners.
     pub(crate) async fn close(&self) {
-        *self.listeners.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
+        *self.listeners.lock().ignore_poison() = JoinSet::new();
         self.state.lock().await.conn = None;
     }
 }

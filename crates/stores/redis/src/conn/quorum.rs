@@ -2,9 +2,10 @@
 //! same node list. Each node stores the lists that clients connect with. Also measures the time that connecting takes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Check, Code, Endpoint, StoreErrorKind, fault};
 use redis::Value;
 
@@ -74,7 +75,7 @@ impl Quorum {
             let help = format!("give this client the new node list and epoch={newest_epoch}");
             return Err(Failure::new(StoreErrorKind::Denied, message).help(help));
         }
-        let mut others = others.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = others.lock().ignore_poison();
         others.insert(node.to_owned(), fields.collect());
         Ok(())
     }
@@ -82,7 +83,7 @@ impl Quorum {
     /// Checks whether all recent clients use the same list.
     pub(crate) fn check(&self) -> Check {
         let Inner { list, epoch, others, .. } = &*self.0;
-        let others = others.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = others.lock().ignore_poison();
         let lists: BTreeSet<&String> = others.values().flatten().collect();
         if lists.is_empty() {
             return Check::ok(
@@ -122,7 +123,7 @@ impl ExtraTime {
     }
 
     fn lock(&self) -> MutexGuard<'_, Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 
@@ -133,7 +134,7 @@ struct Peers(Arc<Mutex<Vec<(String, String)>>>);
 impl Peers {
     /// Records a node's `run_id`. Fails if another node has the same one.
     fn register_node(&self, label: &str, run_id: &str) -> Result<()> {
-        let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.0.lock().ignore_poison();
         let duplicate =
             nodes.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
         if let Some(other) = duplicate.filter(|_| !fault!("redis_votes_twice")) {

@@ -1,10 +1,11 @@
 //! Lists lock names by scanning keys.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 use leasehold_core::{BootTime, Cursor, LockName};
 
@@ -80,7 +81,7 @@ impl LatestScan {
     }
 
     fn lock(&self) -> MutexGuard<'_, ScanState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

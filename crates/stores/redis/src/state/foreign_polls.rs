@@ -6,9 +6,10 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Backoff, BootTime, ClaimId, LockName};
 
 const MAX_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,7 +36,7 @@ pub(crate) struct ForeignPolls(Mutex<HashMap<LockName, Pace>>);
 
 impl ForeignPolls {
     fn lock(&self) -> MutexGuard<'_, HashMap<LockName, Pace>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Plans the next poll of a claim that has found `value` in the lock's key.

@@ -2,9 +2,10 @@
 //!
 //! A batch checks one tombstone for all its claims, which only the client that sent it can name.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, ClaimId};
 
 /// A batch whose claims nobody has followed up for this long is forgotten.
@@ -45,6 +46,6 @@ impl Unanswered {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Batch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold_core::StoreUrl;
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::time::{Instant, sleep_until};
 
 use crate::conn::database::Connection;
 use crate::conn::pace::Pace;
-use crate::conn::pool::lock;
 use crate::error::{Failure, Result};
 
 /// How long a host may be silent before the client looks for another route to the same server.
@@ -56,7 +56,7 @@ impl Hosts {
         head_start: Duration,
         limit: Duration,
     ) -> Result<(usize, C)> {
-        let known = lock(&self.known).clone();
+        let known = self.known.lock().ignore_poison().clone();
         let pause = if known.is_some() { head_start.min(ROUTE_DELAY) } else { head_start };
         let started = Instant::now();
         let mut attempts = attempts.into_iter().enumerate();
@@ -100,7 +100,7 @@ impl Hosts {
         };
         // A server that refuses to identify itself cannot be recognized.
         let identity = Some(connection.server()).filter(|identity| identity.contains(char::is_alphanumeric));
-        *lock(&self.known) = identity.map(str::to_owned);
+        *self.known.lock().ignore_poison() = identity.map(str::to_owned);
         Ok((index, connection))
     }
 }

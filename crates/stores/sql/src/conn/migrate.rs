@@ -2,12 +2,13 @@
 
 use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, StoreErrorKind};
 use tokio::sync::oneshot;
 
 use crate::conn::Client;
 use crate::conn::database::{Connection as _, Database};
-use crate::conn::pool::{PooledConnection, Priority, lock};
+use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::dialect::Dialect;
 use crate::schema::statement::{Row, Statement};
@@ -57,7 +58,7 @@ impl<D: Database> Client<D> {
         }
         let (reply, mut response) = oneshot::channel();
         {
-            let mut reads = lock(&self.first_reads.0);
+            let mut reads = self.first_reads.0.lock().ignore_poison();
             reads.retain(|(_, reply)| !reply.is_closed());
             reads.push((queries.to_vec(), reply));
         }
@@ -67,7 +68,7 @@ impl<D: Database> Client<D> {
 
     async fn prepare(&self) -> Result<()> {
         let mut conn = self.pool.checkout_first().await?;
-        let reads = std::mem::take(&mut *lock(&self.first_reads.0));
+        let reads = std::mem::take(&mut *self.first_reads.0.lock().ignore_poison());
         let mut batch = vec![Statement::new(&self.queries.schema_version, Vec::new())];
         batch.extend(reads.iter().flat_map(|(queries, _)| queries.iter().cloned()));
         let (mut results, version) = match conn.run(&batch).await {

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, RoundTrip, ServerTime, StoreUrl};
-
-use crate::conn::pool::lock;
 
 /// From this round-trip time on, the usual idle timeout of a transaction is too short.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(400);
@@ -34,7 +33,7 @@ impl Pace {
 
     /// Records the duration of a request that was answered.
     pub(crate) fn record(&self, took: Duration) {
-        let mut round_trip = lock(&self.round_trip);
+        let mut round_trip = self.round_trip.lock().ignore_poison();
         if took >= VERY_SLOW_RESPONSE && round_trip.get() < VERY_SLOW_RESPONSE {
             *round_trip = RoundTrip::default();
         }
@@ -43,7 +42,7 @@ impl Pace {
 
     /// Records a step of a login. It never lowers the estimate, because it may be half a round trip, as a greeting is.
     fn raise_to(&self, took: Duration) {
-        let mut round_trip = lock(&self.round_trip);
+        let mut round_trip = self.round_trip.lock().ignore_poison();
         if took > round_trip.get() {
             *round_trip = RoundTrip::default();
             round_trip.record(took);
@@ -51,7 +50,7 @@ impl Pace {
     }
 
     pub(crate) fn round_trip(&self) -> Duration {
-        lock(&self.round_trip).get()
+        self.round_trip.lock().ignore_poison().get()
     }
 
     /// Returns whether a further round trip inside a transaction could outlast its idle timeout.
@@ -62,7 +61,7 @@ impl Pace {
 
     /// Returns how much longer a call of several round trips may take. It is zero on a fast link.
     pub(crate) fn extra_time(&self) -> Duration {
-        lock(&self.round_trip).extra_time()
+        self.round_trip.lock().ignore_poison().extra_time()
     }
 
     /// Returns how much is added to the time limit of a login.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::row_limits::MAX_MARKER_BYTES;
 use leasehold_core::{LockName, StoreErrorKind};
 use tokio::sync::mpsc::error::SendError;
@@ -20,7 +21,7 @@ use tokio::time::Sleep;
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::pool::{PooledConnection, Priority, lock};
+use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::statement::{Row, Statement, Value};
 
@@ -105,7 +106,7 @@ impl<D: Database> Client<D> {
 
     fn enqueue(self: &Arc<Self>, name: Option<&LockName>, call: Call) {
         let name = name.cloned();
-        let mut pipelines = lock(&self.pipelines.0);
+        let mut pipelines = self.pipelines.0.lock().ignore_poison();
         let refused = match pipelines.get(&name) {
             Some(pipeline) => pipeline.send(call),
             None => Err(SendError(call)),
@@ -116,7 +117,7 @@ impl<D: Database> Client<D> {
         let client = self.clone();
         tokio::spawn(async move {
             client.serve(call, queue).await;
-            let mut pipelines = lock(&client.pipelines.0);
+            let mut pipelines = client.pipelines.0.lock().ignore_poison();
             if pipelines.get(&name).is_some_and(UnboundedSender::is_closed) {
                 pipelines.remove(&name);
             }

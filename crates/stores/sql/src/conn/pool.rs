@@ -7,9 +7,10 @@ mod login;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, StoreErrorKind, SuspectedLoss};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
@@ -135,7 +136,7 @@ impl<D: Database> Pool<D> {
     pub(crate) fn keep_connection(&self, keep: bool) {
         if self.has_few_connections() {
             self.max_kept.store(keep.into(), Ordering::Relaxed);
-            lock(&self.idle).truncate(keep.into());
+            self.idle.lock().ignore_poison().truncate(keep.into());
         }
     }
 
@@ -150,7 +151,7 @@ impl<D: Database> Pool<D> {
     }
 
     pub(crate) fn has_idle(&self) -> bool {
-        !lock(&self.idle).is_empty()
+        !self.idle.lock().ignore_poison().is_empty()
     }
 
     /// Checks out an idle connection, or opens a new one. If the server is full, waits for one that is in use.
@@ -215,7 +216,7 @@ impl<D: Database> Pool<D> {
                 Some(failure) if has_asked => return stale.ok_or(failure),
                 Some(_) | None => match Box::pin(self.connect_or_take(set_up)).await {
                     Err(failure) if failure.is_server_full() => {
-                        *lock(&self.full) = Some((failure.clone(), Clock::system().now()));
+                        *self.full.lock().ignore_poison() = Some((failure.clone(), Clock::system().now()));
                         refusal = Some(failure);
                         has_asked = true;
                     }
@@ -227,7 +228,7 @@ impl<D: Database> Pool<D> {
 
     /// Adds an idle connection, or closes it if there are enough.
     fn keep(&self, connection: D::Connection, used: BootTime) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock().ignore_poison();
         if !self.normal.is_closed() && idle.len() < self.max_kept.load(Ordering::Relaxed) {
             // On a slow link they take turns, so that a spare one does not grow too old to use.
             let index = if self.pace.is_slow() { 0 } else { idle.len() };
@@ -236,7 +237,7 @@ impl<D: Database> Pool<D> {
     }
 
     fn recent_refusal(&self) -> Option<Failure> {
-        let mut full = lock(&self.full);
+        let mut full = self.full.lock().ignore_poison();
         full.take_if(|(_, at)| Clock::system().now().since(*at) >= FULL_PAUSE);
         full.as_ref().map(|(failure, _)| failure.clone())
     }
@@ -244,7 +245,7 @@ impl<D: Database> Pool<D> {
     /// Takes the last idle connection that can be trusted. Closes those that it skips, except for one in `stale`.
     fn take_idle(&self, stale: &mut Option<Found<D::Connection>>) -> Option<Found<D::Connection>> {
         loop {
-            let Idle { connection, used, is_suspect } = lock(&self.idle).pop()?;
+            let Idle { connection, used, is_suspect } = self.idle.lock().ignore_poison().pop()?;
             let is_old = self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max);
             if connection.is_closed() {
                 self.suspect_loss(SuspectedLoss::Cut);
@@ -282,14 +283,14 @@ impl<D: Database> Pool<D> {
     }
 
     fn note_server(&self, server: &str) {
-        let before = lock(&self.server).replace(server.to_owned());
+        let before = self.server.lock().ignore_poison().replace(server.to_owned());
         if before.is_some_and(|before| before != server) {
             self.suspect_loss(SuspectedLoss::Replaced);
         }
     }
 
     pub(crate) fn suspect_loss(&self, loss: SuspectedLoss) {
-        let mut pending = lock(&self.loss);
+        let mut pending = self.loss.lock().ignore_poison();
         if *pending != Some(SuspectedLoss::Replaced) {
             *pending = Some(loss);
         }
@@ -299,7 +300,7 @@ impl<D: Database> Pool<D> {
 
     pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
         loop {
-            if let Some(loss) = lock(&self.loss).take() {
+            if let Some(loss) = self.loss.lock().ignore_poison().take() {
                 return loss;
             }
             self.loss_signal.notified().await;
@@ -310,7 +311,7 @@ impl<D: Database> Pool<D> {
         self.normal.close();
         self.urgent.close();
         self.renewal.close();
-        lock(&self.idle).clear();
+        self.idle.lock().ignore_poison().clear();
     }
 }
 
@@ -375,7 +376,7 @@ impl<D: Database> PooledConnection<'_, D> {
                 }
                 if failure.recovery() == Recovery::Away && self.idle_since.is_some() {
                     // The other idle ones are older, so they are probably dead too, and each would cost another attempt.
-                    lock(&self.pool.idle).clear();
+                    self.pool.idle.lock().ignore_poison().clear();
                 }
                 let died_idle =
                     self.idle_since.is_some() && failure.recovery() == Recovery::Away && !timed_out;
@@ -429,7 +430,7 @@ impl<D: Database> Drop for InFlight<'_, D> {
         let (Some(sent), pool) = (self.sent, self.pool) else { return };
         let patience = pool.database.timeout() / UNANSWERED_DIVISOR + 2 * pool.pace.round_trip();
         if pool.clock.now().since(sent) >= patience.min(pool.database.timeout()) {
-            lock(&pool.idle).iter_mut().for_each(|idle| idle.is_suspect |= idle.used <= sent);
+            pool.idle.lock().ignore_poison().iter_mut().for_each(|idle| idle.is_suspect |= idle.used <= sent);
         }
     }
 }
@@ -441,8 +442,4 @@ fn closed() -> Failure {
 fn timed_out(message: &str, limit: Duration) -> Failure {
     Failure::disconnected(format!("{message} within {limit:?}"))
         .help("check the server and the network, or raise timeout= in the URL")
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

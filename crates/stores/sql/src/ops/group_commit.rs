@@ -11,13 +11,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Counter, Moment, Queue};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::conn::RetryDeadline;
 use crate::conn::database::Database;
-use crate::conn::pool::{Priority, lock};
+use crate::conn::pool::Priority;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
@@ -85,7 +86,7 @@ impl Lane {
     /// Takes the next batch, with at most one request per lock. If there are none, marks the lane idle and
     /// returns `None`.
     fn next(&self) -> Option<Vec<Job>> {
-        let mut backlog = lock(&self.0);
+        let mut backlog = self.0.lock().ignore_poison();
         // Drop requests whose caller has given up. Anything that it left behind is released by id.
         backlog.jobs.retain(|job| !job.reply.is_closed());
         let mut batch: Vec<Job> = Vec::with_capacity(backlog.jobs.len().min(MAX_BATCH));
@@ -112,7 +113,7 @@ struct ServeGuard<'a> {
 impl Drop for ServeGuard<'_> {
     fn drop(&mut self) {
         if !self.done {
-            *lock(&self.lane.0) = Backlog::default();
+            *self.lane.0.lock().ignore_poison() = Backlog::default();
         }
     }
 }
@@ -123,7 +124,7 @@ impl<D: Database> Context<D> {
         let (reply, response) = oneshot::channel();
         let priority = request.priority();
         let was_idle = {
-            let mut backlog = lock(&self.lanes.get(priority).0);
+            let mut backlog = self.lanes.get(priority).0.lock().ignore_poison();
             backlog.jobs.push(Job { request, reply });
             !std::mem::replace(&mut backlog.served, true)
         };

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{ClaimKind, claim_status};
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockMode, Notification, QueuePolicy, Release, ReleaseMode,
@@ -15,7 +16,7 @@ use tokio::sync::OnceCell;
 
 use crate::conn::database::{Connection as _, Database};
 use crate::conn::pipeline::Kind;
-use crate::conn::pool::{Priority, lock};
+use crate::conn::pool::Priority;
 use crate::error::{Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
@@ -85,7 +86,8 @@ impl ShortcutState {
                     && contention == Contention::None
             }
             Request::Release { name: _, id, mode, is_settled } => {
-                let suits = *is_settled || *mode == ReleaseMode::Open && lock(&self.unsettled).contains(id);
+                let suits = *is_settled
+                    || *mode == ReleaseMode::Open && self.unsettled.lock().ignore_poison().contains(id);
                 suits && contention != Contention::Mixed
             }
         }
@@ -93,7 +95,7 @@ impl ShortcutState {
 
     /// Remembers a lease whose release should try the statement.
     pub(crate) fn note_lease(&self, id: ClaimId) {
-        let mut unsettled = lock(&self.unsettled);
+        let mut unsettled = self.unsettled.lock().ignore_poison();
         if unsettled.len() >= MAX_UNSETTLED {
             unsettled.clear();
         }
@@ -104,7 +106,9 @@ impl ShortcutState {
 impl<D: Database> Context<D> {
     /// Returns the shortcuts, if they are worth trying.
     pub(crate) fn usable_shortcuts(&self) -> Option<&ShortcutState> {
-        self.shortcuts.as_ref().filter(|it| self.client.clock.now() >= *lock(&it.paused_until))
+        self.shortcuts
+            .as_ref()
+            .filter(|it| self.client.clock.now() >= *it.paused_until.lock().ignore_poison())
     }
 
     /// Fails unless the tables exist and transactions work. A pooler in statement mode would let a shortcut grant a
@@ -136,7 +140,7 @@ impl<D: Database> Context<D> {
         let Some(first) = requests.first() else { return Ok(Vec::new()) };
         let each = requests.iter();
         for request in requests.iter().filter(|it| it.as_claim().is_none() && !it.is_settled()) {
-            lock(&shortcuts.unsettled).remove(&request.id());
+            shortcuts.unsettled.lock().ignore_poison().remove(&request.id());
         }
         let rows = match (&shortcuts.statements, first) {
             (Statements::Batched(queries), Request::Claim { .. }) => {
@@ -305,7 +309,7 @@ impl<D: Database> Context<D> {
             Err(failure) if failure.recovery() == Recovery::Away => Err(failure.unknown()),
             // Conflicts count too: they are frequent if the database's default isolation level is stricter.
             Err(failure) => {
-                *lock(&shortcuts.paused_until) = self.client.clock.now().after(PAUSE);
+                *shortcuts.paused_until.lock().ignore_poison() = self.client.clock.now().after(PAUSE);
                 tracing::debug!(
                     target: "leasehold_sql::pool",
                     why = failure.message(),

@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{ClaimId, LockMode, LockName, Queue};
-
-use crate::conn::pool::lock;
 
 /// Maximum locks remembered.
 const MAX_REMEMBERED: usize = 10_000;
@@ -37,11 +36,11 @@ pub(crate) struct ContendedLocks(Mutex<HashMap<LockName, Contention>>);
 
 impl ContendedLocks {
     pub(crate) fn get(&self, name: &LockName) -> Contention {
-        lock(&self.0).get(name).copied().unwrap_or(Contention::None)
+        self.0.lock().ignore_poison().get(name).copied().unwrap_or(Contention::None)
     }
 
     pub(crate) fn set(&self, name: &LockName, contention: Contention) {
-        let mut locks = lock(&self.0);
+        let mut locks = self.0.lock().ignore_poison();
         if contention == Contention::None {
             locks.remove(name);
             return;

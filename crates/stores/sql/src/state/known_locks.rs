@@ -4,8 +4,7 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 
 use leasehold_core::LockName;
-
-use crate::conn::pool::lock;
+use leasehold_core::poison::IgnorePoison as _;
 
 /// Maximum size of the cache of locks that have a row.
 const MAX_KNOWN: usize = 10_000;
@@ -15,12 +14,12 @@ pub(crate) struct KnownLocks(Mutex<HashSet<LockName>>);
 
 impl KnownLocks {
     pub(crate) fn contains(&self, name: &LockName) -> bool {
-        lock(&self.0).contains(name)
+        self.0.lock().ignore_poison().contains(name)
     }
 
     /// Adds the locks that have a row, and removes those that do not.
     pub(crate) fn update<'a>(&self, names: impl Iterator<Item = (&'a LockName, bool)>) {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock().ignore_poison();
         for (name, exists) in names {
             if !exists {
                 known.remove(name);

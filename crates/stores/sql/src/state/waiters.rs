@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Claim, ClaimId, NotificationCounts, QueuePolicy, State, Subscription};
 
-use crate::conn::pool::lock;
 use crate::state::status::TimedStatus;
 
 /// This client's claims that were waiting at their last response.
@@ -47,28 +47,28 @@ impl Waiters {
             valid_until: early.valid_until.after(timed.valid_for),
             ..early
         });
-        lock(&self.0).insert(claim.id, Waiter { is_ready: false, early });
+        self.0.lock().ignore_poison().insert(claim.id, Waiter { is_ready: false, early });
     }
 
     /// Takes the claim's subscription, which serves one wait.
     pub(crate) fn take_subscription(&self, id: ClaimId) -> Option<EarlySubscription> {
-        lock(&self.0).get_mut(&id)?.early.take()
+        self.0.lock().ignore_poison().get_mut(&id)?.early.take()
     }
 
     /// Records that a waiter's turn has come, or that its entry is gone.
     pub(crate) fn set_ready(&self, id: ClaimId) {
-        if let Some(waiter) = lock(&self.0).get_mut(&id) {
+        if let Some(waiter) = self.0.lock().ignore_poison().get_mut(&id) {
             waiter.is_ready = true;
         }
     }
 
     pub(crate) fn forget(&self, id: ClaimId) {
-        lock(&self.0).remove(&id);
+        self.0.lock().ignore_poison().remove(&id);
     }
 
     /// Returns whether a read of the queue will probably answer the claim, because it must keep waiting. For a waiter
     /// that can be granted, the read would only leave the lock idle for longer.
     pub(crate) fn needs_only_a_read(&self, id: ClaimId) -> bool {
-        lock(&self.0).get(&id).is_some_and(|waiter| !waiter.is_ready)
+        self.0.lock().ignore_poison().get(&id).is_some_and(|waiter| !waiter.is_ready)
     }
 }

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold_core::BootTime;
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync::watch;
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::pool::lock;
 
 /// How often a waiter checks whether the server has a connection to spare.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -36,7 +36,7 @@ impl Headroom {
     }
 
     fn start_check(&self, now: BootTime) -> bool {
-        let mut next = lock(&self.next_check);
+        let mut next = self.next_check.lock().ignore_poison();
         let is_due = now >= *next;
         if is_due {
             *next = now.after(CHECK_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0));

@@ -3,9 +3,10 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, LivenessHandle, LockDelay, Queue, QueueEntry};
 
 use crate::conn::run_dir::{Registration, RunDir, status};
@@ -170,7 +171,7 @@ impl Liveness {
     pub(crate) fn unregister(&mut self, holds: Option<BootTime>, now: BootTime) {
         let Some(Registration { id, lock, socket }) = self.mine.take() else { return };
         drop(socket);
-        let mut kept = KEPT_OPEN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = KEPT_OPEN.lock().ignore_poison();
         kept.retain(|(_, until)| *until > now);
         match holds {
             Some(until) => {
@@ -187,5 +188,5 @@ static KEPT_OPEN: Mutex<Vec<(LivenessHandle, BootTime)>> = Mutex::new(Vec::new()
 
 /// Forgets the descriptors of closed stores, which the program has closed.
 pub(crate) fn forget_descriptors() {
-    std::mem::forget(std::mem::take(&mut *KEPT_OPEN.lock().unwrap_or_else(PoisonError::into_inner)));
+    std::mem::forget(std::mem::take(&mut *KEPT_OPEN.lock().ignore_poison()));
 }

@@ -6,8 +6,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::thread::JoinHandle;
+
+use leasehold_core::poison::IgnorePoison as _;
 
 use crate::conn::liveness;
 use crate::sys::vfs;
@@ -39,7 +41,7 @@ pub(crate) struct Registered {
 /// Holds off a fork, until the database is open and its worker is registered.
 pub(crate) fn opening() -> RwLockReadGuard<'static, ()> {
     vfs::close_in_forked_children();
-    OPENING.read().unwrap_or_else(PoisonError::into_inner)
+    OPENING.read().ignore_poison()
 }
 
 /// Returns how often the stores have been forgotten.
@@ -48,7 +50,7 @@ pub(crate) fn generation() -> u32 {
 }
 
 pub(crate) fn workers() -> MutexGuard<'static, Vec<Registered>> {
-    let mut workers = WORKERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut workers = WORKERS.lock().ignore_poison();
     workers.retain(|registered| !registered.thread.is_finished());
     workers
 }
@@ -65,7 +67,7 @@ impl ForkPause {
     /// Waits until each worker has finished its transaction.
     #[must_use]
     pub fn begin() -> Self {
-        let opening = OPENING.write().unwrap_or_else(PoisonError::into_inner);
+        let opening = OPENING.write().ignore_poison();
         let mut workers = workers();
         let mut resume = Vec::new();
         let (paused, all_paused) = mpsc::channel();
@@ -86,14 +88,14 @@ impl ForkPause {
 
     /// Forgets the parent's workers, whose threads do not exist in the child.
     pub fn end_in_child(self) {
-        let inherited = std::mem::take(&mut *WORKERS.lock().unwrap_or_else(PoisonError::into_inner));
+        let inherited = std::mem::take(&mut *WORKERS.lock().ignore_poison());
         std::mem::forget((self.resume, inherited));
     }
 
     /// Forgets the workers and descriptors of this process, after the program has closed the descriptors itself.
     pub fn forget_stores() {
         GENERATION.fetch_add(1, Ordering::SeqCst);
-        std::mem::forget(std::mem::take(&mut *WORKERS.lock().unwrap_or_else(PoisonError::into_inner)));
+        std::mem::forget(std::mem::take(&mut *WORKERS.lock().ignore_poison()));
         liveness::forget_descriptors();
         vfs::forget_descriptors();
     }

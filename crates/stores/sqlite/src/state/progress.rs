@@ -1,9 +1,10 @@
 //! What the worker thread has got to, for a caller whose deadline has passed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use leasehold_core::Op;
+use leasehold_core::poison::IgnorePoison as _;
 
 use crate::error::{Failure, Result};
 
@@ -54,6 +55,6 @@ impl Progress {
     }
 
     fn claims(&self) -> MutexGuard<'_, Claims> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claims.lock().ignore_poison()
     }
 }

@@ -1,7 +1,9 @@
 //! Detects that the database's files were deleted or replaced, which lets another process take a held lock.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use leasehold_core::poison::IgnorePoison as _;
 
 use crate::conn::file::Files;
 use crate::schema::time::HostTime;
@@ -25,7 +27,7 @@ impl FileWatch {
             time.sleep_until(time.now().after(INTERVAL)).await;
             // Stat on the worker thread, so a hung file system cannot block the caller's thread.
             let Ok(now) = worker.files().await else { return std::future::pending().await };
-            if std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), now) != now {
+            if std::mem::replace(&mut *self.0.lock().ignore_poison(), now) != now {
                 return;
             }
         }

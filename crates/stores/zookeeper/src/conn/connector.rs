@@ -3,10 +3,11 @@
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{TlsClient, speaks_tls};
 use leasehold_core::{BootTime, Clock, Endpoint, Secret, StoreErrorKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
@@ -58,7 +59,7 @@ impl Connector {
 
     /// Returns the error with which a full server has lately refused a connection, if one has.
     pub(crate) fn lately_full(&self) -> Option<Failure> {
-        let (at, failure) = self.full.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let (at, failure) = self.full.lock().ignore_poison().clone()?;
         (self.clock.now().since(at) < FULL_FOR).then_some(failure)
     }
 
@@ -133,7 +134,7 @@ impl Connector {
     async fn diagnose(&self) -> Option<Failure> {
         let probes = join_all(self.endpoints().map(|server| self.full_server(server))).await;
         if let Some(full) = probes.into_iter().flatten().next() {
-            *self.full.lock().unwrap_or_else(PoisonError::into_inner) = Some((self.clock.now(), full));
+            *self.full.lock().ignore_poison() = Some((self.clock.now(), full));
         }
         // The probe may have got a connection that had just become free.
         let full = self.lately_full();

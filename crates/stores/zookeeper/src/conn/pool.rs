@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Once, Weak};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, ClaimId, Clock, SuspectedLoss};
 use tokio::sync::{Notify, watch};
 
@@ -57,7 +58,7 @@ struct LossSignal {
 
 impl LossSignal {
     fn raise(&self, loss: SuspectedLoss) {
-        let mut raised = lock(&self.raised);
+        let mut raised = self.raised.lock().ignore_poison();
         if *raised != Some(SuspectedLoss::Replaced) {
             *raised = Some(loss);
         }
@@ -102,7 +103,7 @@ impl SessionPool {
 
     /// Returns whether the servers are known to allow no session that is long enough for this TTL.
     pub(crate) fn is_capped(&self, ttl: Duration) -> bool {
-        lock(&self.max_lifetime).is_some_and(|max| ttl >= max)
+        self.max_lifetime.lock().ignore_poison().is_some_and(|max| ttl >= max)
     }
 
     fn purpose_of(&self, id: ClaimId, ttl: Duration) -> Purpose {
@@ -110,7 +111,7 @@ impl SessionPool {
             return Purpose::Dedicated(id, ttl);
         }
         // All TTLs above the servers' limit get the same timeout. The session that found the limit has it too.
-        let max = *lock(&self.max_lifetime);
+        let max = *self.max_lifetime.lock().ignore_poison();
         Purpose::Shared(max.filter(|max| ttl > *max && !self.slots.has(Purpose::Shared(ttl))).unwrap_or(ttl))
     }
 
@@ -144,7 +145,7 @@ impl SessionPool {
     /// Waits until a connection is lost.
     pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
         loop {
-            if let Some(loss) = lock(&self.loss.raised).take() {
+            if let Some(loss) = self.loss.raised.lock().ignore_poison().take() {
                 return loss;
             }
             self.loss.notify.notified().await;
@@ -170,13 +171,13 @@ impl SessionPool {
         PooledSession::close_in(&mut guard);
         // Rate-limit connection attempts. Fail at once instead of sleeping, because a caller that times out
         // while waiting cannot tell whether its request was sent. Callers that waited for an attempt share its failure.
-        if let Some((at, failure)) = &*lock(&self.last_failure)
+        if let Some((at, failure)) = &*self.last_failure.lock().ignore_poison()
             && asked.since(*at) < RECONNECT_DELAY
         {
             return Err(failure.clone());
         }
         let connected = self.connect(purpose).await;
-        *lock(&self.last_failure) =
+        *self.last_failure.lock().ignore_poison() =
             connected.as_ref().err().map(|failure| (self.clock.now(), failure.clone()));
         let session = Arc::new(connected?);
         let task = tokio::spawn(run_heartbeats(session.clone(), self.root.clone(), self.loss.clone()));
@@ -206,7 +207,7 @@ impl SessionPool {
         let lifetime = client.session_timeout();
         {
             // The protocol has whole milliseconds. An administrator may have raised the limit.
-            let mut max = lock(&self.max_lifetime);
+            let mut max = self.max_lifetime.lock().ignore_poison();
             let is_capped = lifetime.as_millis() < wanted.as_millis();
             *max = if is_capped { Some(lifetime) } else { max.filter(|max| *max >= lifetime) };
         }
@@ -239,10 +240,6 @@ impl fmt::Debug for SessionPool {
             .field("dedicated", &self.dedicated)
             .finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn close_idle_sessions(slots: Weak<Slots>, clock: Clock) {

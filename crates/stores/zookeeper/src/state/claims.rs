@@ -1,9 +1,10 @@
 //! Local state of this client's claims: their nodes, their sessions, and the ids that have ended.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, ClaimId, LockMode, Note, Token, WAITER_TTL};
 
 use crate::conn::Session;
@@ -133,7 +134,7 @@ pub(crate) struct LocalClaims(Mutex<Table>);
 
 impl LocalClaims {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(crate) fn get(&self, id: ClaimId) -> Option<LocalClaim> {

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::try_join3;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, LockName};
 
 use crate::conn::Session;
@@ -31,7 +32,7 @@ pub(crate) struct CheckedSizes {
 
 impl CheckedSizes {
     fn lock(&self) -> MutexGuard<'_, HashMap<LockName, BootTime>> {
-        self.passed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.passed.lock().ignore_poison()
     }
 
     fn has_passed(&self, name: &LockName, now: BootTime) -> bool {

@@ -3,9 +3,10 @@
 //! This only decides which requests can be sent together. Every result comes from the server.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use leasehold_core::BootTime;
+use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync::OnceCell;
 
 use crate::state::size::VALID_FOR;
@@ -20,7 +21,7 @@ pub(crate) struct SmallNodes(Mutex<BTreeSet<String>>);
 
 impl SmallNodes {
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut BTreeSet<String>) -> T) -> T {
-        let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.0.lock().ignore_poison();
         let result = change(&mut nodes);
         while nodes.len() > MAX_SURVEYED {
             nodes.pop_first();
@@ -38,7 +39,7 @@ pub(crate) struct Surveys(Mutex<HashMap<String, (BootTime, Survey)>>);
 impl Surveys {
     /// Returns a directory's survey, which is not set if it is new.
     pub(crate) fn of(&self, directory: &str, now: BootTime) -> Survey {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().ignore_poison();
         if let Some((_, survey)) = all.get(directory).filter(|(at, _)| now.since(*at) < VALID_FOR) {
             return survey.clone();
         }

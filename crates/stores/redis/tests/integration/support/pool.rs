@@ -2,7 +2,9 @@
 //! reuse.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use leasehold_core::poison::IgnorePoison as _;
 
 use super::host::Host;
 use super::setup::Setup;
@@ -11,7 +13,7 @@ use super::setup::Setup;
 static IDLE: Mutex<Vec<(Setup, Host)>> = Mutex::new(Vec::new());
 
 fn idle() -> MutexGuard<'static, Vec<(Setup, Host)>> {
-    IDLE.lock().unwrap_or_else(PoisonError::into_inner)
+    IDLE.lock().ignore_poison()
 }
 
 /// A server lent to one case. It returns to the pool on drop if no other reference remains.

@@ -13,9 +13,10 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::{io, ptr};
 
+use leasehold_core::poison::IgnorePoison as _;
 use rusqlite::ffi;
 
 use crate::sys::unix::vfs::Status;
@@ -76,7 +77,7 @@ struct Pool {
 static POOL: Mutex<Pool> = Mutex::new(Pool { pid: 0, used: Vec::new(), unused: Vec::new() });
 
 fn pool() -> MutexGuard<'static, Pool> {
-    let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pool = POOL.lock().ignore_poison();
     let pid = std::process::id();
     if pool.pid != pid {
         // After a fork that ran no handlers, these would share their locks with the parent.
