@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
     Claim, ClaimId, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
@@ -261,9 +262,9 @@ pub(crate) async fn renew<B: Backend>(client: &Client<B>, batch: &[Renew]) -> Ve
         Renewal::Lost => Renewal::Lost,
     };
     let on_result =
-        |index, result: Result<_>| drop(crate::state::locked(&results).insert(index, result.map(finish)));
+        |index, result: Result<_>| drop(results.lock().ignore_poison().insert(index, result.map(finish)));
     change_each(client, Op::Renew, &requests, apply, on_result).await;
-    std::mem::take(&mut *crate::state::locked(&results)).into_values().collect()
+    std::mem::take(&mut *results.lock().ignore_poison()).into_values().collect()
 }
 
 pub(crate) async fn release<B: Backend>(
