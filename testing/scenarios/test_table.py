@@ -62,6 +62,6 @@ def test_row(row: str, front_end: str, store: str, results: Results, request: py
 
 def test_every_key_of_a_lock_rule_has_a_row() -> None:
     page = (Path(__file__).parents[2] / "docs/reference/config.md").read_text()
-    [listed] = re.findall(r"^  \[run\] and \[\[lock\]\](.*?)^  \[stores", page, re.DOTALL | re.MULTILINE)
-    keys = re.findall(r"\w+", listed.replace("[[lock]] only", ""))
+    [listed] = re.findall(r"^## Lock keys$(.*?)^## ", page, re.DOTALL | re.MULTILINE)
+    keys = re.findall(r"^- `(\w+)` \(", listed, re.MULTILINE)
     assert {f"key_{key}" for key in keys} == {name for name in TABLE.rows if name.startswith("key_")}

@@ -57,7 +57,26 @@ fn is_global(paragraph: &str, main: &str) -> bool {
 #[test]
 fn configuration() {
     let text = output(&TestEnv::sqlite(), "explain config");
-    assert_page("config", "Configuration", "leasehold explain config", &block(&text));
+    // The text is Markdown, except for its title and its example.
+    let text = text.strip_prefix("Configuration\n\n").unwrap();
+    let (keys, example) = text.split_once("## Example\n\n").unwrap();
+    let body = format!("{keys}## Example\n\n```toml\n{example}```\n");
+    assert_page("config", "Configuration", "leasehold explain config", &body);
+}
+
+/// The Redis store's tests log in with the ACL from its page.
+#[test]
+fn explain_has_the_tested_redis_acl() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/stores/redis.md");
+    let page = std::fs::read_to_string(file).unwrap();
+    let text = output(&TestEnv::sqlite(), "explain LH0201");
+    assert_eq!(acl_words(&text, "\n\n"), acl_words(&page, "```"));
+}
+
+fn acl_words<'a>(text: &'a str, end: &str) -> Vec<&'a str> {
+    let (_, rest) = text.split_once("ACL SETUSER ").unwrap();
+    let (acl, _) = rest.split_once(end).unwrap();
+    acl.split_whitespace().collect()
 }
 
 #[test]

@@ -183,7 +183,8 @@ const KNOWN_ERRORS: &[KnownError] = &[
         category: Category::Other,
         effect: NONE,
         message: "permission denied for this user",
-        help: "docs/stores/etcd.md lists the required permissions",
+        help: "grant access to the URL's prefix, by default lock/: \
+               `etcdctl role grant-permission ROLE --prefix=true readwrite lock/`",
     },
     KnownError {
         pattern: "too many operations",

@@ -76,7 +76,7 @@ const KNOWN_ERRORS: &[KnownError] = &[
         redis_code: "NOPERM",
         kind: StoreErrorKind::Denied,
         message: "the user lacks a required permission",
-        help: "docs/stores/redis.md lists the minimum permissions; `redis-cli ACL LOG` shows what was denied",
+        help: "`leasehold explain LH0201` lists the minimum permissions; `redis-cli ACL LOG` shows what was denied",
     },
     KnownError {
         redis_code: "WRONGPASS",
@@ -131,7 +131,7 @@ const KNOWN_ERRORS: &[KnownError] = &[
         redis_code: "TOOLARGE",
         kind: StoreErrorKind::Protocol,
         message: "the stored queue, markers or history exceed the limit of 16 MiB for one read",
-        help: "`redis-cli --bigkeys` finds the key; docs/stores/redis.md lists the limits",
+        help: "`redis-cli --bigkeys` finds the key; a queue is also limited to 50,000 entries",
     },
     KnownError {
         // From counter.lua.
@@ -226,7 +226,7 @@ impl Failure {
         }
         let io_error = tls::cause(error).and_then(|cause| cause.downcast_ref::<io::Error>());
         if let Some(oversized) = io_error.and_then(|error| error.get_ref()?.downcast_ref::<Oversized>()) {
-            let help = "look for huge keys or key names; docs/stores/redis.md lists the limits";
+            let help = "look for huge keys or key names, for example with `redis-cli --bigkeys`";
             return Self::new(StoreErrorKind::Protocol, oversized.to_string()).help(help).unknown();
         }
         let failure = match known {

@@ -24,8 +24,8 @@ pub fn explain_tls(error: &rustls::Error) -> (StoreErrorKind, UrlError) {
         ),
         rustls::Error::InvalidCertificate(_) => denied(
             format!("the server's certificate cannot be trusted: {error}"),
-            "check this machine's clock and the certificate; docs/stores/tls.md covers self-signed and \
-             X.509 version 1 certificates",
+            "check this machine's clock and the certificate; name a self-signed one in ca=, and replace \
+             one of X.509 version 1 (see `leasehold explain LH0103`)",
         ),
         rustls::Error::AlertReceived(
             AlertDescription::CertificateRequired

@@ -97,7 +97,8 @@ impl Quorum {
              majorities that do not overlap",
             lists.join(" and ")
         );
-        let fix = "give all clients an identical node list, and raise epoch= whenever it changes (docs/stores/redlock.md)";
+        let fix = "give all clients an identical node list, and raise epoch= whenever it changes \
+                   (`leasehold explain LH0110` has the steps)";
         Check::warning(NAME, Code::QUORUM, says, fix)
     }
 }

@@ -76,5 +76,5 @@ async fn denied_slot_map_is_a_clear_error() {
     let cluster = cluster!(with_permissions(""));
     let error = restricted_store(&cluster).claim(&claim("none")).await.unwrap_err();
     assert!(!error.outcome_unknown() && !error.is_retryable(), "{error:?}");
-    assert!(error.help().unwrap().contains("docs/stores/redis.md"), "{error:?}");
+    assert!(error.help().unwrap().contains("leasehold explain LH0201"), "{error:?}");
 }
