@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 DIRECTORY = Path(__file__).resolve().parents[2] / "docs/guide"
+REFERENCE = "../reference/http.md"
 DEFAULT_URL = "http://127.0.0.1:7070"
 
 

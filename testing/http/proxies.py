@@ -7,7 +7,7 @@ import socket
 import ssl
 import subprocess
 
-from guide import adapt, block
+from guide import REFERENCE, adapt, block
 from support import TIMEOUT, Server, until
 
 # The name under which clients reach the proxy.
@@ -84,7 +84,8 @@ def started(command, port, pem, responds):
 def haproxy(directory, servers):
     pem, file = certificate(directory), directory / "haproxy.cfg"
     with reserved_port() as port:
-        text = adapt(block("haproxy"), {**places(servers, pem), "bind :443": f"bind 127.0.0.1:{port}"})
+        sample = block("haproxy", page=REFERENCE)
+        text = adapt(sample, {**places(servers, pem), "bind :443": f"bind 127.0.0.1:{port}"})
         file.write_text(f"global\n    maxconn 200\n{text}")
         with started([program("haproxy"), "-db", "-f", file], port, pem, is_healthy) as proxy:
             yield proxy
@@ -106,7 +107,8 @@ def nginx_with(directory, text, pem, responds=is_healthy):
 
 def nginx(directory, servers, edits=None):
     pem = certificate(directory)
-    return nginx_with(directory, adapt(block("nginx"), {**places(servers, pem), **(edits or {})}), pem)
+    sample = block("nginx", page=REFERENCE)
+    return nginx_with(directory, adapt(sample, {**places(servers, pem), **(edits or {})}), pem)
 
 
 def nginx_recipe(directory, server, edits=None):

@@ -1,4 +1,4 @@
-"""Runs the curl, Node and Go samples of docs/guide/http.md."""
+"""Runs the curl, Node and Go samples of docs/guide/http.md and docs/reference/http.md."""
 
 import contextlib
 import os
@@ -8,7 +8,7 @@ import socket
 import subprocess
 
 import pytest
-from guide import DEFAULT_URL, adapt, block, blocks
+from guide import DEFAULT_URL, REFERENCE, adapt, block, blocks
 from proxies import reserved_port
 from support import TIMEOUT, until
 
@@ -29,8 +29,9 @@ def running(*command, **variables):
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def shell(server, containing):
-    return running("bash", "-e", "-o", "pipefail", "-c", adapt(block("sh", containing), {DEFAULT_URL: server.url}))
+def shell(server, containing, page="http.md"):
+    script = adapt(block("sh", containing, page), {DEFAULT_URL: server.url})
+    return running("bash", "-e", "-o", "pipefail", "-c", script)
 
 
 def output(started):
@@ -46,7 +47,7 @@ def state(server, path, headers=None):
 
 def test_curl_samples(serve):
     server = serve()
-    assert len(blocks("sh")) == 4, "run the new sample here"
+    assert len(blocks("sh") + blocks("sh", REFERENCE)) == 4, "run the new sample here"
 
     first = output(shell(server, "locks/demo"))
     assert first.startswith("held\n") and '"left_ms"' in first
@@ -57,7 +58,7 @@ def test_curl_samples(serve):
     token, repeated = output(shell(server, "Idempotency-Key")).split()
     assert int(token) == int(repeated)
 
-    with shell(server, "/hold"):
+    with shell(server, "/hold", REFERENCE):
         until(lambda: state(server, "/v1/locks/migration") == "held")
     until(lambda: state(server, "/v1/locks/migration") == "free")
 
@@ -82,7 +83,7 @@ def client(request, tmp_path):
 
     def start(server, ttl=None, work=None, eager=False, **variables):
         edits = NODE if request.param == "js" else GO
-        library, main = blocks(request.param)
+        library, main = blocks(request.param, REFERENCE)
         library = adapt(library, {DEFAULT_URL: server.url, **(edits["eager"] if eager else {})})
         main = adapt(main, {**(edits["ttl"](ttl) if ttl else {}), **(edits["work"](work) if work else {})})
         files = [tmp_path / f"{name}.{'mjs' if edits is NODE else 'go'}" for name in ["lock", "main"]]
