@@ -10,6 +10,10 @@ mod readme {}
 mod library {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/reference/rust.md")]
+mod rust_reference {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/guide/jobs.md")]
 mod jobs {}
 

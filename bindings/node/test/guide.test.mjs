@@ -1,4 +1,4 @@
-// Type-checks and runs every sample of docs/guide/node.md.
+// Type-checks and runs every sample of docs/guide/node.md and docs/reference/node.md.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -23,8 +23,9 @@ import ts from "typescript";
 
 import { clientOf, isFree, PACKAGE, REDIS, stall, uniqueName, until, untilQueued } from "./support.mjs";
 
-const GUIDE = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
-const SAMPLES = Array.from(GUIDE.matchAll(/^```\w*\n(.*?)^```$/gms), (match) => match[1]);
+const PAGES = ["docs/guide/node.md", "docs/reference/node.md"];
+const GUIDE = PAGES.map((page) => readFileSync(join(PACKAGE, "../..", page), "utf8")).join("\n");
+const SAMPLES = Array.from(GUIDE.matchAll(/^```[jt]s\n(.*?)^```$/gms), (match) => match[1]);
 const [SERVER] = REDIS.split("?");
 const COMPILER_OPTIONS = {
   strict: true,
@@ -86,6 +87,12 @@ test("the samples are strict TypeScript", () => {
   const host = ts.createCompilerHost(options);
   const program = ts.createProgram([...files, join(PACKAGE, "test/guide.d.ts")], options, host);
   assert.equal(ts.formatDiagnostics(ts.getPreEmitDiagnostics(program), host), "");
+});
+
+test("the first program", async (t) => {
+  const log = t.mock.method(console, "log", () => {});
+  await runSample("price-import", { "sqlite:locks.db": "memory:", "sleep(5000": "sleep(1" });
+  assert.deepEqual(callsOf(log), [["importing prices"], ["done"]]);
 });
 
 test("connecting", async (t) => {

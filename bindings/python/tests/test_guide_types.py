@@ -12,7 +12,13 @@ import pytest
 import leasehold
 
 ROOT = Path(__file__).parents[3]
-CONTINUED = ["README.md", "docs/guide/python.md", "docs/guide/jobs.md", "docs/guide/idempotent.md"]
+CONTINUED = [
+    "README.md",
+    "docs/guide/python.md",
+    "docs/guide/jobs.md",
+    "docs/guide/idempotent.md",
+    "docs/reference/python.md",
+]
 """The pages whose samples form one program."""
 SEPARATE = ["docs/guide/python-frameworks.md", "docs/guide/python-redis.md"]
 CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict"]}
@@ -29,8 +35,9 @@ def programs(page: str) -> list[str]:
 def test_the_samples_have_no_type_error(pages: list[str], checker: str, tmp_path: Path) -> None:
     files = []
     for page in pages:
+        module = re.sub(r"\W", "_", page.removesuffix(".md"))
         for number, program in enumerate(programs(page)):
-            files.append(f"{Path(page).stem.replace('-', '_')}_{number}.py")
+            files.append(f"{module}_{number}.py")
             (tmp_path / files[-1]).write_text(program)
     settings = {"typeCheckingMode": "strict", "extraPaths": [str(Path(leasehold.__file__).parents[1])]}
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(settings))

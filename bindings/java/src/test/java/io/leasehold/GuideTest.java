@@ -55,6 +55,9 @@ class GuideTest {
     void theSamplesRun(@TempDir Path project) throws Exception {
         List<String> samples = new ArrayList<>(blocks("java.md", "java"));
         samples.addAll(blocks("jobs.md", "java"));
+        // The samples of the ShedLock provider need libraries that this project lacks.
+        blocks("../reference/java.md", "java").stream()
+                .filter(sample -> !sample.contains("LeaseholdLockProvider")).forEach(samples::add);
         samples.addAll(blocks("../reference/older-java-apis.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
         Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));

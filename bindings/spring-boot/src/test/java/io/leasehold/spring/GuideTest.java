@@ -54,9 +54,10 @@ class GuideTest extends WithContext {
 
     @Test
     void theSamplesRun(CapturedOutput output) throws Exception {
-        List<String> samples = blocks("java-spring.md", "java");
-        List<String> names = List.of("Orders", "Shipments", "Accounts", "Prices", "Cleanup", "Payments", "Welcome",
-                "OrdersTest");
+        List<String> samples = new ArrayList<>(blocks("java-spring.md", "java"));
+        samples.addAll(blocks("../reference/spring.md", "java"));
+        List<String> names = List.of("Orders", "Shipments", "Cleanup", "Payments", "Welcome", "OrdersTest",
+                "Accounts", "Prices");
         assertThat(samples).hasSameSizeAs(names);
         List<String> arguments = new ArrayList<>(
                 List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
