@@ -1,15 +1,17 @@
 //! The ledger: markers and records, stored alongside claims.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use leasehold_core::store_support::retention;
 use leasehold_core::store_support::row_limits::{
-    MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, MAX_TEXT_CHARS,
+    MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, select_list,
 };
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use crate::error::{self, Failure};
+use crate::schema::columns::columns;
 use crate::schema::rows::{parse_name, wall_after};
 use crate::schema::time::{duration, nanos, to_sql};
 use crate::state::Client;
@@ -17,6 +19,22 @@ use crate::state::db::WriteOptions;
 
 /// The records that one step of pruning reads.
 const PRUNE_PAGE: usize = 250;
+
+columns!(MARKER: MarkerColumns { key, made_by, text, made, until });
+columns!(RECORD: RecordColumns { id, kind, name, made_by, text, made });
+
+static SELECT_MARKER: LazyLock<String> = LazyLock::new(|| {
+    let columns = MARKER.sql;
+    format!("SELECT {columns} FROM mark WHERE kind = ? AND name = ? AND key = ? AND until > ?")
+});
+static SELECT_MARKERS: LazyLock<String> = LazyLock::new(|| {
+    let columns = MARKER.sql;
+    format!("SELECT {columns} FROM mark WHERE kind = ? AND name = ? AND until > ? ORDER BY made DESC, key")
+});
+static SELECT_RECORDS: LazyLock<String> = LazyLock::new(|| {
+    let columns = select_list("", RECORD.sql, &["made_by"]);
+    format!("SELECT {columns} FROM record WHERE octet_length(text) <= {MAX_RECORD_BYTES} AND id > ?")
+});
 
 pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<MarkerOutcome> {
     let request = marker.clone();
@@ -58,10 +76,7 @@ pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) 
         .run(Op::Ledger, Some(name), move |db, cancelled| {
             db.read(cancelled, |db, at| {
                 let now = to_sql(at.boot.as_nanos());
-                let mut query = db.connection.prepare_cached(
-                    "SELECT key, made_by, text, made, until FROM mark
-                     WHERE kind = ? AND name = ? AND until > ? ORDER BY made DESC, key",
-                )?;
+                let mut query = db.connection.prepare_cached(&SELECT_MARKERS)?;
                 let rows = query.query_map(params![kind.word(), request.as_str(), now], |row| {
                     decode_marker(row, kind, &request, now)
                 })?;
@@ -146,10 +161,7 @@ pub(crate) async fn records(
                 let after = to_sql(after.0);
                 let limit = i64::try_from(limit).unwrap_or(i64::MAX);
                 let now = to_sql(at.boot.as_nanos());
-                let columns = format!(
-                    "SELECT id, kind, name, substr(made_by, 1, {MAX_TEXT_CHARS}), text, made FROM record
-                     WHERE octet_length(text) <= {MAX_RECORD_BYTES} AND id > ?"
-                );
+                let select = SELECT_RECORDS.as_str();
                 let mut found = Vec::new();
                 let mut collect = |mut rows: rusqlite::Rows<'_>| -> error::Result<()> {
                     while let Some(row) = rows.next()? {
@@ -159,7 +171,7 @@ pub(crate) async fn records(
                 };
                 match &request {
                     Some(name) => {
-                        let sql = format!("{columns} AND name = ? ORDER BY id DESC LIMIT ?");
+                        let sql = format!("{select} AND name = ? ORDER BY id DESC LIMIT ?");
                         collect(db.connection.prepare_cached(&sql)?.query(params![
                             after,
                             name.as_str(),
@@ -167,7 +179,7 @@ pub(crate) async fn records(
                         ])?)?;
                     }
                     None => {
-                        let sql = format!("{columns} ORDER BY id DESC LIMIT ?");
+                        let sql = format!("{select} ORDER BY id DESC LIMIT ?");
                         collect(db.connection.prepare_cached(&sql)?.query(params![after, limit])?)?;
                     }
                 }
@@ -237,9 +249,7 @@ fn find_marker(
     key: &str,
     now: i64,
 ) -> error::Result<Option<Marker>> {
-    let mut query = connection.prepare_cached(
-        "SELECT key, made_by, text, made, until FROM mark WHERE kind = ? AND name = ? AND key = ? AND until > ?",
-    )?;
+    let mut query = connection.prepare_cached(&SELECT_MARKER)?;
     let found = query
         .query_row(params![kind.word(), name.as_str(), key, now], |row| decode_marker(row, kind, name, now))
         .optional();
@@ -247,14 +257,14 @@ fn find_marker(
 }
 
 fn decode_marker(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqlite::Result<Marker> {
-    let made: i64 = row.get(3)?;
-    let until: i64 = row.get(4)?;
+    let made: i64 = row.get(MARKER.made)?;
+    let until: i64 = row.get(MARKER.until)?;
     Ok(Marker {
         kind,
         name: name.clone(),
-        key: row.get(0)?,
-        by: row.get(1)?,
-        text: row.get(2)?,
+        key: row.get(MARKER.key)?,
+        by: row.get(MARKER.made_by)?,
+        text: row.get(MARKER.text)?,
         lasting: duration(until.saturating_sub(now)),
         age: duration(now.saturating_sub(made)),
     })
@@ -262,13 +272,13 @@ fn decode_marker(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> 
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.
 fn decode_record(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Record)>> {
-    let id: i64 = row.get(0)?;
-    let kind: String = row.get(1)?;
+    let id: i64 = row.get(RECORD.id)?;
+    let kind: String = row.get(RECORD.kind)?;
     let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
-    let name = parse_name(row.get_ref(2)?.as_str().unwrap_or(""))?;
-    let made: i64 = row.get(5)?;
-    let by = row.get(3)?;
-    let text = row.get(4)?;
+    let name = parse_name(row.get_ref(RECORD.name)?.as_str().unwrap_or(""))?;
+    let made: i64 = row.get(RECORD.made)?;
+    let by = row.get(RECORD.made_by)?;
+    let text = row.get(RECORD.text)?;
     let age = duration(now.saturating_sub(made));
     Ok(Some((RecordId(u64::try_from(id).unwrap_or(0)), Record { kind, name, by, text, age })))
 }

@@ -1,5 +1,6 @@
 //! The stored format: the schema and its migrations, rows and timestamps.
 
+pub(crate) mod columns;
 pub(crate) mod rows;
 pub(crate) mod time;
 

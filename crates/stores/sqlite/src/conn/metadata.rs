@@ -6,9 +6,12 @@ use rusqlite::{Connection, OptionalExtension, params};
 use crate::conn::recovery::{after_copy, after_reboot};
 use crate::conn::run_dir::RunDir;
 use crate::error::{Failure, Result};
+use crate::schema::columns::columns;
 use crate::schema::time::{HostTime, boot_id, machine_id, to_sql};
 use crate::schema::{APPLICATION_ID, HIGH_WATER_AHEAD, Schema, random_id};
 use crate::sys::{self, FileId};
+
+columns!(METADATA: MetadataColumns { id, compatible, machine, boot, device, inode });
 
 /// Initializes an empty database that no other process can see yet.
 pub(crate) fn initialize(
@@ -44,16 +47,19 @@ pub(crate) struct Metadata {
 impl Metadata {
     pub(crate) fn read(connection: &Connection) -> Result<Self> {
         let schema = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
-        let read = connection.query_row(
-            "SELECT id, compatible, machine, boot, device, inode FROM state",
-            [],
-            |row| {
-                let file_id = FileId { device: row.get(4)?, inode: row.get(5)? };
-                let id = row.get(0)?;
-                let compatible = row.get(1)?;
-                Ok(Self { id, schema, compatible, machine: row.get(2)?, boot: row.get(3)?, file_id })
-            },
-        );
+        let read = connection.query_row(&format!("SELECT {} FROM state", METADATA.sql), [], |row| {
+            let file_id = FileId { device: row.get(METADATA.device)?, inode: row.get(METADATA.inode)? };
+            let id = row.get(METADATA.id)?;
+            let compatible = row.get(METADATA.compatible)?;
+            Ok(Self {
+                id,
+                schema,
+                compatible,
+                machine: row.get(METADATA.machine)?,
+                boot: row.get(METADATA.boot)?,
+                file_id,
+            })
+        });
         match read.optional() {
             Ok(Some(metadata)) => Ok(metadata),
             Ok(None) => Err(Failure::damaged("the file's metadata row is missing")),

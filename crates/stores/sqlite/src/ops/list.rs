@@ -34,7 +34,8 @@ impl Db {
     fn names(&self, prefix: &str, after: Option<&LockName>, at: Moment) -> error::Result<Vec<LockName>> {
         // An expired lease may imply a cooldown that has not been stored yet.
         let mut query = self.connection.prepare_cached(
-            "SELECT name, life, until > ?1 OR (anchored AND token IS NOT NULL), delay > 0 OR at_least > 0
+            "SELECT name, life, until > ?1 OR (anchored AND token IS NOT NULL) AS unexpired,
+                    delay > 0 OR at_least > 0 AS has_cooldown
              FROM member
              WHERE (until > ?1 OR (token IS NOT NULL
                                    AND (anchored OR until + delay > ?1 OR held_since + at_least > ?1)))
@@ -42,11 +43,15 @@ impl Db {
              UNION ALL SELECT name, NULL, TRUE, FALSE FROM closure WHERE until > ?1 AND name > ?2 AND name >= ?3
              ORDER BY name",
         )?;
+        let name_column = query.column_index("name")?;
+        let life_column = query.column_index("life")?;
+        let unexpired_column = query.column_index("unexpired")?;
+        let has_cooldown_column = query.column_index("has_cooldown")?;
         let after = after.map_or("", |name| name.as_str());
         let mut rows = query.query(rusqlite::params![to_sql(at.boot.as_nanos()), after, prefix])?;
         let mut names: Vec<LockName> = Vec::new();
         while let Some(row) = rows.next()? {
-            let name = row.get_ref(0)?.as_str().unwrap_or("");
+            let name = row.get_ref(name_column)?.as_str().unwrap_or("");
             if !name.starts_with(prefix) || names.len() >= PAGE_SIZE {
                 break;
             }
@@ -54,9 +59,9 @@ impl Db {
                 continue;
             }
             let name = parse_name(name)?;
-            let life: Option<String> = row.get(1)?;
-            let unexpired: bool = row.get(2)?;
-            let has_cooldown: bool = row.get(3)?;
+            let life: Option<String> = row.get(life_column)?;
+            let unexpired: bool = row.get(unexpired_column)?;
+            let has_cooldown: bool = row.get(has_cooldown_column)?;
             let in_use = unexpired && !life.is_some_and(|life| self.liveness.is_dead(&life.into()));
             if in_use || (has_cooldown && self.read_queue(&name, at)?.shut.is_some()) {
                 names.push(name);

@@ -10,20 +10,25 @@ use leasehold_core::{
 use rusqlite::{Connection, Row, params};
 
 use crate::error::{Failure, Result};
+use crate::schema::columns::columns;
 use crate::schema::time::{HostTime, duration, from_sql, nanos, to_sql};
 
 /// The columns of which only the start is read.
 const TEXT_COLUMNS: [&str; 6] = ["life", "host", "user", "program", "tag", "note"];
 
+columns!(MEMBER: MemberColumns {
+    place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note, since, until,
+    renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay, at_least, reshape,
+});
+columns!(COOLDOWN: CooldownColumns { version, until, host, user, pid, program, tag, note });
+
 static SELECT_MEMBERS: LazyLock<String> = LazyLock::new(|| {
-    let columns = "place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note,
-                   since, until, renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay,
-                   at_least, reshape";
-    format!("SELECT {} FROM member WHERE name = ? ORDER BY place", select_list("", columns, &TEXT_COLUMNS))
+    let columns = select_list("", MEMBER.sql, &TEXT_COLUMNS);
+    format!("SELECT {columns} FROM member WHERE name = ? ORDER BY place")
 });
 static SELECT_COOLDOWN: LazyLock<String> = LazyLock::new(|| {
-    let columns = "version, until, host, user, pid, program, tag, note";
-    format!("SELECT {} FROM closure WHERE name = ?", select_list("", columns, &TEXT_COLUMNS))
+    let columns = select_list("", COOLDOWN.sql, &TEXT_COLUMNS);
+    format!("SELECT {columns} FROM closure WHERE name = ?")
 });
 
 /// Refuses a queue that is too long to be read whole.
@@ -37,7 +42,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     let mut query = connection.prepare_cached(&SELECT_MEMBERS)?;
     let mut rows = query.query([name.as_str()])?;
     while let Some(row) = rows.next()? {
-        let version: i64 = row.get(1)?;
+        let version: i64 = row.get(MEMBER.version)?;
         queue.version = queue.version.max(unsigned(version));
         queue.members.push(decode_entry(row)?);
         check_length(&queue)?;
@@ -45,10 +50,16 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     let mut query = connection.prepare_cached(&SELECT_COOLDOWN)?;
     let mut rows = query.query([name.as_str()])?;
     if let Some(row) = rows.next()? {
-        queue.version = queue.version.max(unsigned(row.get(0)?));
-        let by = owner(row, 2)?;
-        let note = note(row, 7)?;
-        queue.shut = Some(StoredCooldown { until: from_sql(row.get(1)?), by, note });
+        queue.version = queue.version.max(unsigned(row.get(COOLDOWN.version)?));
+        let by = Owner {
+            host: row.get(COOLDOWN.host)?,
+            user: row.get(COOLDOWN.user)?,
+            pid: row.get(COOLDOWN.pid)?,
+            program: row.get(COOLDOWN.program)?,
+            tag: row.get(COOLDOWN.tag)?,
+        };
+        let note = note(row, COOLDOWN.note)?;
+        queue.shut = Some(StoredCooldown { until: from_sql(row.get(COOLDOWN.until)?), by, note });
     }
     if let Some(id) = id {
         let mut query = connection.prepare_cached("SELECT until FROM tombstone WHERE id = ? AND name = ?")?;
@@ -61,51 +72,53 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
 }
 
 fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {
-    let token: Option<i64> = row.get(17)?;
+    let token: Option<i64> = row.get(MEMBER.token)?;
     let held = match token {
         None => None,
         Some(number) => Some(Held {
             token: decode_token(number)?,
-            first: decode_token(row.get(18)?)?,
-            run: row.get(19)?,
-            since: from_sql(row.get(20)?),
-            renewals: row.get(21)?,
-            tenure: row.get(22)?,
+            first: decode_token(row.get(MEMBER.first)?)?,
+            run: row.get(MEMBER.run)?,
+            since: from_sql(row.get(MEMBER.held_since)?),
+            renewals: row.get(MEMBER.renewals)?,
+            tenure: row.get(MEMBER.tenure)?,
         }),
     };
-    let life: Option<String> = row.get(3)?;
-    let limits = row.get(10)?;
+    let life: Option<String> = row.get(MEMBER.life)?;
+    let limits = row.get(MEMBER.limits)?;
     let share = |take| LockMode::from_parts(take, limits).map_err(|_| damaged("lock mode"));
-    let turn: i64 = row.get(11)?;
+    let turn: i64 = row.get(MEMBER.turn)?;
     Ok(QueueEntry {
-        id: ClaimId::from_bytes(row.get(2)?),
-        owner: owner(row, 4)?,
-        share: share(row.get(9)?)?,
-        wanted: row.get::<_, Option<u32>>(24)?.map(share).transpose()?,
-        reshape: row.get(27)?,
+        id: ClaimId::from_bytes(row.get(MEMBER.id)?),
+        owner: Owner {
+            host: row.get(MEMBER.host)?,
+            user: row.get(MEMBER.user)?,
+            pid: row.get(MEMBER.pid)?,
+            program: row.get(MEMBER.program)?,
+            tag: row.get(MEMBER.tag)?,
+        },
+        share: share(row.get(MEMBER.take)?)?,
+        wanted: row.get::<_, Option<u32>>(MEMBER.wants)?.map(share).transpose()?,
+        reshape: row.get(MEMBER.reshape)?,
         turn: decode_policy(turn)?,
-        ttl: duration(row.get(12)?),
-        aftermath: LockDelay { delay: duration(row.get(25)?), at_least: duration(row.get(26)?) },
-        note: note(row, 13)?,
-        place: unsigned(row.get(0)?),
-        since: from_sql(row.get(14)?),
-        until: from_sql(row.get(15)?),
-        renewed: from_sql(row.get(16)?),
+        ttl: duration(row.get(MEMBER.ttl)?),
+        aftermath: LockDelay {
+            delay: duration(row.get(MEMBER.delay)?),
+            at_least: duration(row.get(MEMBER.at_least)?),
+        },
+        note: note(row, MEMBER.note)?,
+        place: unsigned(row.get(MEMBER.place)?),
+        since: from_sql(row.get(MEMBER.since)?),
+        until: from_sql(row.get(MEMBER.until)?),
+        renewed: from_sql(row.get(MEMBER.renewed)?),
         held,
-        anchored: row.get(23)?,
+        anchored: row.get(MEMBER.anchored)?,
         life: life.map(Into::into),
     })
 }
 
-fn owner(row: &Row<'_>, at: usize) -> Result<Owner> {
-    let host = row.get(at)?;
-    let user = row.get(at + 1)?;
-    let pid = row.get(at + 2)?;
-    Ok(Owner { host, user, pid, program: row.get(at + 3)?, tag: row.get(at + 4)? })
-}
-
-fn note(row: &Row<'_>, at: usize) -> Result<Note> {
-    let text = row.get_ref(at)?.as_str().map_err(|_| damaged("note"))?;
+fn note(row: &Row<'_>, column: usize) -> Result<Note> {
+    let text = row.get_ref(column)?.as_str().map_err(|_| damaged("note"))?;
     Note::parse(text).map_err(|_| damaged("note"))
 }
 

@@ -1,6 +1,6 @@
 //! The worker thread's view of the database: transactions that load a queue, update it and write it back.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use leasehold_core::{
     Claim, Code, Counter, LockDelay, LockName, Moment, Queue, StoreErrorKind, WaiterRegistry,
@@ -13,6 +13,7 @@ use crate::conn::liveness::Liveness;
 use crate::conn::retry::{Cancelled, while_busy};
 use crate::conn::socket::Message;
 use crate::error::{Failure, Result, is_busy};
+use crate::schema::columns::columns;
 use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::{HostTime, from_sql, to_sql};
 use crate::schema::{HIGH_WATER_AHEAD, Schema};
@@ -20,6 +21,10 @@ use crate::state::progress::Progress;
 use crate::state::transaction::Transaction;
 use crate::sys::Sender;
 use crate::sys::vfs::{self, LocationLock};
+
+columns!(STATE: StateColumns { id, boot, compatible, last, high_water });
+
+static SELECT_STATE: LazyLock<String> = LazyLock::new(|| format!("SELECT {} FROM state", STATE.sql));
 
 /// The open database and all state of the worker thread.
 #[derive(Debug)]
@@ -158,25 +163,24 @@ impl Db {
 
     /// Checks the database id, boot id and schema version, and returns the token state.
     fn read_tokens(&self) -> Result<Tokens> {
-        let mut query =
-            self.connection.prepare_cached("SELECT id, boot, compatible, last, high_water FROM state")?;
+        let mut query = self.connection.prepare_cached(&SELECT_STATE)?;
         let mut rows = query.query([])?;
         let Some(row) = rows.next()? else {
             return Err(Failure::damaged("the file's metadata row is missing"));
         };
-        if row.get_ref(0)?.as_str().ok() != Some(&self.id) {
+        if row.get_ref(STATE.id)?.as_str().ok() != Some(&self.id) {
             return Err(
                 Failure::new(StoreErrorKind::Unavailable, "the file was overwritten").code(Code::REPLACED)
             );
         }
-        if row.get_ref(1)?.as_str().ok() != Some(&self.boot) {
+        if row.get_ref(STATE.boot)?.as_str().ok() != Some(&self.boot) {
             return Err(Failure::protocol(Code::OTHER_MACHINE, "another kernel uses the file").help(
                 "a SQLite store works on one machine only: use a separate file for each machine or virtual machine",
             ));
         }
-        self.schema.check(row.get(2)?)?;
+        self.schema.check(row.get(STATE.compatible)?)?;
         let number = |number: i64| u64::try_from(number).unwrap_or(0);
-        Ok(Tokens { last: number(row.get(3)?), high_water: number(row.get(4)?) })
+        Ok(Tokens { last: number(row.get(STATE.last)?), high_water: number(row.get(STATE.high_water)?) })
     }
 
     /// Runs `work` in a write transaction, then notifies the affected waiters.
