@@ -61,36 +61,36 @@ impl Leasehold {
     }
 
     mirror! { "Leasehold"
-        describe lock(name: impl AsRef<str>) -> Lock;
-        describe rwlock(name: impl AsRef<str>) -> RwLock;
-        describe semaphore(name: impl AsRef<str>, permits: u32) -> Lock;
-        describe lock_all(names: impl IntoIterator<Item = impl AsRef<str>>) -> LockAll;
-        describe election(name: impl AsRef<str>) -> Election;
-        describe job(name: impl AsRef<str>) -> Job;
-        describe idempotent(key: impl AsRef<str>) -> Idempotent;
-        describe once(key: impl AsRef<str>) -> Once;
-        describe once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
-        describe scope(label: impl AsRef<str>) -> Scope;
-        lease resume(ticket: LeaseTicket) -> Lease;
-        lease take_over(ticket: LeaseTicket) -> Lease;
-        wait inspect(name: impl AsRef<str>) -> Result<Snapshot>;
-        wait inspect_many(names: &[impl AsRef<str>]) -> Result<Vec<Result<Snapshot>>>;
-        wait list(prefix: &str) -> Result<Vec<LockName>>;
-        wait prune(dry_run: bool, on_progress: impl FnMut(Pruned) + Send) -> Result<Pruned>;
-        wait checkup(ttl: Duration) -> Result<Vec<Check>>;
-        wait baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;
-        wait find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;
-        wait break_lease(name: impl AsRef<str>, token: Token) -> Result<Option<Holder>>;
-        wait break_lease_with_cooldown(name: impl AsRef<str>, token: Token, cooldown: Duration, note: &str) -> Result<Option<Holder>>;
-        wait end_cooldown(name: impl AsRef<str>, by: &Owner) -> Result<bool>;
-        end close_within(within: Duration) -> Result<()>;
-        wait liveness_fd() -> Result<Option<LivenessHandle>>;
-        look capabilities() -> &Capabilities;
-        look store() -> &str;
-        look owner() -> &Owner;
-        look namespace() -> &str;
-        look clock() -> &Clock;
-        look created_store() -> Option<&str>;
+        wrap lock(name: impl AsRef<str>) -> Lock;
+        wrap rwlock(name: impl AsRef<str>) -> RwLock;
+        wrap semaphore(name: impl AsRef<str>, permits: u32) -> Lock;
+        wrap lock_all(names: impl IntoIterator<Item = impl AsRef<str>>) -> LockAll;
+        wrap election(name: impl AsRef<str>) -> Election;
+        wrap job(name: impl AsRef<str>) -> Job;
+        wrap idempotent(key: impl AsRef<str>) -> Idempotent;
+        wrap once(key: impl AsRef<str>) -> Once;
+        wrap once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
+        wrap scope(label: impl AsRef<str>) -> Scope;
+        block_wrap resume(ticket: LeaseTicket) -> Lease;
+        block_wrap take_over(ticket: LeaseTicket) -> Lease;
+        block inspect(name: impl AsRef<str>) -> Result<Snapshot>;
+        block inspect_many(names: &[impl AsRef<str>]) -> Result<Vec<Result<Snapshot>>>;
+        block list(prefix: &str) -> Result<Vec<LockName>>;
+        block prune(dry_run: bool, on_progress: impl FnMut(Pruned) + Send) -> Result<Pruned>;
+        block checkup(ttl: Duration) -> Result<Vec<Check>>;
+        block baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;
+        block find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;
+        block break_lease(name: impl AsRef<str>, token: Token) -> Result<Option<Holder>>;
+        block break_lease_with_cooldown(name: impl AsRef<str>, token: Token, cooldown: Duration, note: &str) -> Result<Option<Holder>>;
+        block end_cooldown(name: impl AsRef<str>, by: &Owner) -> Result<bool>;
+        block_owned close_within(within: Duration) -> Result<()>;
+        block liveness_fd() -> Result<Option<LivenessHandle>>;
+        getter capabilities() -> &Capabilities;
+        getter store() -> &str;
+        getter owner() -> &Owner;
+        getter namespace() -> &str;
+        getter clock() -> &Clock;
+        getter created_store() -> Option<&str>;
     }
 
     /// Runs `work` with the store's ledger. `work` is async and runs on the client's background thread.

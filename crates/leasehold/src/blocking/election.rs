@@ -44,7 +44,7 @@ impl Election {
         option ttl(ttl: Duration);
         option grace(grace: Duration);
         option note(note: impl AsRef<str>);
-        lease campaign() -> Term;
+        block_wrap campaign() -> Term;
     }
 
     /// Campaigns in a loop and calls `work` with each term, until `work` returns

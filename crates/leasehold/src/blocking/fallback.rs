@@ -30,9 +30,9 @@ pub struct FailOpenLock(crate::FailOpenLock);
 
 impl FailOpenLock {
     mirror! { "FailOpenLock"
-        lease acquire() -> Held;
-        lease acquire_within(timeout: Duration) -> Held;
-        lease attempt() -> Held;
+        block_wrap acquire() -> Held;
+        block_wrap acquire_within(timeout: Duration) -> Held;
+        block_wrap attempt() -> Held;
         run run() by acquire() -> Held;
         run run_within(timeout: Duration) by acquire_within() -> Held;
         run try_run() by attempt() -> Held;
@@ -104,7 +104,8 @@ impl LeaseGroup for Held {
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// # use leasehold::blocking::Leasehold;
-/// # let (cluster, this_host) = (Leasehold::memory(), Leasehold::memory());
+/// # let cluster = Leasehold::memory();
+/// # let this_host = Leasehold::memory();
 /// let lock = cluster.lock("cleanup").or_else(this_host.lock("cleanup"));
 /// lock.acquire()?.into_lease().release()
 /// # }
@@ -115,9 +116,9 @@ pub struct FallbackLock(crate::FallbackLock);
 
 impl FallbackLock {
     mirror! { "FallbackLock"
-        lease acquire() -> FallbackLease;
-        lease acquire_within(timeout: Duration) -> FallbackLease;
-        lease attempt() -> FallbackLease;
+        block_wrap acquire() -> FallbackLease;
+        block_wrap acquire_within(timeout: Duration) -> FallbackLease;
+        block_wrap attempt() -> FallbackLease;
         run run() by acquire() -> FallbackLease;
         run run_within(timeout: Duration) by acquire_within() -> FallbackLease;
         run try_run() by attempt() -> FallbackLease;

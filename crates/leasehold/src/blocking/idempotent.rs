@@ -24,7 +24,7 @@ impl Idempotent {
         option remember(duration: Duration);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
-        wait forget() -> Result<bool>;
+        block forget() -> Result<bool>;
     }
 
     /// Blocking version of [`Idempotent::run`](crate::Idempotent::run).

@@ -54,7 +54,7 @@ impl Job {
         option stopped_by(handle: &StopHandle);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
-        wait forget() -> Result<bool>;
+        block forget() -> Result<bool>;
     }
 
     /// Runs the job, unless it is running elsewhere, in cooldown, paused or done.
@@ -148,12 +148,12 @@ pub struct JobRun(crate::JobRun, Lease);
 
 impl JobRun {
     mirror! { "JobRun"
-        look token() -> Token;
-        look attempt() -> u32;
-        look period_start() -> Option<SystemTime>;
-        call set_failure_reason(reason: impl AsRef<str>) -> ();
-        call remember_text(text: impl Into<String>) -> Result<()>;
-        call remember_value(value: &impl Serialize) -> Result<()>;
+        getter token() -> Token;
+        getter attempt() -> u32;
+        getter period_start() -> Option<SystemTime>;
+        delegate set_failure_reason(reason: impl AsRef<str>) -> ();
+        delegate remember_text(text: impl Into<String>) -> Result<()>;
+        delegate remember_value(value: &impl Serialize) -> Result<()>;
     }
 
     /// Returns the lease that prevents concurrent runs.

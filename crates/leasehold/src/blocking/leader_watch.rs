@@ -14,8 +14,8 @@ pub struct LeaderWatch(crate::LeaderWatch);
 
 impl LeaderWatch {
     mirror! { "LeaderWatch"
-        look latest() -> Option<Holder>;
-        change changed() -> Result<Option<Holder>>;
+        getter latest() -> Option<Holder>;
+        block_mut changed() -> Result<Option<Holder>>;
     }
 
     /// Like [`changed`](Self::changed), but waits up to `timeout` and returns whether the leader changed. Get

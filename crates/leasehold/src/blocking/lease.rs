@@ -36,25 +36,25 @@ pub struct Lease(crate::Lease);
 
 impl Lease {
     mirror! { "Lease"
-        look name() -> &LockName;
-        look token() -> Token;
-        look owner_id() -> &str;
-        look ttl() -> Duration;
-        look remaining() -> Duration;
-        look state() -> LeaseState;
-        look cancelled() -> CancellationToken;
-        look deadline() -> Option<Duration>;
-        call set_deadline(after: Option<Duration>) -> Result<()>;
-        look share() -> LockMode;
-        change upgrade() -> Result<Token>;
-        change upgrade_within(timeout: Duration) -> Result<Token>;
-        change try_upgrade() -> Result<Option<Token>>;
-        change downgrade() -> Result<()>;
-        wait ensure(min_validity: Duration) -> Result<()>;
-        wait lost() -> Lost;
-        wait endangered() -> ();
-        wait changed() -> ();
-        wait ticket() -> Result<LeaseTicket>;
+        getter name() -> &LockName;
+        getter token() -> Token;
+        getter owner_id() -> &str;
+        getter ttl() -> Duration;
+        getter remaining() -> Duration;
+        getter state() -> LeaseState;
+        getter cancelled() -> CancellationToken;
+        getter deadline() -> Option<Duration>;
+        delegate set_deadline(after: Option<Duration>) -> Result<()>;
+        getter share() -> LockMode;
+        block_mut upgrade() -> Result<Token>;
+        block_mut upgrade_within(timeout: Duration) -> Result<Token>;
+        block_mut try_upgrade() -> Result<Option<Token>>;
+        block_mut downgrade() -> Result<()>;
+        block ensure(min_validity: Duration) -> Result<()>;
+        block lost() -> Lost;
+        block endangered() -> ();
+        block changed() -> ();
+        block ticket() -> Result<LeaseTicket>;
         option unused();
     }
 

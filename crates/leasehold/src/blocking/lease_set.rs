@@ -31,13 +31,13 @@ pub struct LeaseSet(crate::LeaseSet, Vec<Lease>);
 
 impl LeaseSet {
     mirror! { "LeaseSet"
-        call tokens() -> impl Iterator<Item = (&LockName, Token)>;
-        look remaining() -> Duration;
-        look state() -> LeaseState;
-        look cancelled() -> CancellationToken;
-        wait ensure(min_validity: Duration) -> Result<()>;
-        wait lost() -> Lost;
-        end release() -> Result<()>;
+        delegate tokens() -> impl Iterator<Item = (&LockName, Token)>;
+        getter remaining() -> Duration;
+        getter state() -> LeaseState;
+        getter cancelled() -> CancellationToken;
+        block ensure(min_validity: Duration) -> Result<()>;
+        block lost() -> Lost;
+        block_owned release() -> Result<()>;
     }
 
     /// Returns the fencing token for `name`. See [`LeaseSet::token_of`](crate::LeaseSet::token_of).

@@ -5,10 +5,11 @@
 /// | Keyword | Takes | Returns |
 /// |---|---|---|
 /// | `option` | `self` | the handle with the option set |
-/// | `look`, `call` | `&self` | the inner result; `look` adds `#[must_use]` |
-/// | `describe` | `&self` | the inner result, converted to its blocking type |
-/// | `wait`, `change`, `end` | `&self`, `&mut self`, `self` | the future's output, blocking this thread |
-/// | `lease`, `maybe` | `&self` | the acquired value as its blocking type; `maybe` returns an `Option` |
+/// | `getter`, `delegate` | `&self` | the inner result; `getter` adds `#[must_use]` |
+/// | `wrap` | `&self` | the inner result, converted to its blocking type |
+/// | `block`, `block_mut`, `block_owned` | `&self`, `&mut self`, `self` | the future's output, blocking this thread |
+/// | `block_wrap` | `&self` | the acquired value as its blocking type, blocking this thread |
+/// | `block_wrap_optional` | `&self` | the same in an `Option` |
 /// | `run .. by ..` | `&self` and a closure | the closure's result, run after the acquire method named by `by` |
 macro_rules! mirror {
     ($inner:literal) => {};
@@ -19,7 +20,7 @@ macro_rules! mirror {
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal look $name:ident() -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal getter $name:ident() -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         #[must_use]
         pub fn $name(&self) -> $output {
@@ -27,42 +28,42 @@ macro_rules! mirror {
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal call $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal delegate $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(&self, $($arg: $type),*) -> $output {
             self.0.$name($($arg),*)
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal describe $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal wrap $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(&self, $($arg: $type),*) -> $output {
             self.0.$name($($arg),*).into()
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal wait $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal block $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(&self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal change $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal block_mut $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(&mut self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal end $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal block_owned $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(self, $($arg: $type),*) -> $output {
             crate::blocking::wait(self.0.$name($($arg),*))
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal lease $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal block_wrap $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         ///
         /// # Errors
@@ -73,7 +74,7 @@ macro_rules! mirror {
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal maybe $name:ident() -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal block_wrap_optional $name:ident() -> $output:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $inner, $name)]
         ///
         /// # Errors

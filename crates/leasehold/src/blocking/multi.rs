@@ -31,10 +31,10 @@ impl LockAll {
         option anchored();
         option release_in_background();
         option at_least(duration: Duration);
-        lease acquire() -> LeaseSet;
-        lease acquire_within(timeout: Duration) -> LeaseSet;
-        maybe try_acquire() -> LeaseSet;
-        lease attempt() -> LeaseSet;
+        block_wrap acquire() -> LeaseSet;
+        block_wrap acquire_within(timeout: Duration) -> LeaseSet;
+        block_wrap_optional try_acquire() -> LeaseSet;
+        block_wrap attempt() -> LeaseSet;
         run run() by acquire() -> LeaseSet;
         run run_within(timeout: Duration) by acquire_within() -> LeaseSet;
         run try_run() by attempt() -> LeaseSet;

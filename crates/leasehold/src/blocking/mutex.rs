@@ -41,10 +41,10 @@ impl Lock {
         option lock_delay(delay: Duration);
         option at_least(duration: Duration);
         option permits(permits: u32);
-        lease acquire() -> Lease;
-        lease acquire_within(timeout: Duration) -> Lease;
-        maybe try_acquire() -> Lease;
-        lease attempt() -> Lease;
+        block_wrap acquire() -> Lease;
+        block_wrap acquire_within(timeout: Duration) -> Lease;
+        block_wrap_optional try_acquire() -> Lease;
+        block_wrap attempt() -> Lease;
         run run_within(timeout: Duration) by acquire_within() -> Lease;
         run try_run() by attempt() -> Lease;
     }

@@ -44,7 +44,7 @@ impl Once {
         option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
         option respect_pauses(respect: bool);
-        wait forget() -> Result<bool>;
+        block forget() -> Result<bool>;
     }
 
     /// Runs the job unless it is already done or running elsewhere.

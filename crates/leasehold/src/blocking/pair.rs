@@ -17,7 +17,8 @@ use crate::primitives::run::LeaseGroup;
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// # use leasehold::blocking::Leasehold;
-/// # let (redis, etcd) = (Leasehold::memory(), Leasehold::memory());
+/// # let redis = Leasehold::memory();
+/// # let etcd = Leasehold::memory();
 /// let lock = redis.lock("cron:report").and(etcd.lock("report:daily"));
 /// lock.run(|both| println!("under the tokens {} and {}", both.first().token(), both.second().token()))
 /// # }
@@ -28,10 +29,10 @@ pub struct LockPair(crate::LockPair);
 
 impl LockPair {
     mirror! { "LockPair"
-        lease acquire() -> LeasePair;
-        lease acquire_within(timeout: Duration) -> LeasePair;
-        maybe try_acquire() -> LeasePair;
-        lease attempt() -> LeasePair;
+        block_wrap acquire() -> LeasePair;
+        block_wrap acquire_within(timeout: Duration) -> LeasePair;
+        block_wrap_optional try_acquire() -> LeasePair;
+        block_wrap attempt() -> LeasePair;
         run run() by acquire() -> LeasePair;
         run run_within(timeout: Duration) by acquire_within() -> LeasePair;
         run try_run() by attempt() -> LeasePair;
@@ -47,11 +48,11 @@ pub struct LeasePair(crate::LeasePair, [Lease; 2]);
 
 impl LeasePair {
     mirror! { "LeasePair"
-        look remaining() -> Duration;
-        look state() -> LeaseState;
-        wait ensure(min_validity: Duration) -> Result<()>;
-        wait lost() -> Lost;
-        end release() -> Result<()>;
+        getter remaining() -> Duration;
+        getter state() -> LeaseState;
+        block ensure(min_validity: Duration) -> Result<()>;
+        block lost() -> Lost;
+        block_owned release() -> Result<()>;
     }
 
     /// Returns the lease of the lock on which `and` was called.

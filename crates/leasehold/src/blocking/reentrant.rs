@@ -31,8 +31,8 @@ pub struct Scope(crate::Scope);
 
 impl Scope {
     mirror! { "Scope"
-        describe lock(name: impl AsRef<str>) -> Lock;
-        look label() -> &str;
+        wrap lock(name: impl AsRef<str>) -> Lock;
+        getter label() -> &str;
     }
 
     pub(super) fn inner(&self) -> &crate::Scope {

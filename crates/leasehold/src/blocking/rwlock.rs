@@ -11,7 +11,8 @@ use super::mutex::Lock;
 ///
 /// let client = leasehold::blocking::Leasehold::memory();
 /// let config = client.rwlock("config");
-/// let (one, two) = (config.read().acquire()?, config.read().acquire()?); // shared
+/// let one = config.read().acquire()?;
+/// let two = config.read().acquire()?; // shared
 /// one.release()?;
 /// two.release()?;
 /// let mut lease = config.upgradeable().acquire()?;
@@ -28,9 +29,9 @@ pub struct RwLock(crate::RwLock);
 
 impl RwLock {
     mirror! { "RwLock"
-        describe read() -> Lock;
-        describe write() -> Lock;
-        describe upgradeable() -> Lock;
+        wrap read() -> Lock;
+        wrap write() -> Lock;
+        wrap upgradeable() -> Lock;
     }
 }
 

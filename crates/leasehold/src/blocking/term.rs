@@ -31,14 +31,14 @@ pub struct Term(crate::Term);
 
 impl Term {
     mirror! { "Term"
-        look name() -> &LockName;
-        look token() -> Token;
-        look owner_id() -> &str;
-        look remaining() -> Duration;
-        look cancelled() -> CancellationToken;
-        wait until_cancelled() -> ();
-        wait ends() -> Lost;
-        end resign() -> Result<()>;
+        getter name() -> &LockName;
+        getter token() -> Token;
+        getter owner_id() -> &str;
+        getter remaining() -> Duration;
+        getter cancelled() -> CancellationToken;
+        block until_cancelled() -> ();
+        block ends() -> Lost;
+        block_owned resign() -> Result<()>;
     }
 
     /// Returns the fencing token if the term is still valid. See [`Term::check`](crate::Term::check).

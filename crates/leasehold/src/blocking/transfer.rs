@@ -17,7 +17,8 @@ use crate::lease::ticket::LeaseTicket;
 /// # use leasehold::blocking::Leasehold;
 /// # use leasehold::{LeaseTicket, MemoryStore};
 /// # let store = Arc::new(MemoryStore::new());
-/// # let (giver, taker) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
+/// # let giver = Leasehold::builder().store(store.clone());
+/// # let taker = Leasehold::builder().store(store);
 /// let lease = giver.lock("migration").acquire()?;
 /// let old = lease.token();
 /// let given = lease.hand_over()?;
@@ -35,9 +36,9 @@ pub struct HandOver(crate::HandOver);
 
 impl HandOver {
     mirror! { "HandOver"
-        look ticket() -> &LeaseTicket;
-        look name() -> &LockName;
-        end taken() -> Result<()>;
+        getter ticket() -> &LeaseTicket;
+        getter name() -> &LockName;
+        block_owned taken() -> Result<()>;
     }
 
     /// Like [`taken`](Self::taken), but waits up to `timeout`. On timeout, returns `false` and releases the

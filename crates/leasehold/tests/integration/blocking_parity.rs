@@ -15,8 +15,18 @@ const EXEMPT: &[(&str, &str)] = &[
 ];
 
 /// The keywords that can start a line in `mirror!`.
-const KINDS: &[&str] =
-    &["option ", "look ", "call ", "describe ", "wait ", "change ", "end ", "lease ", "maybe ", "run "];
+const KINDS: &[&str] = &[
+    "option ",
+    "getter ",
+    "delegate ",
+    "wrap ",
+    "block ",
+    "block_mut ",
+    "block_owned ",
+    "block_wrap ",
+    "block_wrap_optional ",
+    "run ",
+];
 
 /// A type's public methods, the identifiers in their return types, and whether any method is async.
 #[derive(Debug, Default, PartialEq, Eq)]
