@@ -72,7 +72,8 @@ async fn close_later(engine: Rc<Engine>, client: Leasehold) {
             last_held = clock.now();
         } else if !has_runs(&client) || clock.now().since(last_held) >= MAX_RECORD_WAIT {
             // No caller is left to hear of a failure, and each failed release has been logged.
-            return drop(client.close().await);
+            drop(client.close().await);
+            return;
         }
     }
 }

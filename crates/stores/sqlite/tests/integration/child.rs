@@ -50,7 +50,8 @@ async fn run_role() {
         }
         // Holds a lease with the given lock delay and minimum hold time, in milliseconds.
         "lock-delay" => {
-            let [delay, at_least] = [1, 2].map(|at| Duration::from_millis(args[at].parse().unwrap()));
+            let delay = Duration::from_millis(args[1].parse().unwrap());
+            let at_least = Duration::from_millis(args[2].parse().unwrap());
             let aftermath = LockDelay { delay, at_least };
             let store = open(path);
             let mine = Claim { aftermath, ..claim("a", QueuePolicy::Any) };

@@ -108,7 +108,8 @@ async fn cooldown_after_a_reboot_follows_the_wall_clock() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
     let lease = |text, delay, at_least| {
-        let [delay, at_least] = [delay, at_least].map(Duration::from_secs);
+        let delay = Duration::from_secs(delay);
+        let at_least = Duration::from_secs(at_least);
         Claim { aftermath: LockDelay { delay, at_least }, ..claim(text, QueuePolicy::Now) }
     };
     let claims = [lease("delay", 600, 0), lease("least", 0, 600), lease("none", 0, 0), lease("over", 20, 90)];
