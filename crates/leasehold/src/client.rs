@@ -230,6 +230,13 @@ impl Client {
         }
     }
 
+    /// Releases a claim after a failed attempt on a direct connection.
+    pub(crate) async fn retry_release(&self, name: LockName, id: ClaimId, ttl: Duration) -> Result<()> {
+        let (reply, response) = oneshot::channel();
+        self.call(move |engine| release::retry_by_id(engine, &name, id, ttl, Some(reply)))?;
+        response.await.map_err(|_| errors::client_closed())?
+    }
+
     /// Ensures that this lease's listeners are notified of its expiry even if the engine thread is blocked.
     pub(crate) fn watch_expiry(&self, shared: &Arc<LeaseInner>) {
         self.shared.expiry.watch(shared);

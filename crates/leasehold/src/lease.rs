@@ -13,11 +13,9 @@ pub(crate) mod transfer;
 mod upgrade;
 
 use std::fmt;
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -30,7 +28,7 @@ use crate::client::Client;
 use crate::engine::errors;
 use crate::engine::options::parse_note;
 use crate::engine::state::LeaseInner;
-use crate::engine::state::caller::TaskId;
+use crate::engine::state::caller::is_blocking_caller;
 use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine, ops};
 use crate::lease::refcount::{End, ScopeRef};
@@ -351,7 +349,7 @@ impl Lease {
             validity?;
             return sent.map(drop);
         }
-        let blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
+        let blocking = is_blocking_caller().await;
         let direct =
             (blocking && mode == ReleaseMode::Open).then(|| self.client.release_direct(&self.shared));
         let response = match direct.flatten() {

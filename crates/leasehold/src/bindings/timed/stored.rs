@@ -1,9 +1,7 @@
 //! A lease whose timeout is its expiry in the store. It is renewed only while more than the longest TTL is left.
 
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -19,7 +17,7 @@ use crate::client::Leasehold;
 use crate::engine::Engine;
 use crate::engine::ops::renew;
 use crate::engine::options::{renew_after, retry_after};
-use crate::engine::state::caller::TaskId;
+use crate::engine::state::caller::is_blocking_caller;
 use crate::lease::ticket::LeaseTicket;
 
 /// The shortest TTL that Redis can keep, where a key expires a millisecond before its lease.
@@ -56,19 +54,20 @@ impl Stored {
 
     /// Like [`end`](Self::end), but a blocking caller makes the first attempt for a fresh lease on its own thread.
     pub(super) async fn end_now(&self, client: &Leasehold) -> Result<()> {
-        let is_blocking = poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking())).await;
-        if !(is_blocking && self.is_fresh) {
+        if !(self.is_fresh && is_blocking_caller().await) {
             return self.end(client).await;
         }
         self.stop_renewing();
-        match client.client.release_kept(&self.ticket.claim.name, self.ticket.claim.id) {
+        let claim = &self.ticket.claim;
+        match client.client.release_kept(&claim.name, claim.id) {
             Some(Ok(Release::Released)) => Ok(()),
             Some(Ok(_)) | None => self.end(client).await,
-            Some(Err(_)) => match self.end(client).await {
-                // The attempt that failed may have released it.
-                Err(Error::Lost(_)) => Ok(()),
-                released => released,
-            },
+            Some(Err(_)) => {
+                // A concurrent change may have planned a renewal during the attempt.
+                self.stop_renewing();
+                let ttl = self.expiry().ttl;
+                client.client.retry_release(claim.name.clone(), claim.id, ttl).await
+            }
         }
     }
 

@@ -37,6 +37,8 @@ pub(crate) struct PendingRelease {
     /// When to report an error if the release is still failing. `None` once a result has been reported.
     pub(crate) report_by: Option<BootTime>,
     pub(crate) failures: u32,
+    /// Whether an attempt has failed. It may have released the claim, so finding none afterwards is not a loss.
+    pub(crate) may_be_released: bool,
     /// Whether the last attempt was denied, and a refused login may be the cause.
     pub(crate) was_denied: bool,
     /// Whether the login was found to work just before the current attempt.

@@ -47,6 +47,13 @@ pub(crate) fn by_id(
     engine.spawn(pending.send(engine.clone()));
 }
 
+/// Like [`by_id`], after the caller's own attempt has failed. That failure is not reported and causes no delay.
+pub(crate) fn retry_by_id(engine: &Rc<Engine>, name: &LockName, id: ClaimId, ttl: Duration, reply: Reply) {
+    let pending = PendingRelease::new(engine, name, id, ttl, engine.clock.now());
+    let pending = PendingRelease { may_be_released: true, reply, ..pending };
+    engine.spawn(pending.send(engine.clone()));
+}
+
 /// Releases a lease in the store.
 pub(crate) fn lease(engine: &Rc<Engine>, lease: Arc<LeaseInner>, mode: ReleaseMode, reply: Reply) {
     match engine.watchdog.remove(&lease) {
@@ -168,6 +175,7 @@ impl PendingRelease {
             expires,
             report_by: Some(since.after(engine.shared.timeout)),
             failures: 0,
+            may_be_released: false,
             was_denied: false,
             is_logged_in: false,
             ending: None,
@@ -219,8 +227,7 @@ impl PendingRelease {
         let error = match response {
             Ok(release) => {
                 engine.cleanup.acknowledged(&self.name, self.id);
-                // After a failure, an earlier attempt may have released it.
-                self.report(engine, Ok(release == Release::Released || self.failures > 0));
+                self.report(engine, Ok(release == Release::Released || self.may_be_released));
                 return true;
             }
             Err(error) => error,
@@ -229,6 +236,7 @@ impl PendingRelease {
             engine.emit(&Event::ReleaseFailed { name: self.name.clone(), error: error.clone() });
         }
         self.failures = self.failures.saturating_add(1);
+        self.may_be_released = true;
         self.was_denied = !self.is_logged_in && engine.may_be_refused_login(&error);
         let is_permanent = is_permanent(&error) && !self.was_denied;
         let now = engine.clock.now();

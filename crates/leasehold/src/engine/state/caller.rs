@@ -9,7 +9,7 @@ use std::future::{Future, poll_fn};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::thread::{self, ThreadId};
 
 thread_local! {
@@ -112,6 +112,11 @@ pub(crate) async fn poll_as_thread<T>(future: impl Future<Output = T>) -> T {
         future.as_mut().poll(context)
     })
     .await
+}
+
+/// Returns whether the caller that awaits this is a thread in a blocking call.
+pub(crate) fn is_blocking_caller() -> impl Future<Output = bool> {
+    poll_fn(|context| Poll::Ready(TaskId::of(context.waker()).is_blocking()))
 }
 
 /// Restores the previous `BLOCKED` value on drop, including on a panic.
