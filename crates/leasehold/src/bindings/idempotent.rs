@@ -111,7 +111,7 @@ pub struct Run(IdempotentRun);
 impl Run {
     /// Returns a handle to the key's lease, which does not release it.
     pub fn leases(&self) -> Vec<Lease> {
-        vec![leases::view(self.0.lease())]
+        vec![leases::view_with_origin(self.0.lease())]
     }
 
     /// Marks the key as done with this value, also if the lease was lost, and releases the lease.

@@ -220,7 +220,7 @@ pub struct Run(pub(super) JobRun);
 impl Run {
     /// Returns handles that do not release the leases. The job's own comes first.
     pub fn leases(&self) -> Vec<Lease> {
-        self.0.leases().into_iter().map(leases::view).collect()
+        self.0.leases().into_iter().map(leases::view_with_origin).collect()
     }
 
     /// Returns the argument of [`Description::begin_after`], for use once this run is finished.

@@ -10,11 +10,16 @@ use crate::lease::Lease;
 
 /// Returns second handles to the leases, which do not release them when they are dropped.
 pub fn views(leases: &[Lease]) -> Vec<Lease> {
-    leases.iter().map(view).collect()
+    leases.iter().map(view_with_origin).collect()
 }
 
-/// The handle still shows whether the lease is that of an enclosing `leasehold run`.
-pub(super) fn view(lease: &Lease) -> Lease {
+/// Returns a second handle to a lease, which does not release it when it is dropped.
+pub fn view(lease: &Lease) -> Lease {
+    lease.view()
+}
+
+/// Like [`view`], but the handle still shows whether the lease is that of an enclosing `leasehold run`.
+pub(super) fn view_with_origin(lease: &Lease) -> Lease {
     let mut view = lease.view();
     view.keeps_on_drop = lease.keeps_on_drop;
     view

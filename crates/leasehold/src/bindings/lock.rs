@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold_core::{LockName, Result};
 
 use crate::client::Leasehold;
+use crate::engine::ops::acquire;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
 use crate::primitives::multi::LockAll;
@@ -137,4 +138,21 @@ impl Description {
 
 async fn acquire_all(lock: LockAll, wait: Wait) -> Result<Option<Vec<Lease>>> {
     Ok(acquired!(lock, wait)?.map(LeaseSet::into_leases))
+}
+
+/// Fails as an acquire would if the store does not support this lock, without making a request.
+pub fn check_supported(client: &Leasehold, lock: &Lock, no_wait: bool) -> Result<()> {
+    let claim = client.client.shared.claims.new_claim(&lock.options(no_wait)?)?;
+    acquire::check_supported(&claim, client.capabilities(), client.client.limiting_option())
+}
+
+/// Applies the rules for a job. A try is refused only for a confirmed holder or a cooldown. Any wait outlasts a server
+/// that has no connection to spare, and also an outage unless the job has a fallback or the client a timeout.
+pub fn for_job(lock: Lock, has_fallback: bool) -> Lock {
+    lock.for_job().with_fallback(has_fallback)
+}
+
+/// Like [`for_job`], for several locks.
+pub fn all_for_job(locks: LockAll, has_fallback: bool) -> LockAll {
+    locks.each(|lock| for_job(lock, has_fallback))
 }

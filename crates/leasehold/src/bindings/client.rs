@@ -1,0 +1,31 @@
+//! Reads a client's settings, its counters and the names of its locks.
+
+use std::time::Duration;
+
+use leasehold_core::Result;
+
+use crate::client::Leasehold;
+use crate::engine::shared::paths::Paths;
+
+/// Returns the client's timeout for one request.
+#[must_use]
+pub fn timeout_of(client: &Leasehold) -> Duration {
+    client.client.shared.timeout
+}
+
+/// Returns the option `prefix` of the client's URL, if it has one.
+pub fn url_prefix(client: &Leasehold) -> Option<&str> {
+    client.url_prefix.as_deref()
+}
+
+/// Returns how the client's leases have reached their callers.
+pub fn paths(client: &Leasehold) -> Paths {
+    client.client.paths()
+}
+
+/// Like [`Leasehold::list`], without the namespace in the names.
+pub async fn list_short_names(client: &Leasehold, prefix: &str) -> Result<Vec<String>> {
+    let namespace = [client.namespace(), if client.namespace().is_empty() { "" } else { ":" }].concat();
+    let short = |name: &str| name.strip_prefix(&namespace).unwrap_or(name).to_owned();
+    Ok(client.list(prefix).await?.iter().map(|name| short(name.as_str())).collect())
+}
