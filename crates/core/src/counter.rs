@@ -48,7 +48,8 @@ impl Counter {
         let above_seen = if seen <= max_seen { seen + 1 } else { 0 };
         let floor = self.last.saturating_add(1).max(above_seen);
         let run = if floor > wall_micros { 1 } else { wanted.max(1) };
-        let first = if crate::fault!("token_follows_wall") { wall_micros } else { floor.max(wall_micros) };
+        let first =
+            if crate::fault!("token_follows_wall_clock") { wall_micros } else { floor.max(wall_micros) };
         let first = Token::new(first)?;
         self.last = first.after(run - 1)?.get();
         Some((first, run))

@@ -38,10 +38,10 @@ impl Cohort {
         let held_for = now.since(self.since);
         let within_limits =
             held_for < MIN_HANDOFF_TIME || self.tenures < MAX_TENURES && held_for < MAX_HANDOFF_TIME;
-        if !fresh || self.tenures >= self.run || !(within_limits || crate::fault!("hand_on_for_ever")) {
+        if !fresh || self.tenures >= self.run || !(within_limits || crate::fault!("handoffs_unlimited")) {
             return None;
         }
-        self.first.after(if crate::fault!("hand_on_same_token") { 0 } else { self.tenures })
+        self.first.after(if crate::fault!("handoff_reuses_token") { 0 } else { self.tenures })
     }
 }
 

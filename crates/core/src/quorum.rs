@@ -9,7 +9,7 @@ use crate::{ServerTime, Token, fault};
 /// majorities overlap.
 #[must_use]
 pub fn majority(nodes: usize) -> usize {
-    if fault!("quorum_of_half") { nodes / 2 } else { nodes / 2 + 1 }
+    if fault!("quorum_accepts_half") { nodes / 2 } else { nodes / 2 + 1 }
 }
 
 /// Returns the token to propose: based on the nodes' clocks, and higher than `seen`. Returns `None` if the
@@ -130,7 +130,9 @@ impl Tally {
 
     fn accepts(&self, vote: Vote) -> Option<Duration> {
         match vote {
-            Vote::Accepted { token, left } if token == self.proposal || fault!("quorum_adds_up") => {
+            Vote::Accepted { token, left }
+                if token == self.proposal || fault!("quorum_counts_other_tokens") =>
+            {
                 Some(left)
             }
             _ => None,

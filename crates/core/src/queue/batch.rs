@@ -53,7 +53,7 @@ impl Queue {
             }
         }
         let Some(response) = failed else { return Ok(BatchState::All(states)) };
-        if !crate::fault!("half_of_all_stays") {
+        if !crate::fault!("failed_batch_keeps_locks") {
             for ((queue, _), before) in pairs.iter_mut().zip(before) {
                 before.restore(queue);
             }

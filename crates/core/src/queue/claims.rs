@@ -146,7 +146,7 @@ impl Queue {
             Allocation::Refused(state) => return Ok(state),
         };
         // Only a claim that has waited may belong to a process that died unnoticed.
-        let waited = mine.is_some() && !crate::fault!("grant_never_short");
+        let waited = mine.is_some() && !crate::fault!("waiter_granted_full_ttl");
         let ttl = if waited { claim.ttl.min(SHORT_GRANT) } else { claim.ttl };
         let index = mine.unwrap_or_else(|| self.push(at.boot, claim, life));
         let entry = &mut self.members[index];
@@ -171,7 +171,7 @@ impl Queue {
             held.first = proposed;
             entry.until = at.boot.after(claim.ttl);
         }
-        if crate::fault!("repeat_prolongs") {
+        if crate::fault!("retry_extends_lease") {
             entry.until = at.boot.after(claim.ttl);
         }
         let ttl = entry.until.since(at.boot);
@@ -179,7 +179,7 @@ impl Queue {
     }
 
     fn join(&mut self, now: BootTime, claim: &Claim, life: Option<Arc<str>>) -> Option<usize> {
-        let joins = claim.turn != QueuePolicy::Now || crate::fault!("try_leaves_place");
+        let joins = claim.turn != QueuePolicy::Now || crate::fault!("failed_try_stays_queued");
         joins.then(|| self.push(now, claim, life))
     }
 
@@ -194,7 +194,7 @@ impl Queue {
     /// earlier.
     pub(super) fn is_ahead(&self, other: usize, index: usize) -> bool {
         let holds = self.members[other].held.is_some();
-        if crate::fault!("rule_ignores_line") {
+        if crate::fault!("admission_ignores_queue") {
             return holds && other != index;
         }
         other < index || (other > index && holds)
@@ -210,7 +210,7 @@ impl Queue {
         let counts = |entry: &&QueueEntry| {
             let long = now.since(entry.since) >= LONG_WAIT;
             let queued = turn == QueuePolicy::Fifo || entry.turn == QueuePolicy::Fifo || long;
-            entry.held.is_some() || (queued && !crate::fault!("rule_ignores_line"))
+            entry.held.is_some() || (queued && !crate::fault!("admission_ignores_queue"))
         };
         self.members.iter().filter(counts).map(QueueEntry::claims).collect()
     }
@@ -227,10 +227,10 @@ impl Queue {
         let now = at.boot;
         let entry = self.members.iter_mut().find(|entry| entry.id == id);
         let Some(QueueEntry { held: Some(held), until, renewed, ttl, note, .. }) = entry else {
-            if crate::fault!("renew_creates") {
+            if crate::fault!("renew_recreates_lease") {
                 return self.recreate_lease(at, id, tenure);
             }
-            if crate::fault!("renew_without_asking") {
+            if crate::fault!("renew_skips_holder_check") {
                 return Renewal::Kept { ttl: TOMBSTONE_TTL, server_time: Some(at.wall) };
             }
             return Renewal::Lost;
@@ -372,7 +372,7 @@ pub(super) fn allocate_tokens(
             Allocation::Refused(State::Refused { counter: counter.token().unwrap_or(proposed) })
         });
     }
-    let taken = if crate::fault!("token_per_tenure") {
+    let taken = if crate::fault!("token_restarts_at_one") {
         Token::new(1).map(|token| (token, 1))
     } else {
         counter.take(wall, claim.seen, tokens)

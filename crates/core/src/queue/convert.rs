@@ -16,7 +16,7 @@ impl Queue {
         let entry = &mut self.members[index];
         let held = entry.share;
         // Otherwise a delayed earlier request could downgrade the current writer without its knowledge.
-        if claim.reshape < entry.reshape && !crate::fault!("old_statement_counts") {
+        if claim.reshape < entry.reshape && !crate::fault!("stale_conversion_applied") {
             return Err(Rejection::Outdated);
         }
         if held.disagrees(claim.share) {
@@ -28,7 +28,7 @@ impl Queue {
             return Err(Rejection::OtherKind { held });
         }
         if claim.share.take() > held.take() {
-            if !held.excludes(held) && !crate::fault!("readers_upgrade") {
+            if !held.excludes(held) && !crate::fault!("plain_reader_can_upgrade") {
                 return Err(Rejection::CannotGrow { held });
             }
             return self.upgrade(at, index, claim, counter);

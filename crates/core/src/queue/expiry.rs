@@ -102,13 +102,13 @@ impl Queue {
 
 impl QueueEntry {
     fn has_ended(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> bool {
-        let can_expire = self.held.is_some() || !crate::fault!("place_never_lapses");
+        let can_expire = self.held.is_some() || !crate::fault!("waiter_never_expires");
         (self.until <= now && can_expire) || is_dead(self)
     }
 
     /// Returns the end of the lock delay for this entry, which has ended without a release.
     fn lock_delay_end(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> Option<BootTime> {
-        let held = self.held.as_ref().filter(|_| !crate::fault!("no_aftermath"))?;
+        let held = self.held.as_ref().filter(|_| !crate::fault!("lock_delay_skipped"))?;
         // An anchored lease may have outlasted its TTL, so it ends when its holder is found dead.
         let end = if self.anchored && is_dead(self) { now } else { self.until.min(now) };
         let until = end.after(self.aftermath.delay).max(held.since.after(self.aftermath.at_least));

@@ -56,7 +56,7 @@ pub enum Readiness {
 impl Queue {
     /// Returns the waiters and pending upgrades that can now be granted, and so should be woken.
     pub fn ready(&self) -> impl Iterator<Item = &QueueEntry> {
-        let open = self.shut.is_none() && !crate::fault!("wake_nobody");
+        let open = self.shut.is_none() && !crate::fault!("release_wakes_nobody");
         let mut ahead: Vec<LockMode> = Vec::new();
         let mut waiters: Vec<&QueueEntry> = Vec::new();
         for entry in self.members.iter().filter(|_| open) {
@@ -85,7 +85,7 @@ impl Queue {
     /// Decides whether a wait is over. The queue need not have been swept.
     #[must_use]
     pub fn readiness(&self, now: BootTime, watch: Watch) -> Readiness {
-        let wakes = !crate::fault!("wake_nobody");
+        let wakes = !crate::fault!("release_wakes_nobody");
         match watch {
             Watch::Any(version) if self.version_at(now) != version && wakes => Readiness::Ready,
             Watch::Any(_) => self.next_expiry(now),

@@ -39,7 +39,7 @@ impl Queue {
         let successor = QueueEntry { until, held, ..QueueEntry::waiting(at.boot, claim, place, life) };
         self.withdraw(claim.id);
         let Some(old_index) = self.members.iter().position(holds) else { return Ok(State::Spent) };
-        if crate::fault!("old_owner_stays") {
+        if crate::fault!("transfer_keeps_old_owner") {
             self.members.insert(old_index + 1, successor);
         } else {
             self.members[old_index] = successor;

@@ -31,7 +31,11 @@ pub(crate) fn boot_nanos() -> u64 {
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 fn boot_time() -> rustix::time::Timespec {
     use rustix::time::{ClockId, clock_gettime};
-    clock_gettime(if crate::fault!("clock_monotonic") { ClockId::Monotonic } else { ClockId::Boottime })
+    clock_gettime(if crate::fault!("clock_stops_in_suspend") {
+        ClockId::Monotonic
+    } else {
+        ClockId::Boottime
+    })
 }
 
 #[cfg(not(all(target_os = "linux", not(leasehold_portable))))]

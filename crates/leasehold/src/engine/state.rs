@@ -311,11 +311,11 @@ impl LeaseInner {
         let now = self.clock().now().as_nanos();
         let extended = self.until.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |end| {
             let alive = end != 0 && now < end;
-            (alive || fault!("lost_comes_back")).then(|| end.max(until.as_nanos()))
+            (alive || fault!("lost_lease_revived")).then(|| end.max(until.as_nanos()))
         });
         let notification = extended.ok().and_then(|_| {
             self.status_cell.write(|status| {
-                let effective = status.reason.is_none() || fault!("lost_comes_back");
+                let effective = status.reason.is_none() || fault!("lost_lease_revived");
                 if effective {
                     status.state = LeaseState::Held;
                     status.reason = None;

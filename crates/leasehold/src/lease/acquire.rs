@@ -76,7 +76,7 @@ impl Acquire {
         let options = &request.locks[0];
         let (caller, waits_for_itself) =
             Caller::now(context.waker(), client.id(), &options.name, options.mode, self.scope.take());
-        if waits_for_itself && request.locks.len() == 1 && !fault!("waits_for_itself") {
+        if waits_for_itself && request.locks.len() == 1 && !fault!("nested_run_deadlocks") {
             // The enclosing `run` holds this lock, so waiting would deadlock. Make a single attempt instead,
             // so that the holder in the error comes from the store.
             let options =

@@ -102,7 +102,7 @@ impl ScopeRef {
         };
         held.end = held.end.clone().and(end);
         held.count -= 1;
-        if held.count > 0 && !fault!("scope_forgets_count") {
+        if held.count > 0 && !fault!("reentrant_count_ignored") {
             return None;
         }
         let held = entry.held.take();

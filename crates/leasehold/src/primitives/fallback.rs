@@ -132,7 +132,7 @@ impl FallbackLease {
 fn is_unreachable(error: &Error) -> bool {
     match error {
         Error::Store(error) => error.kind == StoreErrorKind::Unavailable,
-        Error::Busy(_) | Error::TimedOut { .. } => fault!("open_when_busy"),
+        Error::Busy(_) | Error::TimedOut { .. } => fault!("fails_open_when_busy"),
         _ => false,
     }
 }

@@ -206,7 +206,7 @@ impl LockPair {
                 Ok(acquired) if swapped => return Ok(LeasePair { first: acquired, second: held }),
                 Ok(acquired) => return Ok(LeasePair { first: held, second: acquired }),
                 Err(error) => {
-                    if fault!("half_of_both_stays") {
+                    if fault!("failed_pair_keeps_lock") {
                         held.keep();
                     } else if matches!(error, Error::Store(_))
                         && one.client().shares_store_with(other.client())

@@ -80,7 +80,7 @@ impl PostgresLink {
         }
         self.server = identity;
         let direct = process.is_some_and(|process| is_served_by(&self.client, process))
-            || leasehold_core::fault!("postgres_prepares_anywhere");
+            || leasehold_core::fault!("postgres_prepares_behind_pooler");
         self.prepared = direct.then(Arc::default);
         Ok(())
     }

@@ -62,7 +62,7 @@ async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
                 return Ok(());
             }
             Verdict::Behind(at) => {
-                let blocker = if fault!("zookeeper_watches_the_first") { 0 } else { at };
+                let blocker = if fault!("zookeeper_watches_queue_head") { 0 } else { at };
                 let path = format!("{queue}/{}", view.entries[blocker].node);
                 wait_for_node(cx, &session, &path, POLL_INTERVAL).await?;
             }
@@ -170,6 +170,7 @@ async fn wait_for_event(cx: &Context, session: &Session, watcher: Watcher, timeo
             () = session.closed() => {}
         }
     };
-    let timeout = if fault!("zookeeper_trusts_watches") { Duration::MAX } else { timeout.min(POLL_INTERVAL) };
+    let timeout =
+        if fault!("zookeeper_waiter_never_polls") { Duration::MAX } else { timeout.min(POLL_INTERVAL) };
     let _ = cx.clock.within(timeout, any).await;
 }

@@ -204,7 +204,7 @@ impl Guard {
                 // Treat an invalid frame like the death of `run`.
                 Ok(None) | Err(_) => {
                     // Once every process has exited, there is nothing to kill.
-                    if !self.all_exited && !fault!("guard_ignores_end_of_run") {
+                    if !self.all_exited && !fault!("guard_ignores_killed_run") {
                         self.kill_tree();
                     }
                     self.finish_run();

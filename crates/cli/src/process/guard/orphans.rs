@@ -69,7 +69,7 @@ pub(crate) async fn reaping_as_init<T>(except: Option<Pid>, work: impl Future<Ou
 ///
 /// The command itself is not reaped. While it is a zombie, its pid and process group id cannot be reused.
 pub(crate) fn poll(command: Pid, except: &[Pid]) -> (Option<i32>, Vec<Pid>) {
-    let counted_before = fault!("left_is_counted_before_the_end").then(|| {
+    let counted_before = fault!("descendants_counted_before_exit").then(|| {
         let left = remaining(except);
         let _ = waitid(WaitId::Pid(command), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         left

@@ -46,7 +46,8 @@ pub(super) fn new_claim(engine: &Engine, options: &AcquireOptions) -> Result<Cla
         claim.tokens = tokens;
         // After local handoffs, this process claims again before other processes hear of the release, and would
         // starve them. Go to the back of the store's queue.
-        if had_handoffs && capabilities.queueing == Queueing::OnRequest && !fault!("party_barges") {
+        if had_handoffs && capabilities.queueing == Queueing::OnRequest && !fault!("local_waiters_skip_queue")
+        {
             claim.turn = QueuePolicy::Fifo;
         }
     }

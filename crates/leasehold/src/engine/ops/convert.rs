@@ -266,7 +266,7 @@ impl<'a> Conversion<'a> {
 
     async fn resend(&self) -> Result<()> {
         let Self { engine, lease, .. } = *self;
-        if !lease.mode_state().unsettled.load(Ordering::SeqCst) || fault!("dropped_upgrade_waits_on") {
+        if !lease.mode_state().unsettled.load(Ordering::SeqCst) || fault!("cancelled_upgrade_stays_queued") {
             return Ok(());
         }
         match self.request(lease.mode(), Policy::new(Kind::Conversion, OnBusy::Fail)).await {

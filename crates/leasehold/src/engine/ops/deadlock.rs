@@ -117,7 +117,7 @@ async fn detect(engine: &Engine, waiting: &[Arc<Waiter>], reported: &mut Reporte
         let dependents =
             within.iter().map(|id| Node::Lease(*id)).chain(scope.iter().map(|scope| Node::Scope(scope.id)));
         // A waiter that blocks itself would be a cycle of one.
-        if !dependents.clone().any(|node| blockers.contains_key(&node)) && !fault!("no_deadlock_seen") {
+        if !dependents.clone().any(|node| blockers.contains_key(&node)) && !fault!("deadlock_not_detected") {
             graph.add(Node::Waiter(index), lock);
             dependents.for_each(|node| graph.add(node, Node::Waiter(index)));
         }

@@ -160,7 +160,7 @@ impl Ending {
 }
 
 fn expires_itself(engine: &Engine) -> bool {
-    engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself")
+    engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_release_abandoned")
 }
 
 impl PendingRelease {

@@ -170,7 +170,7 @@ pub(crate) async fn watch_data_loss(engine: Rc<Engine>) {
     while let Ok(suspicion) =
         engine.guarded(Op::Wait, None, async { Ok(engine.store.suspected_loss().await) }).await
     {
-        if fault!("doubts_nothing") {
+        if fault!("suspected_loss_ignored") {
             continue;
         }
         engine.empty_inbox();

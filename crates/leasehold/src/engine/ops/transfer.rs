@@ -43,7 +43,7 @@ pub(crate) fn begin_transfer(
     let claim = lease.to_claim(&renewal);
     let tenure = lease.tenure();
     let until = lease.until();
-    if !fault!("giver_believes_on") {
+    if !fault!("transferred_lease_stays_valid") {
         lease.end(LostReason::Superseded);
     }
     let terms = engine.shared.claims.terms(&claim, lease.terms.limits, &tenure.note);

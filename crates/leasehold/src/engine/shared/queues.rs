@@ -383,7 +383,7 @@ impl Inner {
         let queue = self.queue(key);
         if let (&Status::Held(id), None) = (&queue.status, &queue.handoff) {
             self.uncontended.insert(key.name.clone(), NonZeroU64::new(id));
-        } else if queue.admitted > 0 || fault!("single_stays") {
+        } else if queue.admitted > 0 || fault!("empty_local_queue_leaks") {
             return;
         }
         self.queues.remove(key);

@@ -38,6 +38,6 @@ impl Heartbeat {
         if let Some(waker) = waker {
             crate::engine::panics::wake(waker);
         }
-        self.clock.now().since(last) <= within || leasehold_core::fault!("half_gathered_lives_on")
+        self.clock.now().since(last) <= within || leasehold_core::fault!("unpolled_acquire_renewed")
     }
 }

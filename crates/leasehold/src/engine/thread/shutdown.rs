@@ -72,7 +72,7 @@ pub(crate) async fn close(engine: &Rc<Engine>, timeout: Duration) -> Result<()> 
 
 /// Marks the leases that are still held as endangered, and reports each as lost when it expires.
 pub(crate) async fn expire_remaining(engine: &Rc<Engine>) {
-    if fault!("closes_in_silence") {
+    if fault!("close_reports_no_loss") {
         return;
     }
     let mut ends = BTreeMap::new();

@@ -74,7 +74,7 @@ impl Attempt {
         reads.seen = found.map(|marker| (marker.clone(), now)).or(expired);
         let done =
             reads.seen.clone().map(|(marker, at)| Marker { age: marker.age + now.since(at), ..marker });
-        Ok(Marked { done: done.filter(|_| !fault!("once_looks_away")), has_later })
+        Ok(Marked { done: done.filter(|_| !fault!("once_ignores_marker")), has_later })
     }
 
     /// Awaits the acquire of a run that may wait, and meanwhile reads the marker often enough to miss none.

@@ -193,7 +193,7 @@ struct Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        if fault!("half_gathered_stays") {
+        if fault!("failed_lock_all_keeps_locks") {
             self.leases.drain(..).for_each(Lease::keep);
         }
         // No work ran under them, so `at_least` must not start a cooldown.
@@ -213,7 +213,7 @@ pub(crate) fn sorted(mut options: Vec<AcquireOptions>) -> Vec<Arc<AcquireOptions
     fn name(options: &AcquireOptions) -> &LockName {
         &options.name
     }
-    if !fault!("gathered_as_written") {
+    if !fault!("lock_all_unsorted") {
         options.sort_by(|one, other| name(one).cmp(name(other)));
     }
     options.dedup_by(|one, other| name(one) == name(other));

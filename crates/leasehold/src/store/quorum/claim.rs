@@ -253,7 +253,7 @@ impl Quorum {
     /// background.
     async fn withdraw(&self, claim: &Claim, round: Round) -> Vec<(usize, Cursor)> {
         let Round { first, in_flight, involved, mut rest, cursors, .. } = round;
-        if fault!("quorum_keeps_partial") {
+        if fault!("quorum_keeps_minority_grants") {
             return cursors;
         }
         self.0.spent.open(claim.id, self.0.clock.now(), id_lifetime(claim.ttl));

@@ -119,7 +119,7 @@ impl Node {
             let since = now.since(before.at);
             let drift = i128::try_from((since / 100 + CLOCK_RESOLUTION).as_micros()).unwrap_or(i128::MAX);
             let jumped = offset.min > before.max + drift || offset.max < before.min - drift;
-            if jumped && !fault!("quorum_trusts_clocks") {
+            if jumped && !fault!("quorum_ignores_clock_jump") {
                 state.excluded = Some((now.after(self.exclusion), "its clock jumped"));
             }
         }

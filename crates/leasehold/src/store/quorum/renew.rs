@@ -91,7 +91,7 @@ impl Quorum {
     /// The node stores it under a token above its own counter, and so above anything it has granted since.
     /// The holder's token does not change.
     fn restore(&self, renew: &Renew, index: usize) {
-        let Some(node) = self.0.nodes.get(index).filter(|_| !fault!("quorum_mends_nothing")) else { return };
+        let Some(node) = self.0.nodes.get(index).filter(|_| !fault!("quorum_skips_repair")) else { return };
         let node = node.clone();
         let claim = renew.claim.clone();
         let timeout = self.timeout_for(renew.claim.ttl);

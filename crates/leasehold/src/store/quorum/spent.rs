@@ -74,7 +74,7 @@ impl Spent {
             let state = self.states().get(&id).map(|(state, _)| *state);
             let left = end.since(clock.now());
             match state {
-                _ if fault!("quorum_claims_what_it_gives_back") => return false,
+                _ if fault!("quorum_counts_released_grant") => return false,
                 None => return false,
                 Some(IdState::Open) if !left.is_zero() => {
                     // The sender lives as long as `self`.

@@ -122,7 +122,7 @@ async fn resume_at(
         (_, EntryLease::Own { refreshed, .. })
             if *kind != ClaimKind::Woken
                 && started.since(refreshed) > WAITER_WINDOW
-                && !fault!("etcd_turn_by_an_old_place") =>
+                && !fault!("etcd_grants_on_stale_entry") =>
         {
             Ok(Step::Retry(None))
         }
@@ -371,7 +371,7 @@ async fn acquire_queued(
     let ClaimRequest { claim, keys, own, .. } = request;
     let Context { conn, claims, leases, .. } = cx;
     let value = ClaimValue::waiting(claim).granted();
-    if fault!("etcd_turn_not_confirmed") {
+    if fault!("etcd_grant_not_confirmed") {
         let granted = record_grant(cx, request, created, SHORT_GRANT, true, own.waiter_lease)?;
         return Ok(Step::Done(claim_status(claim.id, State::Granted(granted))));
     }

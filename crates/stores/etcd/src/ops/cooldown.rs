@@ -37,7 +37,7 @@ pub(crate) async fn prepare_deferred_cooldowns(
     let LockDelay { delay, at_least } = claim.aftermath;
     let Context { conn, claims, .. } = cx;
     let mut deferred = DeferredCooldowns::default();
-    if claim.aftermath == LockDelay::NONE || fault!("etcd_leaves_nothing") {
+    if claim.aftermath == LockDelay::NONE || fault!("etcd_skips_lock_delay") {
         return Ok(deferred);
     }
     claims.update(claim.id, |local| local.has_deferred_leases = true);

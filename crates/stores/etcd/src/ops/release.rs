@@ -257,7 +257,7 @@ fn take_claim_leases(cx: &Context, own: &ClaimKeys, id: ClaimId) -> Vec<i64> {
         cx.claims.get(id).map_or((true, true), |local| (local.has_lease, local.has_waiter_lease));
     cx.claims.forget(id);
     let leases = lease.then_some(own.lease).into_iter().chain(waiter_lease.then_some(own.waiter_lease));
-    leases.filter(|_| !fault!("etcd_lease_stays")).collect()
+    leases.filter(|_| !fault!("etcd_leaks_lease")).collect()
 }
 
 /// Revokes the holding and waiting leases that a claim may have created.

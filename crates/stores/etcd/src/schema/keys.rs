@@ -56,7 +56,7 @@ impl ClaimKeys {
 impl LockKeys {
     pub(crate) fn new(prefix: &str, name: &LockName) -> Self {
         let name = escape(name.as_str());
-        let slash = if fault!("etcd_lines_nest") { "" } else { "/" };
+        let slash = if fault!("etcd_queue_prefixes_overlap") { "" } else { "/" };
         let queue = format!("{prefix}{name}{slash}").into_bytes();
         let end = prefix_end(&queue);
         let cooldown_key = [&queue[..], COOLDOWN.as_bytes()].concat();
@@ -96,7 +96,7 @@ impl LockKeys {
     }
 
     pub(crate) fn is_claim_key(&self, key: &[u8]) -> bool {
-        if fault!("etcd_lines_nest") {
+        if fault!("etcd_queue_prefixes_overlap") {
             return key.starts_with(&self.queue);
         }
         key.strip_prefix(&self.queue[..]).is_some_and(is_lease_id)

@@ -84,7 +84,7 @@ impl QueueView {
             all_cooldowns.partition(|cooldown| cooldown.deferred_until.as_ref().is_some_and(exists));
         let mut entries: Vec<_> =
             queue.into_iter().filter(|kv| keys.is_claim_key(&kv.key)).map(QueueEntry::parse).collect();
-        if fault!("etcd_passes_strangers") {
+        if fault!("etcd_ignores_third_parties") {
             entries.retain(|entry| entry.value.is_some());
         }
         Ok(Self { revision: result.revision, entries, has_tombstone, cooldowns, deferred })

@@ -287,7 +287,7 @@ impl Waiters {
     /// Registers a waiter and replays the events since its read.
     pub(crate) fn register(&self, queue: &[u8], id: ClaimId, mut waiter: Waiter) {
         let mut registry = self.lock();
-        waiter.stale = !self.covers(&registry, waiter.revision) && !fault!("etcd_gap_not_read");
+        waiter.stale = !self.covers(&registry, waiter.revision) && !fault!("etcd_ignores_watch_gap");
         let read = registry.recent.partition_point(|event| event.revision <= waiter.revision);
         for event in registry.recent.range(read..) {
             if queue_of(&self.prefix, &event.key).is_some_and(|topic| topic == queue) {
@@ -362,7 +362,7 @@ impl Waiters {
         let mut registry = self.lock();
         registry.recent.clear();
         registry.evicted_through = revision;
-        let re_read = !fault!("etcd_gap_not_read");
+        let re_read = !fault!("etcd_ignores_watch_gap");
         for waiter in registry.by_queue.values_mut().flat_map(HashMap::values_mut).filter(|_| re_read) {
             waiter.stale = waiter.stale || waiter.revision < revision;
             waiter.notify.notify_one();

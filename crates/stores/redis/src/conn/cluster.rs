@@ -166,7 +166,7 @@ impl Cluster {
     /// Applies a `MOVED` redirect and refreshes the slot map, because other slots may have moved too.
     fn moved(self: &Arc<Self>, slot: u16, to: Address) {
         let change = self.view().slots.moved(slot, to);
-        if change == Change::Promoted && !fault!("cluster_doubts_nothing") {
+        if change == Change::Promoted && !fault!("cluster_ignores_failover") {
             self.loss_signals.raise(SuspectedLoss::Replaced);
         }
         if change != Change::None {
@@ -232,7 +232,7 @@ impl Cluster {
             self.observer.node_removed(node);
         }
         match change {
-            _ if fault!("cluster_doubts_nothing") => {}
+            _ if fault!("cluster_ignores_failover") => {}
             Change::None => {}
             // A migration keeps the slot's keys, but holders verify their leases anyway.
             Change::Moved => self.loss_signals.raise(SuspectedLoss::Cut),

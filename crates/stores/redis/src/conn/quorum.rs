@@ -68,7 +68,7 @@ impl Quorum {
         let newest_epoch: u32 =
             fields.next().and_then(|newest_epoch| newest_epoch.parse().ok()).unwrap_or_default();
         let newest = fields.next().unwrap_or_default();
-        if newest_epoch > *epoch && !fault!("redis_trusts_old_lists") {
+        if newest_epoch > *epoch && !fault!("quorum_accepts_stale_node_list") {
             let message = format!(
                 "the node list has changed: epoch {newest_epoch} has {newest}; this client has epoch {epoch} with {list}"
             );
@@ -138,7 +138,7 @@ impl Peers {
         let mut nodes = self.0.lock().ignore_poison();
         let duplicate =
             nodes.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
-        if let Some(other) = duplicate.filter(|_| !fault!("redis_votes_twice")) {
+        if let Some(other) = duplicate {
             let message = format!("this is the same server as {other}: it has only one vote");
             return Err(Failure::new(StoreErrorKind::Unavailable, message)
                 .help("list servers that are independent of each other"));

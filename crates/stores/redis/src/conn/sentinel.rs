@@ -82,7 +82,7 @@ impl MasterView {
             Evidence::Majority => true,
             Evidence::Switch => new.epoch >= old.epoch,
             // A sentinel that was paused during a failover reports a stale address.
-            Evidence::Minority => new.epoch > old.epoch || fault!("sentinel_believes_the_past"),
+            Evidence::Minority => new.epoch > old.epoch || fault!("sentinel_accepts_stale_epoch"),
         };
         if !counts {
             return false;
@@ -133,7 +133,7 @@ impl Target {
 
     /// Waits until a sentinel reports a different master.
     pub(crate) async fn superseded(&self) {
-        let sentinel_view = self.sentinel_view.as_ref().filter(|_| !fault!("sentinel_hears_old_master"));
+        let sentinel_view = self.sentinel_view.as_ref().filter(|_| !fault!("sentinel_awaits_old_master"));
         let Some((view, failovers)) = sentinel_view else { return std::future::pending().await };
         let mut view = view.clone();
         if view.wait_for(|view| view.failovers != *failovers).await.is_err() {
@@ -362,7 +362,7 @@ impl SentinelClient {
     /// Listens to one sentinel until the connection fails. Returns whether the subscription was established.
     async fn listen(&self, connector: &Connector) -> bool {
         let Ok((mut sink, mut stream)) = connector.subscribe(SWITCHED).await else { return false };
-        if !fault!("sentinel_waits_for_all") {
+        if !fault!("sentinel_ignores_promotion") {
             // Ignore failure, because the user may only have permission for the other channel.
             drop(within(|| self.patience.request(), sink.subscribe(PROMOTED)).await);
         }

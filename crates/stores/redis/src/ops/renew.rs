@@ -132,7 +132,7 @@ impl Context {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min()?;
         let slowness = self.router.extra_time().min(shortest / SLOW_DIVISOR);
         let limit = (shortest / TIMEOUT_DIVISOR).min(self.settings.timeout) + slowness;
-        (self.router.is_cluster() && !fault!("cluster_waits_for_all")).then_some(limit)
+        (self.router.is_cluster() && !fault!("cluster_waits_for_frozen_node")).then_some(limit)
     }
 
     fn renewal_groups(&self, rule: KeyRule, batch: &[Renew], indices: &[usize], plain: bool) -> Vec<Group> {
@@ -273,7 +273,7 @@ impl Context {
                     Err(failure) => Renewed::Unconfirmed(failure.clone()),
                 },
                 b'2' => Renewed::OtherForm,
-                b'0' if fault!("redis_ignores_lost") => {
+                b'0' if fault!("redis_ignores_lost_lease") => {
                     Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time })
                 }
                 b'0' => Renewed::Done(Renewal::Lost),

@@ -162,13 +162,13 @@ fn apply_mutant(source: &'static str) -> Cow<'static, str> {
         let set = "call('SET', key, current, 'PX', ttl_left)";
         return source.replace("call('PEXPIRE', key, ttl_left)", set).into();
     }
-    if fault!("redis_leaves_the_key_free") {
+    if fault!("redis_readers_skip_plain_key") {
         return source.replace("redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(ttl_left))", "").into();
     }
-    if fault!("redis_takes_foreign_keys") {
+    if fault!("redis_overwrites_third_party_key") {
         return source.replace("foreign = not plain and current ~= OCCUPIED", "foreign = false").into();
     }
-    if fault!("redis_admits_one_more") {
+    if fault!("redis_grants_extra_permit") {
         let all = "> math.min(limit, claim.of) then";
         let more = "> math.min(limit, claim.of) + 1 then";
         return source.replace(all, more).into();
@@ -176,10 +176,10 @@ fn apply_mutant(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_batch_grants_twice") {
         return source.replace(".. lease, 'NX', 'PX'", ".. lease, 'PX'").into();
     }
-    if fault!("redis_batch_releases_any") {
+    if fault!("redis_batch_release_ignores_id") {
         return source.replace("if owns and (no_queue", "if (no_queue").into();
     }
-    if fault!("cluster_skips_unheard") {
+    if fault!("cluster_skips_unconfirmed_waiter") {
         return source.replace(" and string.sub(channel, 9, 9) ~= '~'", "").into();
     }
     Cow::Borrowed(source)

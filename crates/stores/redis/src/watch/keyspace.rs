@@ -53,7 +53,8 @@ impl KeyspaceSubscriptions {
     /// Subscribes a claim to a key's events. The claim is woken once when the subscription is confirmed,
     /// because the key may already have been removed.
     pub(crate) fn subscribe(&mut self, id: ClaimId, channel: String) {
-        let Some(commands) = self.commands.as_ref().filter(|_| !fault!("redis_hears_no_events")) else {
+        let Some(commands) = self.commands.as_ref().filter(|_| !fault!("redis_ignores_keyspace_events"))
+        else {
             return;
         };
         if self.channel_by_claim.contains_key(&id) {

@@ -225,7 +225,7 @@ impl Waiters {
         let mut inner = self.lock();
         match event {
             Event::Ignored => {}
-            Event::Unsubscribed(_) if fault!("cluster_forgets_waiters") => {}
+            Event::Unsubscribed(_) if fault!("cluster_skips_resubscribe") => {}
             Event::Unsubscribed(channel) => {
                 if let Some(subscriber) = inner.subscribers.get_mut(&node) {
                     subscriber.channels.remove(channel.as_str());

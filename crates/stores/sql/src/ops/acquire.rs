@@ -54,7 +54,7 @@ impl<D: Database> Context<D> {
     ) -> Result<Result<TimedStatus, Rejection>> {
         // The rare paths are boxed, so that they do not enlarge the future of every claim.
         if self.watcher.waiters.needs_only_a_read(claim.id)
-            && !leasehold_core::fault!("sql_takes_the_line_to_wait")
+            && !leasehold_core::fault!("sql_waiter_takes_row_lock")
             && let Some(timed) = Box::pin(self.refresh_waiter(claim, kind.allowance())).await?
         {
             return Ok(Ok(timed));

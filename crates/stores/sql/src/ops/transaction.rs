@@ -115,7 +115,7 @@ impl<D: Database> Context<D> {
                 self.client.shedlock.is_some()
                     || is_informative(&before.queue, &queue, before.at.boot, *affected)
             });
-            for (entry, kind) in affected.filter(|_| !leasehold_core::fault!("sql_says_nothing")) {
+            for (entry, kind) in affected.filter(|_| !leasehold_core::fault!("sql_skips_notification")) {
                 let notice = Notice { tag: WaiterTag::of(entry.id), kind };
                 // An entry that names no listener polls, but may be this client's own.
                 match entry.life.as_ref().filter(|id| Some(id.as_ref()) != self.watcher.address()) {
@@ -191,7 +191,7 @@ impl<D: Database> Context<D> {
         let first_result = batch.len();
         batch.extend(lock_rows.of_each(each()));
         batch.extend(queries.claims.of_each(each()).map(limited));
-        if leasehold_core::fault!("sql_reads_too_early") {
+        if leasehold_core::fault!("sql_reads_before_row_lock") {
             let claims_query = batch.remove(first_result + 1);
             batch.insert(after_begin, claims_query);
         }
@@ -208,7 +208,7 @@ impl<D: Database> Context<D> {
         );
         let mut results =
             conn.run(&batch).await.map_err(|failure| self.client.explain_missing_table(failure))?;
-        if leasehold_core::fault!("sql_reads_too_early") {
+        if leasehold_core::fault!("sql_reads_before_row_lock") {
             let claims_query = results.remove(after_begin);
             results.insert(first_result + 1, claims_query);
         }

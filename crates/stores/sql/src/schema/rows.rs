@@ -34,7 +34,7 @@ impl Loaded {
     /// Returns the queue, adjusted for any backward step of the server's clock since it was written.
     pub(crate) fn clock_adjusted(&self, now: BootTime) -> Queue {
         let mut queue = self.queue.clone();
-        if !leasehold_core::fault!("sql_clock_steps_back") {
+        if !leasehold_core::fault!("sql_ignores_clock_step") {
             queue.rewind(&mut self.written.unwrap_or_default(), now);
         }
         queue

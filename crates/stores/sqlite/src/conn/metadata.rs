@@ -128,7 +128,7 @@ fn is_missing_table(error: &rusqlite::Error) -> bool {
 /// can lose the last commits, and the clock may be behind. Only the mark is sure to be at least the last
 /// token.
 fn raise_tokens(connection: &Connection, time: &HostTime) -> Result<()> {
-    if !leasehold_core::fault!("sqlite_forgets_high_water") {
+    if !leasehold_core::fault!("sqlite_ignores_high_water_mark") {
         connection.execute("UPDATE state SET last = max(last, high_water)", [])?;
     }
     let wall = to_sql(time.wall_micros());

@@ -118,7 +118,7 @@ impl RunDir {
 
 /// Checks whether the owner of a liveness file is alive.
 pub(crate) fn status(probe: &Probe) -> Status {
-    if leasehold_core::fault!("sqlite_ignores_life") { Status::Alive } else { probe.status() }
+    if leasehold_core::fault!("sqlite_ignores_dead_holder") { Status::Alive } else { probe.status() }
 }
 
 fn life_file(life: &str) -> String {

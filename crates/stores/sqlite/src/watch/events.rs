@@ -43,7 +43,7 @@ impl DeathWatch {
     /// can happen if it exited after the poll that listed it.
     pub(crate) fn watch(&mut self, dir: &RunDir, clients: &[Arc<str>]) -> bool {
         self.0.retain(|life, _| clients.contains(life));
-        if leasehold_core::fault!("sqlite_ignores_life") {
+        if leasehold_core::fault!("sqlite_ignores_dead_holder") {
             return false;
         }
         let mut any_dead = false;

@@ -57,7 +57,7 @@ impl Heartbeats {
     /// Records a successful write that was sent at `sent`. Returns the time from which the session's timeout
     /// counts.
     pub(crate) fn confirm_by_write(&mut self, sent: BootTime) -> BootTime {
-        if fault!("zookeeper_write_counts_itself") {
+        if fault!("zookeeper_validity_not_confirmed") {
             self.counted_from = self.counted_from.max(sent);
         }
         while let Some((heartbeat_sent, answered)) = self.unconfirmed.front().copied() {

@@ -143,7 +143,7 @@ async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTi
     let guesses = attempt == 0 && !is_try && cx.checked.is_likely_new(&claim.name, started);
     let outline = if guesses { Outline::New } else { check_size(cx, &session, &claim.name).await? };
     let numbered = |number| {
-        let insists = attempt < MAX_SEQUENCE_RACES && !fault!("zookeeper_try_stands_in_line");
+        let insists = attempt < MAX_SEQUENCE_RACES && !fault!("zookeeper_try_joins_queue");
         if insists { Placement::Numbered(number) } else { Placement::Last }
     };
     let placement = match outline {
@@ -340,13 +340,13 @@ async fn acquire_queued(
     if let Some(until) = short_grant_end(cx, claim, kind, session, started) {
         return Ok(grant_until(cx, claim, node, until, started));
     }
-    if session.waiters_only && !fault!("zookeeper_turn_not_confirmed") {
+    if session.waiters_only && !fault!("zookeeper_grant_not_confirmed") {
         return acquire_by_move(cx, claim, session, node, started).await;
     }
     // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
     // write.
     let sent = cx.clock.now();
-    if !fault!("zookeeper_turn_not_confirmed") && !confirm_turn(cx, claim, session, node).await? {
+    if !fault!("zookeeper_grant_not_confirmed") && !confirm_turn(cx, claim, session, node).await? {
         return start_over(cx, claim);
     }
     record_grant(cx, claim, session, node.clone(), sent, started).await
@@ -379,7 +379,7 @@ async fn adopt(
         let path = format!("{queue}/{}", entry.node);
         let Some((data, stat)) = session.read(&path).await? else { continue };
         let node = Node { path, token: token_of(ClaimValue::parse(&data).as_ref(), &stat)? };
-        let ours = |session: &&Arc<Session>| session.owns(&stat) || fault!("zookeeper_adopts_any");
+        let ours = |session: &&Arc<Session>| session.owns(&stat) || fault!("zookeeper_ignores_node_owner");
         match [Some(session), from].into_iter().flatten().find(ours) {
             None => {
                 other.get_or_insert((position, node));
@@ -516,7 +516,7 @@ async fn repeat_grant(
 async fn delete_orphans(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
     let session = cx.sessions.any().await?;
     let view = read_queue_after_write(cx, &session, name).await?;
-    if !fault!("zookeeper_adopts_any") {
+    if !fault!("zookeeper_ignores_node_owner") {
         delete_claim_nodes(cx, &session, name, &view, id).await?;
     }
     cx.claims.forget(id);

@@ -20,7 +20,7 @@ pub(crate) async fn write_deferred_cooldown(cx: &Context, session: &Session, cla
     // A minimum that ends before the lease needs no node. An unrenewed lease ends at its TTL even if its
     // session lives on.
     let has_deferred = !delay.is_zero() || at_least > claim.ttl.min(session.lifetime);
-    if !has_deferred || fault!("zookeeper_leaves_nothing") {
+    if !has_deferred || fault!("zookeeper_skips_lock_delay") {
         return Ok(());
     }
     if !cx.claims.update(claim.id, |local| local.has_deferred = true) {

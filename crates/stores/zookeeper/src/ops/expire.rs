@@ -31,7 +31,7 @@ pub(crate) fn start_expiry_task(cx: &Arc<Context>) {
 }
 
 async fn remove_expired(cx: &Context) {
-    if fault!("zookeeper_nothing_lapses") {
+    if fault!("zookeeper_claims_never_expire") {
         return;
     }
     for (id, local) in cx.claims.expired(cx.clock.now()) {

@@ -63,7 +63,7 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
         // Update the node's data, which also proves that the node exists.
         session.write(&node.path, &session.claim_value(claim).renewed(tenure).to_bytes()).await?
     };
-    if !exists && !fault!("zookeeper_renews_what_is_gone") {
+    if !exists && !fault!("zookeeper_renews_deleted_node") {
         return take_back_or_lose(cx, renew, started, &session).await;
     }
     // `started` is slightly before the write was sent, so using it is conservative.
@@ -115,14 +115,14 @@ async fn take_over(
         let Some((data, stat)) = session.read(&path).await? else { continue };
         let Some(value) = ClaimValue::parse(&data) else { return Ok(None) };
         let token = token_of(Some(&value), &stat)?;
-        if (token != tenure.token && !fault!("zookeeper_takes_over_whatever"))
+        if (token != tenure.token && !fault!("zookeeper_takeover_ignores_token"))
             || excluded_session == Some(stat.ephemeral_owner)
         {
             return Ok(None);
         }
         let count = tenure.count;
         let note = tenure.note.clone();
-        let kept = Some(token).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
+        let kept = Some(token).filter(|_| !fault!("zookeeper_takeover_changes_token"));
         let ttl = session.effective_ttl(claim.ttl);
         let value = ClaimValue { token: kept, ttl, ..value.renewed(tenure) };
         let sent = cx.clock.now();

@@ -70,7 +70,7 @@ impl QueueEntry {
             return Err(SequenceExhausted);
         }
         let is_reader = READERS.iter().any(|marker| before.ends_with(marker));
-        let mode = if is_reader || (fault!("zookeeper_takes_writers_for_readers") && before.ends_with("__")) {
+        let mode = if is_reader || (fault!("zookeeper_parses_writer_as_reader") && before.ends_with("__")) {
             LockMode::SHARED
         } else {
             mode_of(before).unwrap_or(LockMode::EXCLUSIVE)

@@ -43,7 +43,7 @@ impl QueueView {
         let parsed = children.iter().map(|node| QueueEntry::parse(node)).collect::<Result<Vec<_>, _>>();
         let parsed = parsed.map_err(|_| Failure::sequence_exhausted(queue))?;
         let mut entries: Vec<QueueEntry> = parsed.into_iter().flatten().collect();
-        if fault!("zookeeper_passes_strangers") {
+        if fault!("zookeeper_ignores_third_parties") {
             entries.retain(|entry| entry.node.starts_with("_c_"));
         }
         entries.sort_by(|one, other| (one.number, &one.node).cmp(&(other.number, &other.node)));

@@ -37,7 +37,7 @@ pub(crate) async fn replace_node_with(
     value: &ClaimValue,
 ) -> Result<bool> {
     let mut multi = session.client().new_multi_writer();
-    if fault!("zookeeper_takes_over_apart") {
+    if fault!("zookeeper_takeover_not_atomic") {
         session.delete(path).await?;
     } else {
         multi.add_delete(path, None);
@@ -79,7 +79,7 @@ async fn shorter_session(cx: &Context, current: &Session) -> Option<Arc<Session>
     // A short session would time out between two round trips of a slow link.
     let is_server_slow = cx.sessions.connector.pace.patience.response_time() >= WAITER_TTL / 2;
     let slow = is_server_slow || cx.slow_link.load(Ordering::Relaxed);
-    if slow || current.lifetime <= WAITER_TTL || fault!("zookeeper_waits_by_its_lease") {
+    if slow || current.lifetime <= WAITER_TTL || fault!("zookeeper_waiter_uses_lease_ttl") {
         return None;
     }
     // Another connection may be refused, and the servers' minimum session timeout may make it no shorter.

@@ -39,7 +39,7 @@ impl Guard {
 
     /// Kills the process tree and returns once no process is left.
     pub(super) fn kill_tree(&mut self) {
-        if fault!("guard_walks_no_tree") {
+        if fault!("guard_kills_only_process_group") {
             if let Some(Guarded { pid, .. }) = self.guarded {
                 let _ = kill_process_group(pid, Signal::KILL);
             }

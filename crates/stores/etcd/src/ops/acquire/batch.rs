@@ -178,7 +178,7 @@ async fn commit_batch(
     let Some(result) = leases.txn(txn).await? else { return Ok(None) };
     if !result.succeeded {
         for (request, (plan, _)) in requests.iter().zip(plans) {
-            if is_new(plan) && !fault!("etcd_lease_stays") {
+            if is_new(plan) && !fault!("etcd_leaks_lease") {
                 conn.revoke(request.own.lease).await?;
                 revoke_deferred_leases(cx, &request.own, request.claim.id).await?;
             }

@@ -41,7 +41,7 @@ enum Action {
 
 fn classify(failure: &Failure, source: &Address) -> Action {
     if failure.is_unknown() {
-        return if fault!("cluster_resends_unknown") { Action::Refresh } else { Action::GiveUp };
+        return if fault!("cluster_resends_unknown_outcome") { Action::Refresh } else { Action::GiveUp };
     }
     if let Some((slot, to)) = failure.redirect() {
         return match Address::parse(to, source) {
@@ -81,7 +81,7 @@ impl<'a> ClusterRoute<'a> {
     pub(crate) async fn next_attempt(&mut self) -> Result<Attempt> {
         loop {
             let ask_target = self.ask_target.take();
-            let asking = ask_target.is_some() && !fault!("cluster_forgets_asking");
+            let asking = ask_target.is_some() && !fault!("cluster_omits_asking");
             let Some(address) = ask_target.or_else(|| self.cluster.owner(self.slot)) else {
                 let refreshed = self.cluster.refresh(None).await;
                 if self.cluster.owner(self.slot).is_none() {

@@ -72,7 +72,7 @@ impl Link {
         let what = match role {
             None => return Ok(false),
             Some(Role::Master) => return Ok(true),
-            Some(Role::Replica(_)) if fault!("sentinel_trusts_role") => return Ok(true),
+            Some(Role::Replica(_)) if fault!("sentinel_accepts_replica") => return Ok(true),
             Some(Role::Replica(Some(master))) => format!("a replica of {master}"),
             Some(Role::Replica(None)) => "a replica".to_owned(),
             Some(Role::Other(role)) => format!("not a master: its role is {role}"),
@@ -138,7 +138,7 @@ impl Link {
 
     /// Returns an error if the server started less than `restart_delay` ago.
     pub(crate) fn check_restart_delay(&self, conn: &Connection) -> Result<()> {
-        if fault!("redis_grants_at_once") {
+        if fault!("redis_ignores_restart_delay") {
             return Ok(());
         }
         let left = conn.no_grants_until.map_or(Duration::ZERO, |end| end.since(self.clock.now()));
