@@ -25,7 +25,7 @@ ROUNDS = 10
 def contend_in_rust(store, log):
     """Locks with the Rust library, through a program that executes one command per line."""
     pipe = subprocess.PIPE
-    with subprocess.Popen([HARNESS, "puppet", store], stdin=pipe, stdout=pipe, text=True) as process:
+    with subprocess.Popen([HARNESS, "lock-process", store], stdin=pipe, stdout=pipe, text=True) as process:
 
         def ask(command, expected):
             print(command, file=process.stdin, flush=True)

@@ -141,7 +141,7 @@ struct Supervisor<'a> {
 }
 
 /// Runs a contention test and collects its history. `client` inspects the same store meanwhile, the history
-/// files stay in `folder`, and `command` builds a process that runs [`ContenderArgs::fight`].
+/// files stay in `folder`, and `command` builds a process that runs [`ContenderArgs::contend`].
 ///
 /// # Cancel safety
 ///

@@ -60,7 +60,7 @@ pub struct Worker {
     brief: AtomicBool,
     blocking: AtomicBool,
     stalling: watch::Sender<bool>,
-    /// Its history recorder, which must observe the client passed to [`fight`](Self::fight).
+    /// Its history recorder, which must observe the client passed to [`contend`](Self::contend).
     pub pen: Arc<MemoryRecorder>,
 }
 

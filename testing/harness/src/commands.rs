@@ -1,6 +1,6 @@
-//! The subcommands: long runs for `cargo xtask prove`, and the child processes that workloads start.
+//! The subcommands: long runs for `cargo xtask prove` and `measure`, and the child processes that workloads start.
 //!
-//! The variant names are the subcommand names, which `xtask` and the workloads use.
+//! The variant names are the subcommand names, which `xtask` and the workloads use. The aliases are former names.
 
 mod bank;
 mod bank_worker;
@@ -9,7 +9,7 @@ mod contender;
 mod contention;
 mod critical_section;
 mod faults;
-mod handover;
+mod handoff;
 mod heartbeat;
 mod interop;
 mod interop_release;
@@ -36,26 +36,36 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 pub(crate) enum Command {
     Bank(bank::Arguments),
-    Beat(heartbeat::Arguments),
+    #[command(alias = "teller")]
+    BankWorker(bank_worker::Arguments),
     Cancelled(cancelled::Arguments),
     Contender(contender::Arguments),
-    Doer(once_worker::Arguments),
+    #[command(alias = "fight")]
+    Contention(contention::Arguments),
+    #[command(alias = "inside")]
+    CriticalSection(critical_section::Arguments),
     Faults(faults::Arguments),
-    Fight(contention::Arguments),
-    Foreign(interop::Arguments),
-    ForeignRelease(interop_release::Arguments),
-    Handover(handover::Arguments),
-    Inside(critical_section::Arguments),
+    #[command(alias = "handover")]
+    Handoff(handoff::Arguments),
+    #[command(alias = "beat")]
+    Heartbeat(heartbeat::Arguments),
+    #[command(alias = "foreign")]
+    Interop(interop::Arguments),
+    #[command(alias = "foreign-release")]
+    InteropRelease(interop_release::Arguments),
+    #[command(alias = "puppet")]
+    LockProcess(lock_process::Arguments),
     Once(once::Arguments),
+    #[command(alias = "doer")]
+    OnceWorker(once_worker::Arguments),
     Primitives(primitives::Arguments),
-    Puppet(lock_process::Arguments),
     QuorumDead(quorum_dead::Arguments),
     /// Runs the README's Rust sample for each line of input.
     ReadmeSample,
-    Resident(soak_worker::Arguments),
     Scenario(scenario::Arguments),
     Soak(soak::Arguments),
-    Teller(bank_worker::Arguments),
+    #[command(alias = "resident")]
+    SoakWorker(soak_worker::Arguments),
     Torture(torture::Arguments),
     Waiting(waiting::Arguments),
     WithRslock(with_rslock::Arguments),
@@ -67,25 +77,25 @@ impl Command {
     pub(crate) fn run(self) -> ExitCode {
         match self {
             Self::Bank(arguments) => bank::run(arguments).report(),
-            Self::Beat(arguments) => heartbeat::run(arguments).report(),
+            Self::BankWorker(arguments) => bank_worker::run(arguments).report(),
             Self::Cancelled(arguments) => cancelled::run(arguments).report(),
             Self::Contender(arguments) => contender::run(arguments).report(),
-            Self::Doer(arguments) => once_worker::run(arguments).report(),
+            Self::Contention(arguments) => contention::run(arguments).report(),
+            Self::CriticalSection(arguments) => critical_section::run(arguments).report(),
             Self::Faults(arguments) => faults::run(arguments).report(),
-            Self::Fight(arguments) => contention::run(arguments).report(),
-            Self::Foreign(arguments) => interop::run(arguments).report(),
-            Self::ForeignRelease(arguments) => interop_release::run(arguments).report(),
-            Self::Handover(arguments) => handover::run(arguments).report(),
-            Self::Inside(arguments) => critical_section::run(arguments).report(),
+            Self::Handoff(arguments) => handoff::run(arguments).report(),
+            Self::Heartbeat(arguments) => heartbeat::run(arguments).report(),
+            Self::Interop(arguments) => interop::run(arguments).report(),
+            Self::InteropRelease(arguments) => interop_release::run(arguments).report(),
+            Self::LockProcess(arguments) => lock_process::run(arguments).report(),
             Self::Once(arguments) => once::run(arguments).report(),
+            Self::OnceWorker(arguments) => once_worker::run(arguments).report(),
             Self::Primitives(arguments) => primitives::run(arguments).report(),
-            Self::Puppet(arguments) => lock_process::run(arguments).report(),
             Self::QuorumDead(arguments) => quorum_dead::run(arguments).report(),
             Self::ReadmeSample => readme_sample::run().report(),
-            Self::Resident(arguments) => soak_worker::run(arguments).report(),
             Self::Scenario(arguments) => scenario::run(arguments).report(),
             Self::Soak(arguments) => soak::run(arguments).report(),
-            Self::Teller(arguments) => bank_worker::run(arguments).report(),
+            Self::SoakWorker(arguments) => soak_worker::run(arguments).report(),
             Self::Torture(arguments) => torture::run(arguments).report(),
             Self::Waiting(arguments) => waiting::run(arguments).report(),
             Self::WithRslock(arguments) => with_rslock::run(arguments).report(),

@@ -10,7 +10,7 @@ use leasehold_simulation::jobs::fleet;
 use leasehold_simulation::jobs::plan::Plan;
 use serde::{Deserialize, Serialize};
 
-/// Every event must occur within this many scenarios, which is one of each theme.
+/// Every event must occur within this many scenarios, which is one of each category.
 const ALL_EVENTS_IN: usize = 7;
 /// The most violations that are shown for one scenario.
 const MAX_SHOWN: usize = 5;
@@ -106,7 +106,9 @@ pub(crate) fn report(
             violations.truncate(MAX_SHOWN);
             println!("seed {seed}:\n  {}", violations.join("\n  "));
             let flags = flags.join(" ");
-            println!("  replay: cargo run --profile quick -p leasehold-simulation -- {flags} --story {seed}");
+            println!(
+                "  replay: cargo run --profile quick -p leasehold-simulation -- {flags} --replay {seed}"
+            );
         }
     }
     let expected = || Event::ALL.iter().filter(|event| starter.expects(**event));

@@ -1,5 +1,5 @@
-//! Runs scenarios (`leasehold-simulation --stories 500`) or replays one by seed
-//! (`leasehold-simulation --story 17`). With `--jobs` they are scenarios of jobs instead of locks.
+//! Runs scenarios (`leasehold-simulation --scenarios 500`) or replays one by seed
+//! (`leasehold-simulation --replay 17`). With `--jobs` they are scenarios of jobs instead of locks.
 //!
 //! Each runs in its own process, so that it depends only on its seed. Exits with 1 if any fails.
 
@@ -30,19 +30,19 @@ const ALL_POINTS_IN: usize = 500;
 #[derive(Debug, Parser)]
 struct Args {
     /// Number of scenarios to run.
-    #[arg(long, default_value_t = 500)]
-    stories: u64,
+    #[arg(long, alias = "stories", default_value_t = 500)]
+    scenarios: u64,
     /// Runs scenarios for this many seconds instead.
-    #[arg(long, conflicts_with = "stories")]
+    #[arg(long, conflicts_with = "scenarios")]
     seconds: Option<u64>,
     /// The first scenario's seed. Later ones count up from it.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Runs only the scenario with this seed, and prints its events.
-    #[arg(long)]
-    story: Option<u64>,
+    #[arg(long, alias = "story", value_name = "SEED")]
+    replay: Option<u64>,
     /// Prints the result as one line of JSON.
-    #[arg(long, requires = "story")]
+    #[arg(long, requires = "replay")]
     json: bool,
     /// Simulates five hosts that run scheduled jobs instead.
     #[arg(long)]
@@ -75,8 +75,8 @@ struct Summary {
 fn main() -> ExitCode {
     let args = Args::parse();
     let starter = if args.schedulers { Starter::Schedulers } else { Starter::Cron };
-    let Some(seed) = args.story else {
-        let until = args.seconds.map_or(Until::Count(args.stories), Until::after);
+    let Some(seed) = args.replay else {
+        let until = args.seconds.map_or(Until::Count(args.scenarios), Until::after);
         if !args.jobs {
             return report(&run_all(args.seed, &until, &[]));
         }
@@ -197,7 +197,7 @@ fn run_all<S: DeserializeOwned + Send>(
 fn run_in_child<S: DeserializeOwned>(seed: u64, flags: &[String]) -> Result<S, (u64, String)> {
     let with_seed = |error: String| (seed, error);
     let program = std::env::current_exe().map_err(|error| with_seed(error.to_string()))?;
-    let output = Command::new(program).args(flags).args(["--json", "--story", &seed.to_string()]).output();
+    let output = Command::new(program).args(flags).args(["--json", "--replay", &seed.to_string()]).output();
     let output = output.map_err(|error| with_seed(error.to_string()))?;
     serde_json::from_slice(&output.stdout)
         .map_err(|_| with_seed(String::from_utf8_lossy(&output.stderr).into_owned()))
@@ -227,7 +227,7 @@ fn report(summaries: &[Result<Summary, (u64, String)>]) -> ExitCode {
         if !violations.is_empty() {
             bad += 1;
             println!("seed {seed}:\n  {}", violations.join("\n  "));
-            println!("  replay: cargo run --profile quick -p leasehold-simulation -- --story {seed}");
+            println!("  replay: cargo run --profile quick -p leasehold-simulation -- --replay {seed}");
         }
     }
     let kinds: Vec<_> = kinds.iter().map(|(kind, times)| format!("{kind} {times}")).collect();

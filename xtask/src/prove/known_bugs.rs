@@ -65,7 +65,7 @@ const KNOWN_BUGS: &[KnownBug] = &[
         name: "redis-restarted",
         description: "A Redis without persistence restarts and grants locks that are still held",
         url: "https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/",
-        detector: Detector::Chaos("forgotten"),
+        detector: Detector::Chaos("data_lost"),
     },
     KnownBug {
         name: "redis-evicts-locks",
@@ -165,7 +165,7 @@ fn detect_by_chaos_test(job: &Job, tools: &Tools, fault: &str) -> Result<Option<
                 "faults",
                 "--fault",
                 fault,
-                "--demanding",
+                "--require-exclusion",
                 "--seconds",
                 &CHAOS_SECONDS.to_string(),
             ]);
@@ -196,8 +196,8 @@ fn detect_by_client(job: &Job, tools: &Tools, client: &str) -> Result<Option<Str
     let program = job.build("leasehold-harness", "leasehold-harness")?;
     let mut command = Command::new(program);
     tools.add_to_path(&mut command)?;
-    command.args(["foreign", "--client", client, "--seconds", "10"]);
-    Ok(find_line(&combined_output(&mut command)?, "trouble: "))
+    command.args(["interop", "--client", client, "--seconds", "10"]);
+    Ok(find_line(&combined_output(&mut command)?, "failure: "))
 }
 
 #[cfg(test)]

@@ -224,7 +224,7 @@ fn run_contention(
     let host_envs = host_fault.map(HostEnv::open).transpose()?;
     let ttl = Duration::from_secs(2);
     let plan = ContentionTest {
-        name: "fight".to_owned(),
+        name: "contended".to_owned(),
         processes: PROCESSES,
         lasting,
         ttl,

@@ -7,7 +7,7 @@ use leasehold_harness::BoxError;
 use leasehold_harness::servers::{mysql, postgres};
 use leasehold_harness::workloads::bank::{self, Bank};
 
-/// Tellers transfer money under one lock and are frozen past their lease's expiry. With fencing the total is
+/// Workers transfer money under one lock and are frozen past their lease's expiry. With fencing the total is
 /// preserved; without it money is lost. Uses temporary SQLite files by default. With a database server, the
 /// lock is stored there too.
 #[derive(Debug, Args)]
@@ -22,13 +22,13 @@ pub(crate) struct Arguments {
     /// Run on PostgreSQL, MariaDB and SQLite in turn, starting the servers.
     #[arg(long, conflicts_with = "data")]
     all: bool,
-    /// The number of tellers.
-    #[arg(long, default_value_t = 16)]
-    tellers: u32,
+    /// The number of workers.
+    #[arg(long, alias = "tellers", default_value_t = 16)]
+    workers: u32,
     /// The minimum duration of each run, fenced and unfenced.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// The number of stale tellers required before a run ends.
+    /// The number of stale workers required before a run ends.
     #[arg(long, default_value_t = 5)]
     late: usize,
     /// The ttl, in milliseconds.
@@ -58,7 +58,7 @@ async fn run_fenced_and_unfenced(
     title: &str,
     data: Option<String>,
 ) -> Result<(), BoxError> {
-    let Arguments { store, data: _, all: _, tellers, seconds, late, ttl_ms, seed } = arguments;
+    let Arguments { store, data: _, all: _, workers, seconds, late, ttl_ms, seed } = arguments;
     let folder = tempfile::tempdir()?;
     let sqlite_url = |name: &str| format!("sqlite:{}", folder.path().join(name).display());
     let data = data.unwrap_or_else(|| sqlite_url("money.db"));
@@ -67,7 +67,7 @@ async fn run_fenced_and_unfenced(
         store: store.clone().unwrap_or(default_store),
         data,
         fenced: true,
-        tellers: *tellers,
+        workers: *workers,
         ttl: Duration::from_millis(*ttl_ms),
         duration: Duration::from_secs(*seconds),
         late: *late,

@@ -51,7 +51,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     // Servers detect a dead holder only when its TTL expires.
     let by_ttl = store.is_some();
     let plan = ContentionTest {
-        name: "fight".to_owned(),
+        name: "contended".to_owned(),
         processes,
         lasting: Duration::from_secs(seconds),
         ttl: Duration::from_millis(ttl_ms),

@@ -19,8 +19,8 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "on")]
     fault: Option<String>,
     /// Demand mutual exclusion even where it is not guaranteed, to verify that the violation is detected.
-    #[arg(long, requires = "fault")]
-    demanding: bool,
+    #[arg(long, alias = "demanding", requires = "fault")]
+    require_exclusion: bool,
     /// The duration per fault.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
@@ -72,7 +72,7 @@ impl Target {
 }
 
 pub(crate) fn run(arguments: Arguments) -> Check {
-    let Arguments { on, fault, demanding, seconds, seed } = arguments;
+    let Arguments { on, fault, require_exclusion, seconds, seed } = arguments;
     let chosen: Vec<&'static Fault> = match &fault {
         None => on.faults().iter().collect(),
         Some(name) => {
@@ -80,7 +80,7 @@ pub(crate) fn run(arguments: Arguments) -> Check {
             let unknown =
                 || Failure::new(format!("unknown fault {name}; expected one of {}", names.join(", ")));
             let fault = Fault::named(name).ok_or_else(unknown)?;
-            vec![if demanding { fault.requiring_exclusion() } else { fault }]
+            vec![if require_exclusion { fault.requiring_exclusion() } else { fault }]
         }
     };
     let ttl = chosen.first().map_or(TTL, |fault| fault.ttl);

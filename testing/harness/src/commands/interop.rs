@@ -57,7 +57,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
             .extend(testbed.check_lock_is_respected(third_party).await.err().map(|error| error.to_string()));
     }
     // Print to stdout, so that it is saved with the results.
-    errors.iter().for_each(|error| println!("trouble: {error}"));
+    errors.iter().for_each(|error| println!("failure: {error}"));
     if errors.is_empty() { Ok(()) } else { Err("the interoperability test failed".into()) }
 }
 

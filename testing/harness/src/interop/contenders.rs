@@ -107,8 +107,19 @@ impl Cli<'_> {
         let journal = journal.display().to_string();
         let hold = hold.as_millis().to_string();
         let wait = format!("{}s", WAIT.as_secs());
-        let args =
-            ["run", name, "--wait", &wait, "--busy", "fail", "--", &harness, "inside", &journal, &hold];
+        let args = [
+            "run",
+            name,
+            "--wait",
+            &wait,
+            "--busy",
+            "fail",
+            "--",
+            &harness,
+            "critical-section",
+            &journal,
+            &hold,
+        ];
         let mut counts = Counts::default();
         while clock.now() < until {
             let output = self.run_with(&args).await?;

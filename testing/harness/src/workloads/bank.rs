@@ -1,7 +1,7 @@
-//! A fencing test in which bank tellers are frozen past their lease's expiry.
+//! A fencing test in which bank workers are frozen past their lease's expiry.
 //!
-//! Each teller acquires the bank's lock, reads two balances, pauses and writes both back, relying on that
-//! lock instead of database locks. A teller frozen during the pause writes stale balances. With fencing the
+//! Each worker acquires the bank's lock, reads two balances, pauses and writes both back, relying on that
+//! lock instead of database locks. A worker frozen during the pause writes stale balances. With fencing the
 //! write is rejected; without it money is lost or created.
 
 mod accounts;
@@ -20,7 +20,7 @@ use crate::{BoxError, programs};
 
 /// The name of the lock and of the fence.
 pub const NAME: &str = "bank";
-/// The number of transfers after which a frozen teller's reads are assumed stale.
+/// The number of transfers after which a frozen worker's reads are assumed stale.
 const STALE_AFTER_TRANSFERS: usize = 10;
 /// Extra time to reach the required counts on a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
@@ -38,13 +38,13 @@ pub struct Bank {
     pub data: String,
     /// Whether the database checks fencing tokens.
     pub fenced: bool,
-    /// The number of tellers.
-    pub tellers: u32,
+    /// The number of workers.
+    pub workers: u32,
     /// The ttl of each lease.
     pub ttl: Duration,
     /// The minimum duration.
     pub duration: Duration,
-    /// The number of stale tellers required before the run ends.
+    /// The number of stale workers required before the run ends.
     pub late: usize,
     /// The random seed.
     pub seed: u64,
@@ -57,7 +57,7 @@ pub struct Outcome {
     pub fenced: bool,
     /// The number of freezes.
     pub freezes: u32,
-    /// The required number of stale tellers.
+    /// The required number of stale workers.
     pub wanted: usize,
     /// The final state of the database.
     pub audit: Audit,
@@ -68,7 +68,7 @@ impl Outcome {
     ///
     /// # Errors
     ///
-    /// Fails if that does not hold, or too few tellers were stale.
+    /// Fails if that does not hold, or too few workers were stale.
     pub fn verify(&self) -> Result<(), BoxError> {
         let Self { fenced, freezes, wanted, audit } = self;
         let late = if *fenced { audit.refused } else { audit.late };
@@ -79,7 +79,7 @@ impl Outcome {
                 format!("inconclusive: only {} transfers", audit.transfers)
             }
             _ if late < *wanted => {
-                format!("inconclusive: {late} of {freezes} frozen tellers were stale, expected {wanted}")
+                format!("inconclusive: {late} of {freezes} frozen workers were stale, expected {wanted}")
             }
             (true, false) => "inconclusive: balances are correct even without fencing".to_owned(),
             _ => return Ok(()),
@@ -92,35 +92,35 @@ impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fenced, freezes, wanted: _, audit } = self;
         let how = if *fenced { "with fencing" } else { "without   " };
-        write!(f, "{how}: {freezes} tellers frozen; {audit}")
+        write!(f, "{how}: {freezes} workers frozen; {audit}")
     }
 }
 
-/// A teller process.
+/// A worker process.
 struct Worker {
     child: Child,
     pid: Pid,
 }
 
-/// Starts the tellers, repeatedly freezes the lock holder, and returns the final state.
+/// Starts the workers, repeatedly freezes the lock holder, and returns the final state.
 ///
 /// # Errors
 ///
-/// Fails if the store or database is unreachable, or a teller exits.
+/// Fails if the store or database is unreachable, or a worker exits.
 pub async fn open(bank: &Bank) -> Result<Outcome, BoxError> {
     let mut accounts = Accounts::open(&bank.data, bank.fenced).await?;
     accounts.fill().await?;
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&bank.store).await?;
     let clock = client.clock().clone();
-    let mut tellers = (0..bank.tellers).map(|number| start(bank, number)).collect::<Result<Vec<_>, _>>()?;
+    let mut workers = (0..bank.workers).map(|number| start(bank, number)).collect::<Result<Vec<_>, _>>()?;
     let until = clock.now().after(bank.duration);
     let end = until.after(WAIT_TIMEOUT);
     let mut random = fastrand::Rng::with_seed(bank.seed);
     let mut freezes = 0;
     loop {
-        for Worker { child, .. } in &mut tellers {
+        for Worker { child, .. } in &mut workers {
             if let Some(status) = child.try_wait()? {
-                return Err(format!("a teller ended with {status}").into());
+                return Err(format!("a worker ended with {status}").into());
             }
         }
         let outcome =
@@ -133,7 +133,7 @@ pub async fn open(bank: &Bank) -> Result<Outcome, BoxError> {
         let holder = client.inspect(NAME).await?.holders.first().and_then(|holder| pid(holder.owner.pid));
         // Freeze at a random point of the work, not only at its start.
         clock.sleep_until(clock.now().after(MAX_THINK_TIME.mul_f64(random.f64()))).await;
-        if let Some(worker) = tellers.iter().find(|worker| Some(worker.pid) == holder) {
+        if let Some(worker) = workers.iter().find(|worker| Some(worker.pid) == holder) {
             kill_process(worker.pid, Signal::STOP)?;
             freezes += 1;
             let progress = wait_for_transfers(&mut accounts, &clock, bank.ttl * 4).await;
@@ -141,7 +141,7 @@ pub async fn open(bank: &Bank) -> Result<Outcome, BoxError> {
             progress?;
         }
     }
-    for worker in &mut tellers {
+    for worker in &mut workers {
         worker.child.kill().await?;
     }
     client.close().await?;
@@ -155,7 +155,7 @@ fn pid(number: u32) -> Option<Pid> {
 fn start(bank: &Bank, number: u32) -> Result<Worker, BoxError> {
     let mut command = Command::new(programs::harness()?);
     command
-        .arg("teller")
+        .arg("bank-worker")
         .args(["--store", &bank.store, "--data", &bank.data])
         .args(["--ttl-ms", &bank.ttl.as_millis().to_string()])
         .args(["--seed", &(bank.seed + u64::from(number)).to_string()])
@@ -167,7 +167,7 @@ fn start(bank: &Bank, number: u32) -> Result<Worker, BoxError> {
     Ok(Worker { child, pid })
 }
 
-/// Waits for other tellers to make transfers, for at most `max`: a teller frozen while holding database
+/// Waits for other workers to make transfers, for at most `max`: a worker frozen while holding database
 /// locks blocks them all.
 async fn wait_for_transfers(accounts: &mut Accounts, clock: &Clock, max: Duration) -> Result<(), BoxError> {
     let before = accounts.audit().await?.transfers;

@@ -62,14 +62,14 @@ pub struct LockProcess {
 }
 
 impl LockProcess {
-    /// Starts `leasehold-harness puppet` on this store.
+    /// Starts `leasehold-harness lock-process` on this store.
     ///
     /// # Errors
     ///
     /// Fails if it cannot be started or does not report ready.
     pub async fn start(store: &str) -> Result<Self, BoxError> {
         let mut command = Command::new(programs::harness()?);
-        command.args(["puppet", store]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        command.args(["lock-process", store]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn()?;
         let pid =
             child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or("the child has no process id")?;

@@ -149,7 +149,7 @@ impl Workers<'_> {
         let plan = self.plan;
         let mut command = Command::new(programs::harness()?);
         command
-            .args(["doer", "--folder"])
+            .args(["once-worker", "--folder"])
             .arg(self.folder)
             .args(["--ttl-ms", &plan.ttl.as_millis().to_string()])
             .args(["--until-ns", &self.until.as_nanos().to_string()])

@@ -46,7 +46,7 @@ impl SoakClient {
     /// Fails if it does not start.
     pub fn start(kind: Kind, site: Standalone, until: BootTime, seed: u64) -> io::Result<Self> {
         let mut command = Command::new(programs::harness()?);
-        command.args(["resident", "--store", &site.url(), "--until-ns", &until.as_nanos().to_string()]);
+        command.args(["soak-worker", "--store", &site.url(), "--until-ns", &until.as_nanos().to_string()]);
         let client = command
             .args(["--seed", &seed.to_string()])
             .stdin(Stdio::null())

@@ -1,4 +1,4 @@
-//! Checks that fencing rejects the stale writes of tellers who were frozen past their lease.
+//! Checks that fencing rejects the stale writes of workers who were frozen past their lease.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ async fn open(store: String, data: String) {
             store: store.clone(),
             data: data.clone(),
             fenced,
-            tellers: 16,
+            workers: 16,
             ttl: Duration::from_secs(1),
             duration: Duration::ZERO,
             late: 2,

@@ -51,8 +51,8 @@ async fn entry_of_a_slow_waiter_that_died_is_not_a_leak() {
     let Some(server) = or_skip(Database::Postgres.start(&[], false)) else { return };
     let url = Database::Postgres.url(server.address());
     let store = PostgresStore::open(&format!("{url}?timeout=30s").parse().unwrap()).unwrap();
-    let held = claim("fight");
-    let dead = Claim { turn: QueuePolicy::Any, ..claim("fight") };
+    let held = claim("contended");
+    let dead = Claim { turn: QueuePolicy::Any, ..claim("contended") };
     granted(&store, &held).await;
     store.claim_with_allowance(&dead, Duration::from_secs(3)).await.unwrap();
     end(&store, &held).await;
@@ -73,7 +73,7 @@ async fn on_sql(database: Database) {
     contend(Some(url.clone()), 32, Duration::from_millis(20), ttl, ttl * 3).await;
     // The row of a killed process stays until the next request for its lock.
     let client = Leasehold::connect(url.as_str()).await.unwrap();
-    client.lock("fight").acquire().await.unwrap().release().await.unwrap();
+    client.lock("contended").acquire().await.unwrap().release().await.unwrap();
     client.close().await.unwrap();
     until_empty(|| database.leaked(&server, false).unwrap()).await;
 }
@@ -99,7 +99,7 @@ async fn until_empty(leaked: impl Fn() -> Vec<String>) {
 
 fn plan(is_remote: bool, processes: u32, hold: Duration, ttl: Duration, calm: Duration) -> ContentionTest {
     ContentionTest {
-        name: "fight".to_owned(),
+        name: "contended".to_owned(),
         processes,
         lasting: ttl * DURATION_TTLS,
         ttl,

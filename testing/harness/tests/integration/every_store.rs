@@ -187,7 +187,8 @@ async fn finished_job_is_reported_to_later_callers(fixture: Fixture) {
 
 #[tokio::test]
 async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
-    let (old, Some(new)) = (sqlite_file(), redis()) else { return };
+    let old = sqlite_file();
+    let Some(new) = redis() else { return };
     let (old_one, old_two) = old.two().await;
     let (new_one, new_two) = new.two().await;
     let both = old_one.lock("x").ttl(TTL).and(new_one.lock("x").ttl(TTL));

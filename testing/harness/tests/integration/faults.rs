@@ -38,34 +38,35 @@ macro_rules! chaos_tests {
 
 chaos_tests! {
     redis(""):
-        stopped, restarted, forgotten, forgotten_delayed, flushed, evicted, scripts_flushed, clients_killed,
-        replies_eaten, requests_eaten, frozen, frozen_for_good, delayed, cut, refused, trickled, duplicated,
-        mishaps, denied, full, paused, busy, demoted, clock_forward, clock_back, clock_trembles;
+        stopped, restarted, data_lost, data_lost_with_restart_delay, flushed, evicted, scripts_flushed,
+        clients_killed, replies_dropped, requests_dropped, frozen, old_connections_frozen, delayed, cut,
+        refused, trickled, duplicated, flaky_network, denied, full, paused, busy, demoted, clock_forward,
+        clock_back, clock_jitter;
     redis_sentinel(""):
         failover, failover_behind, sentinel_split, sentinel_split_all;
     redis_cluster(""):
-        moved, handed_over, master_stopped, master_killed, replica_lags, cluster_split, cluster_split_all;
+        moved, manual_failover, master_stopped, master_killed, replica_lags, cluster_split, cluster_split_all;
     redlock(""):
         quorum, quorum_split;
     etcd("etcd_"):
-        leader_killed, leader_stopped, member_killed, member_stopped, all_stopped, replies_eaten, frozen,
+        leader_killed, leader_stopped, member_killed, member_stopped, all_stopped, replies_dropped, frozen,
         split, revoked, compacted;
     zookeeper("zookeeper_"):
-        leader_killed, leader_stopped, member_killed, member_stopped, all_stopped, replies_eaten, frozen,
+        leader_killed, leader_stopped, member_killed, member_stopped, all_stopped, replies_dropped, frozen,
         split;
     postgres("postgres_"):
-        ended, pooler, restarted, stopped, killed, replies_eaten, frozen, clock_back, clock_forward,
-        taken_over;
+        sessions_killed, pooler, restarted, stopped, killed, replies_dropped, frozen, clock_back,
+        clock_forward, failover;
     mariadb("mariadb_"):
-        ended, hasty, restarted, stopped, killed, replies_eaten, frozen, clock_back, clock_forward,
-        taken_over;
+        sessions_killed, idle_timeout, restarted, stopped, killed, replies_dropped, frozen, clock_back,
+        clock_forward, failover;
     kubernetes("kubernetes_"):
-        restarted, stopped, etcd_stopped, replies_eaten, frozen;
+        restarted, stopped, etcd_stopped, replies_dropped, frozen;
     mongodb("mongodb_"):
-        primary_killed, primary_stopped, stepped_down, replies_eaten, frozen;
+        primary_killed, primary_stopped, stepped_down, replies_dropped, frozen;
     mysql("mysql_"):
-        ended, hasty, restarted, stopped, killed, replies_eaten, frozen, clock_back, clock_forward,
-        taken_over;
+        sessions_killed, idle_timeout, restarted, stopped, killed, replies_dropped, frozen, clock_back,
+        clock_forward, failover;
 }
 
 /// SQLite has no server, so its faults are those of the processes that share the file.

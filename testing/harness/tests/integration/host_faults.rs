@@ -21,7 +21,7 @@ async fn run_with_faults(kind: Kind) -> Option<Vec<Record>> {
     let site = or_skip(Standalone::open(kind, PROCESSES + 4))?;
     let host_envs: Vec<_> = or_skip(HostFault::ALL.into_iter().map(HostEnv::open).collect())?;
     let plan = ContentionTest {
-        name: "fight".to_owned(),
+        name: "contended".to_owned(),
         processes: PROCESSES,
         lasting: TTL * 7,
         ttl: TTL,

@@ -10,6 +10,7 @@ mod bank;
 mod contention;
 mod every_store;
 mod faults;
+mod former_names;
 mod hard_conditions;
 mod host_faults;
 mod hung_shard;

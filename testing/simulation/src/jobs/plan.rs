@@ -30,7 +30,7 @@ const DAILY: Schedule = Schedule::At(Days::All, 0);
 
 /// What a scenario is about. Consecutive seeds take turns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Theme {
+enum Category {
     /// A daily or longer period with a standby.
     LongPeriod,
     /// A period of minutes with a standby.
@@ -44,14 +44,14 @@ enum Theme {
     SeveralZones,
 }
 
-const THEMES: [Theme; 7] = [
-    Theme::LongPeriod,
-    Theme::ShortPeriod,
-    Theme::SeveralPeriods,
-    Theme::Nested,
-    Theme::MarkedAtStart,
-    Theme::WithoutStandby,
-    Theme::SeveralZones,
+const CATEGORIES: [Category; 7] = [
+    Category::LongPeriod,
+    Category::ShortPeriod,
+    Category::SeveralPeriods,
+    Category::Nested,
+    Category::MarkedAtStart,
+    Category::WithoutStandby,
+    Category::SeveralZones,
 ];
 
 /// A scenario. All times are in milliseconds, and instants count from 1970.
@@ -155,7 +155,7 @@ pub(super) enum Fault {
 
 /// What goes wrong in a period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trouble {
+enum FaultMix {
     None,
     Failures,
     Kills,
@@ -181,16 +181,17 @@ impl Plan {
     /// Fails if a time zone is unknown.
     pub fn of(seed: u64, max_periods: Option<u32>) -> Result<Self, jiff::Error> {
         let mut rng = Rng::with_seed(seed);
-        let theme = THEMES[usize::try_from(seed % THEMES.len() as u64).unwrap_or_default()];
-        let ttl = if theme == Theme::MarkedAtStart { 9000 } else { pick(&mut rng, &[9000, 30_000]) };
-        let lines = Line::all(theme, ttl, &mut rng);
-        let zone = match theme {
+        let category = CATEGORIES[usize::try_from(seed % CATEGORIES.len() as u64).unwrap_or_default()];
+        let ttl = if category == Category::MarkedAtStart { 9000 } else { pick(&mut rng, &[9000, 30_000]) };
+        let lines = Line::all(category, ttl, &mut rng);
+        let zone = match category {
             // The date of the nightly run differs from that of the job inside it.
-            Theme::Nested => pick(&mut rng, &["Asia/Shanghai", "Australia/Sydney"]),
-            Theme::LongPeriod | Theme::ShortPeriod => pick(&mut rng, &ZONES[..ZONES_WITH_CHANGES]),
-            Theme::SeveralPeriods | Theme::MarkedAtStart | Theme::WithoutStandby | Theme::SeveralZones => {
-                pick(&mut rng, &ZONES)
-            }
+            Category::Nested => pick(&mut rng, &["Asia/Shanghai", "Australia/Sydney"]),
+            Category::LongPeriod | Category::ShortPeriod => pick(&mut rng, &ZONES[..ZONES_WITH_CHANGES]),
+            Category::SeveralPeriods
+            | Category::MarkedAtStart
+            | Category::WithoutStandby
+            | Category::SeveralZones => pick(&mut rng, &ZONES),
         };
         let shortest = lines.iter().map(|line| line.schedule.length()).min().unwrap_or(DAY);
         let whole = if shortest < DAY { DAY } else { 365 * DAY };
@@ -199,7 +200,7 @@ impl Plan {
         let start = calendar::next_clock_change(&TimeZone::get(zone)?, some_day) - length / 2;
         let mut hosts: Vec<HostPlan> = Vec::new();
         for host in 0..HOSTS {
-            let zone = if theme == Theme::SeveralZones { pick(&mut rng, &ZONES) } else { zone };
+            let zone = if category == Category::SeveralZones { pick(&mut rng, &ZONES) } else { zone };
             let rules = TimeZone::get(zone)?;
             let periods = match hosts.iter().find(|other| other.zone == zone) {
                 Some(other) => other.periods.clone(),
@@ -259,11 +260,11 @@ impl Plan {
         }
         // All hosts draw the same values for a period.
         let mut shared = Rng::with_seed(self.seed ^ period.id.unsigned_abs() ^ ((index as u64) << 60));
-        let trouble = Trouble::draw(&mut shared);
+        let fault_mix = FaultMix::draw(&mut shared);
         let has_libraries = shared.u8(..3) == 0;
         let callers = [Caller::Command, Caller::Run, Caller::RunRetrying];
         let work = match rng.u8(..3) {
-            _ if trouble == Trouble::LostLeases => self.ttl * 3 / 2,
+            _ if fault_mix == FaultMix::LostLeases => self.ttl * 3 / 2,
             0 => rng.i64(1..100),
             _ => rng.i64(100..self.ttl * 3 / 2),
         };
@@ -271,8 +272,8 @@ impl Plan {
             at: on_time.at + line.draw_lateness(self.ttl, rng),
             caller: if has_libraries { pick(rng, &callers) } else { Caller::Command },
             work,
-            failure_percent: trouble.failure_percent(),
-            fault: trouble.draw_fault(self.ttl, line.inner_zone.is_some(), rng),
+            failure_percent: fault_mix.failure_percent(),
+            fault: fault_mix.draw_fault(self.ttl, line.inner_zone.is_some(), rng),
             ..on_time
         })
     }
@@ -288,35 +289,35 @@ impl fmt::Display for Plan {
 }
 
 impl Line {
-    fn all(theme: Theme, ttl: i64, rng: &mut Rng) -> Vec<Self> {
+    fn all(category: Category, ttl: i64, rng: &mut Rng) -> Vec<Self> {
         // Most zones skip or repeat 02:30.
         let nightly = Schedule::At(Days::All, 150);
         let weekly = Schedule::At(Days::Mondays, 0);
         let monthly = Schedule::At(Days::FirstOfMonth, 0);
-        let schedules = match theme {
-            Theme::LongPeriod => vec![pick(rng, &[DAILY, DAILY, nightly, nightly, weekly, monthly])],
-            Theme::ShortPeriod => vec![Schedule::Every(pick(rng, &[5, 15, 60]))],
-            Theme::SeveralPeriods if rng.bool() => vec![Schedule::Every(15), Schedule::Every(60), nightly],
-            Theme::SeveralPeriods => {
+        let schedules = match category {
+            Category::LongPeriod => vec![pick(rng, &[DAILY, DAILY, nightly, nightly, weekly, monthly])],
+            Category::ShortPeriod => vec![Schedule::Every(pick(rng, &[5, 15, 60]))],
+            Category::SeveralPeriods if rng.bool() => vec![Schedule::Every(15), Schedule::Every(60), nightly],
+            Category::SeveralPeriods => {
                 [Days::All, Days::Mondays, Days::FirstOfMonth].map(|days| Schedule::At(days, 150)).to_vec()
             }
-            Theme::Nested | Theme::SeveralZones => vec![DAILY],
-            Theme::MarkedAtStart => vec![Schedule::Every(2)],
-            Theme::WithoutStandby => vec![pick(rng, &[DAILY, nightly, weekly, Schedule::Every(15)])],
+            Category::Nested | Category::SeveralZones => vec![DAILY],
+            Category::MarkedAtStart => vec![Schedule::Every(2)],
+            Category::WithoutStandby => vec![pick(rng, &[DAILY, nightly, weekly, Schedule::Every(15)])],
         };
-        schedules.into_iter().map(|schedule| Self::draw(theme, schedule, ttl, rng)).collect()
+        schedules.into_iter().map(|schedule| Self::draw(category, schedule, ttl, rng)).collect()
     }
 
-    fn draw(theme: Theme, schedule: Schedule, ttl: i64, rng: &mut Rng) -> Self {
+    fn draw(category: Category, schedule: Schedule, ttl: i64, rng: &mut Rng) -> Self {
         let length = schedule.length();
-        let is_word = match theme {
-            Theme::Nested | Theme::SeveralZones => true,
+        let is_word = match category {
+            Category::Nested | Category::SeveralZones => true,
             // Only `hourly` has keys that no other period has.
-            Theme::SeveralPeriods if schedule == Schedule::Every(60) => false,
+            Category::SeveralPeriods if schedule == Schedule::Every(60) => false,
             _ => rng.bool(),
         };
         // Comparing two spellings is slow, so only the rarest schedule has both.
-        let has_both = theme == Theme::LongPeriod && length > 7 * DAY;
+        let has_both = category == Category::LongPeriod && length > 7 * DAY;
         let spell = |host| if is_word ^ (has_both && host == 0) { schedule.word() } else { schedule.cron() };
         let may_fire_later = matches!(schedule, Schedule::At(_, 0));
         let line = Self {
@@ -332,13 +333,16 @@ impl Line {
             catch_up: 0,
             inner_zone: None,
         };
-        match theme {
-            Theme::LongPeriod | Theme::ShortPeriod | Theme::SeveralPeriods | Theme::SeveralZones => line,
-            Theme::Nested => Self { fires_after: 2 * HOUR, inner_zone: Some("UTC"), ..line },
-            Theme::MarkedAtStart => {
+        match category {
+            Category::LongPeriod
+            | Category::ShortPeriod
+            | Category::SeveralPeriods
+            | Category::SeveralZones => line,
+            Category::Nested => Self { fires_after: 2 * HOUR, inner_zone: Some("UTC"), ..line },
+            Category::MarkedAtStart => {
                 Self { is_marked_at_start: true, wait: 3 * length, standby: 0, retries: 0, ..line }
             }
-            Theme::WithoutStandby => {
+            Category::WithoutStandby => {
                 Self { wait: pick(rng, &[0, 3 * ttl]), standby: 0, retries: rng.u32(..2), ..line }
             }
         }
@@ -355,9 +359,9 @@ impl Line {
     }
 }
 
-impl Trouble {
+impl FaultMix {
     fn draw(rng: &mut Rng) -> Self {
-        use Trouble::{DeadlyWork, Everything, Failures, Kills, LostLeases, None, Outages, Stops};
+        use FaultMix::{DeadlyWork, Everything, Failures, Kills, LostLeases, None, Outages, Stops};
         pick(
             rng,
             &[

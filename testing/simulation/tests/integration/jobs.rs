@@ -2,24 +2,24 @@
 
 use crate::scenarios::run;
 
-/// Runs one shortened scenario of each theme. The program also fails if a situation that it checks never occurs.
+/// Runs one shortened scenario of each category. The program also fails if a situation that it checks never occurs.
 #[test]
 fn jobs_keep_their_guarantees_under_random_faults() {
-    let (output, text) = run(&["--jobs", "--stories", "7", "--periods", "40"]);
+    let (output, text) = run(&["--jobs", "--scenarios", "7", "--periods", "40"]);
     assert!(output.status.success(), "{text}");
     println!("{text}");
 }
 
 #[test]
 fn schedulers_keep_their_guarantees_under_random_faults() {
-    let (output, text) = run(&["--jobs", "--schedulers", "--stories", "8", "--periods", "16"]);
+    let (output, text) = run(&["--jobs", "--schedulers", "--scenarios", "8", "--periods", "16"]);
     assert!(output.status.success(), "{text}");
     println!("{text}");
 }
 
 #[test]
 fn same_seed_gives_the_same_events() {
-    let events = |seed| run(&["--jobs", "--story", seed, "--periods", "8"]).1;
+    let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");
     assert!(first.contains("starts attempt 1"), "{first}");
     assert_eq!(first, events("1"));

@@ -18,7 +18,7 @@ fn run_as(program: &str, args: &[&str]) -> (Output, String) {
 /// Runs the first few of the scenarios of the part `simulation`.
 #[test]
 fn guarantees_hold_under_random_faults() {
-    let (output, text) = run(&["--stories", "30"]);
+    let (output, text) = run(&["--scenarios", "30"]);
     assert!(output.status.success(), "{text}");
     println!("{text}");
 }
@@ -26,10 +26,18 @@ fn guarantees_hold_under_random_faults() {
 /// The program's name stands for the pid, host and user, which differ between runs too.
 #[test]
 fn same_seed_gives_the_same_result() {
-    let args = ["--json", "--story", "7"];
+    let args = ["--json", "--replay", "7"];
     let first = run(&args);
     let second = run_as(&"long-name-".repeat(10), &args);
     assert!(first.0.status.success(), "{}", first.1);
     assert_eq!(first.1, second.1);
-    assert_ne!(first.1, run(&["--json", "--story", "8"]).1);
+    assert_ne!(first.1, run(&["--json", "--replay", "8"]).1);
+}
+
+#[test]
+fn former_flags_are_accepted() {
+    for flag in ["--stories", "--story"] {
+        let (output, text) = run(&[flag, "1", "--help"]);
+        assert!(output.status.success(), "{flag}: {text}");
+    }
 }

@@ -36,7 +36,7 @@ impl Certificates {
     /// # Errors
     ///
     /// Fails if they cannot be written.
-    pub fn stranger(folder: &Path) -> io::Result<Self> {
+    pub fn untrusted(folder: &Path) -> io::Result<Self> {
         std::fs::create_dir(folder.join("stranger"))?;
         let files = Self::of(&folder.join("stranger"));
         files.make().map(|()| files)

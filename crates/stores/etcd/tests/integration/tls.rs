@@ -98,7 +98,7 @@ async fn self_signed_certificate_server_name_and_rotation() {
     let Some(program) = or_skip(require("etcd")) else { return };
     let server = TlsServer::start(&program, CertificateKind::SelfSigned);
     let files = Certificates::of(server.folder.path());
-    let own = Certificates::stranger(server.folder.path()).unwrap();
+    let own = Certificates::untrusted(server.folder.path()).unwrap();
     let url = |files: &Certificates, more: &str| {
         format!("etcds://127.0.0.1:{}?timeout=10s&{}&{more}", server.ports[0].number(), files.identity())
     };

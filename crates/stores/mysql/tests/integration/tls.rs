@@ -43,7 +43,7 @@ async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
 async fn client_certificate_is_presented_and_rotated(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
     query(&server, "ALTER USER locks@'localhost', locks@'127.0.0.1', locks@'%' REQUIRE X509").unwrap();
-    let own = Certificates::stranger(server.folder()).unwrap();
+    let own = Certificates::untrusted(server.folder()).unwrap();
     let url = format!(
         "mysql://{LOGIN}{HOST}:{}/locks?timeout=10s&ca={}",
         server.address().port(),

@@ -90,7 +90,7 @@ async fn version_1_certificate_works_where_nothing_is_verified() {
 #[tokio::test]
 async fn rotated_certificates_are_used_by_the_next_connection() {
     let Some(server) = start(CertificateKind::Issued, true) else { return };
-    let own = Certificates::stranger(server.folder()).unwrap();
+    let own = Certificates::untrusted(server.folder()).unwrap();
     let options = format!("timeout=20s&ca={}&{}", own.ca.display(), own.identity());
     let url = format!("{}?{options}", url(&server).replace(IP, HOST));
     let store = PostgresStore::open(&url.parse().unwrap()).unwrap();

@@ -96,7 +96,7 @@ async fn client_certificate_is_presented_and_rotated() {
     let Some(server) = server(Some("tls-auth-clients yes\ntls-session-caching no")) else { return };
     let server = server.running();
     let name = LockName::parse("job").unwrap();
-    let own = Certificates::stranger(server.folder()).unwrap();
+    let own = Certificates::untrusted(server.folder()).unwrap();
     let [ca, cert, key] = [&own.ca, &own.certificate, &own.key].map(|path| path.display());
     let options = format!("timeout=20s&ssl_ca_certs={ca}&ssl_certfile={cert}&ssl_keyfile={key}");
     let url = format!("rediss://{LOGIN}{HOST}:{}?{options}", server.address().port());
@@ -134,7 +134,7 @@ async fn each_kind_of_certificate_is_verified_as_far_as_asked() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         let files = Certificates::of(folder.path());
-        let other = Certificates::stranger(folder.path()).unwrap();
+        let other = Certificates::untrusted(folder.path()).unwrap();
         kind.make(&files).unwrap();
         let redis = Redis { tls: true, certificates: Some(folder.path().to_owned()), ..Redis::default() };
         let clients = if kind == Expired { "no" } else { "yes" };

@@ -218,7 +218,7 @@ pub const CLUSTER: &[Fault] = &[
         Injection::ClusterEnv(ClusterFault::Moved),
     ),
     fault(
-        "handed_over",
+        "manual_failover",
         "A manual failover from a master to its replica",
         (0, 0),
         Injection::ClusterEnv(ClusterFault::ManualFailover),
@@ -272,7 +272,7 @@ pub const REDIS: &[Fault] = &[
         Injection::Restart { durable: true },
     ),
     loses_data(
-        "forgotten",
+        "data_lost",
         "SIGKILL, and started again without data",
         (0, 40),
         Injection::Restart { durable: false },
@@ -281,7 +281,7 @@ pub const REDIS: &[Fault] = &[
         exclusion: true,
         restart_delay: 250,
         ..loses_data(
-            "forgotten_delayed",
+            "data_lost_with_restart_delay",
             "The same, and with restart_delay= of one TTL, exclusion is guaranteed",
             (0, 40),
             Injection::Restart { durable: false },
@@ -302,13 +302,13 @@ pub const REDIS: &[Fault] = &[
         Injection::KillClients,
     ),
     fault(
-        "replies_eaten",
+        "replies_dropped",
         "Replies of some clients are lost, with their connection",
         (30, 150),
         Injection::DropReplies,
     ),
     fault(
-        "requests_eaten",
+        "requests_dropped",
         "Requests of some clients are lost, with their connection",
         (30, 150),
         Injection::DropRequests,
@@ -320,7 +320,7 @@ pub const REDIS: &[Fault] = &[
         Injection::Freeze,
     ),
     fault(
-        "frozen_for_good",
+        "old_connections_frozen",
         "The open connections of some clients go silent permanently",
         (50, 200),
         Injection::FreezeOld,
@@ -335,7 +335,7 @@ pub const REDIS: &[Fault] = &[
         (100, 250),
         Injection::Duplicate,
     ),
-    fault("mishaps", "One message in five is dropped or delayed", (100, 250), Injection::RandomFaults),
+    fault("flaky_network", "One message in five is dropped or delayed", (100, 250), Injection::RandomFaults),
     fault("denied", "The permission to run scripts is revoked, then restored", (50, 200), Injection::Deny),
     fault("full", "maxmemory is reached: renewals and releases still work", (100, 200), Injection::Fill),
     fault("paused", "CLIENT PAUSE WRITE", (50, 150), Injection::Pause),
@@ -352,7 +352,7 @@ pub const REDIS: &[Fault] = &[
     },
     fault("clock_back", "The server's clock steps 2 to 20 s back", (0, 0), Injection::StepBack),
     fault(
-        "clock_trembles",
+        "clock_jitter",
         "The server's clock steps back and forth by 4 ms, less than the margin",
         (0, 0),
         Injection::ClockJitter,
@@ -406,6 +406,24 @@ impl Fault {
     /// Looks up a fault by name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
-        Self::all().find(|fault| fault.name == name)
+        let renamed = RENAMED.iter().find_map(|&(former, current)| {
+            name.strip_suffix(former).map(|store| format!("{store}{current}"))
+        });
+        Self::all().find(|fault| fault.name == name || Some(fault.name) == renamed.as_deref())
     }
 }
+
+/// The former and the current name of each renamed fault, without the store's prefix. Both are accepted.
+const RENAMED: &[(&str, &str)] = &[
+    ("clock_trembles", "clock_jitter"),
+    ("ended", "sessions_killed"),
+    ("forgotten", "data_lost"),
+    ("forgotten_delayed", "data_lost_with_restart_delay"),
+    ("frozen_for_good", "old_connections_frozen"),
+    ("handed_over", "manual_failover"),
+    ("hasty", "idle_timeout"),
+    ("mishaps", "flaky_network"),
+    ("replies_eaten", "replies_dropped"),
+    ("requests_eaten", "requests_dropped"),
+    ("taken_over", "failover"),
+];

@@ -81,7 +81,7 @@ impl RedisEnv {
             _ => {}
         }
         // Define the user in the config file so that it survives restarts.
-        redis = redis.line("user fighter on >secret ~* &* +@all");
+        redis = redis.line("user contender on >secret ~* &* +@all");
         let server = redis.start()?;
         let proxies = (0..DEFAULT_CLIENTS)
             .map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
@@ -129,7 +129,7 @@ impl RedisEnv {
                     FaultRates { drop_reply: 5, drop_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
                 victims.iter().for_each(|number| self.proxies[*number].set_fault_rates(rates));
             }
-            Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "-eval", "-evalsha"])?,
+            Injection::Deny => self.ok(&["ACL", "SETUSER", "contender", "-eval", "-evalsha"])?,
             Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "1"])?,
             Injection::Pause => {
                 let millis = length.as_millis().to_string();
@@ -163,7 +163,7 @@ impl RedisEnv {
         match self.fault.injection {
             Injection::Stop => self.server.signal(Signal::CONT)?,
             Injection::Restart { .. } => self.server.restart()?,
-            Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "+eval", "+evalsha"])?,
+            Injection::Deny => self.ok(&["ACL", "SETUSER", "contender", "+eval", "+evalsha"])?,
             Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "0"])?,
             Injection::Pause => self.ok(&["CLIENT", "UNPAUSE"])?,
             // Retry: the script may not have started, and can be killed only after its time limit.
@@ -202,7 +202,7 @@ impl Environment for RedisEnv {
             if matches!(self.fault.injection, Injection::Duplicate) { "&tombstones=always" } else { "" };
         let address = self.proxies[number].address();
         let timeout = TIMEOUT.as_millis();
-        format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}{replays}")
+        format!("redis://contender:secret@{address}?timeout={timeout}ms{more}{replays}")
     }
 
     fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Worker>]) -> Check<FaultLog> {

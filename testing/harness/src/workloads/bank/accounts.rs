@@ -13,7 +13,7 @@ pub const ACCOUNTS: i64 = 6;
 /// The opening balance of each account.
 const START: i64 = 1000;
 
-/// One teller's connection to the accounts.
+/// One worker's connection to the accounts.
 pub struct Accounts {
     db: Box<dyn Db>,
     fenced: bool,
@@ -200,7 +200,7 @@ mod tests {
         Token::new(number).unwrap()
     }
 
-    /// Two tellers: the first reads, the second moves money, the first writes.
+    /// Two workers: the first reads, the second moves money, the first writes.
     async fn outcome(fenced: bool) -> Audit {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", folder.path().join("bank.db").display());

@@ -27,7 +27,7 @@ impl Run {
         let stderr = file("said");
         let mut command = host.command(programs::leasehold().unwrap());
         command.args(["run", "x", "--ttl", TTL, "--wait", "forever", "--"]);
-        command.arg(programs::harness().unwrap()).arg("beat").arg(&heartbeats);
+        command.arg(programs::harness().unwrap()).arg("heartbeat").arg(&heartbeats);
         command.env("LEASEHOLD_STORE", store);
         command.env("XDG_STATE_HOME", file("state")).env("XDG_CONFIG_HOME", file("config"));
         command.stdin(Stdio::null()).stderr(std::fs::File::create(&stderr).unwrap());

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 use jiff::tz::TimeZone;
 
-use super::{Caller, DAILY, EARLIEST_START, Firing, HostPlan, Line, Plan, Theme, Trouble, ZONES, pick};
+use super::{Caller, Category, DAILY, EARLIEST_START, FaultMix, Firing, HostPlan, Line, Plan, ZONES, pick};
 use crate::jobs::calendar::{self, DAY, Days, MINUTE, Schedule};
 
 const HOSTS: usize = 3;
@@ -30,7 +30,7 @@ impl Plan {
             tolerance: 0,
             standby: 0,
             catch_up: pick(&mut rng, &[0, schedule.length() / 3, schedule.length()]),
-            ..Line::draw(Theme::ShortPeriod, schedule, ttl, &mut rng)
+            ..Line::draw(Category::ShortPeriod, schedule, ttl, &mut rng)
         };
         let zone = pick(&mut rng, &ZONES);
         let rules = TimeZone::get(zone)?;
@@ -66,15 +66,15 @@ impl Plan {
                 // The calendar ends soon after the scenario.
                 let planned = (at + rng.i64(period / 4..period * 3)).min(self.start + self.length + period);
                 let until = later_downtimes.fold(planned, i64::min);
-                let trouble = Trouble::draw(rng);
+                let fault_mix = FaultMix::draw(rng);
                 schedulers.push(Firing {
                     at,
                     line: 0,
                     host,
                     caller: Caller::Scheduler { until },
                     work: rng.i64(1..self.ttl * 3 / 2),
-                    failure_percent: trouble.failure_percent(),
-                    fault: trouble.draw_fault(self.ttl, false, rng),
+                    failure_percent: fault_mix.failure_percent(),
+                    fault: fault_mix.draw_fault(self.ttl, false, rng),
                 });
                 at = until + rng.i64(1..2 * self.ttl);
             }

@@ -38,7 +38,7 @@ pub const KUBERNETES: &[Fault] = &[
         (50, 250),
         AdapterFault::StorageStopped,
     ),
-    on(Kind::Kubernetes, "kubernetes_replies_eaten", LOST_REPLIES, (30, 150), AdapterFault::DropReplies),
+    on(Kind::Kubernetes, "kubernetes_replies_dropped", LOST_REPLIES, (30, 150), AdapterFault::DropReplies),
     on(Kind::Kubernetes, "kubernetes_frozen", FROZEN, (110, 250), AdapterFault::Freeze),
 ];
 
@@ -59,6 +59,6 @@ pub const MONGODB: &[Fault] = &[
         (0, 0),
         AdapterFault::SteppedDown,
     ),
-    on(Kind::Mongodb, "mongodb_replies_eaten", LOST_REPLIES, (30, 150), AdapterFault::DropReplies),
+    on(Kind::Mongodb, "mongodb_replies_dropped", LOST_REPLIES, (30, 150), AdapterFault::DropReplies),
     on(Kind::Mongodb, "mongodb_frozen", FROZEN, (110, 250), AdapterFault::Freeze),
 ];

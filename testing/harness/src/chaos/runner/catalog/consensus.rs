@@ -44,7 +44,7 @@ pub const ETCD: &[Fault] = &[
     etcd("etcd_member_stopped", "SIGSTOP of a follower", (30, 200), ConsensusFault::MemberStopped),
     etcd("etcd_all_stopped", "SIGSTOP of all members for three ttl", (300, 300), ConsensusFault::AllStopped),
     etcd(
-        "etcd_replies_eaten",
+        "etcd_replies_dropped",
         "Replies of some clients are lost, with their connection",
         (30, 150),
         ConsensusFault::DropReplies,
@@ -101,7 +101,7 @@ pub const ZOOKEEPER: &[Fault] = &[
         ConsensusFault::AllStopped,
     ),
     zookeeper(
-        "zookeeper_replies_eaten",
+        "zookeeper_replies_dropped",
         "Replies of some clients are lost, with their connection, including replies to node creation",
         (30, 150),
         ConsensusFault::DropReplies,

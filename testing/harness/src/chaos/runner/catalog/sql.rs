@@ -24,7 +24,7 @@ const fn postgres(name: &'static str, about: &'static str, duration: (u64, u64),
 
 /// Faults of PostgreSQL, its pooler and the connections to it.
 pub const POSTGRES: &[Fault] = &[
-    postgres("postgres_ended", "pg_terminate_backend of all sessions", (0, 0), SqlFault::Ended),
+    postgres("postgres_sessions_killed", "pg_terminate_backend of all sessions", (0, 0), SqlFault::Ended),
     postgres("postgres_restarted", "A fast shutdown, and started again", (0, 100), SqlFault::Restarted),
     postgres("postgres_stopped", "SIGSTOP of all its processes for three ttl", (300, 300), SqlFault::Stopped),
     postgres(
@@ -34,7 +34,7 @@ pub const POSTGRES: &[Fault] = &[
         SqlFault::Killed,
     ),
     postgres(
-        "postgres_replies_eaten",
+        "postgres_replies_dropped",
         "Replies of some clients are lost, with their connection, including replies to commits",
         (30, 150),
         SqlFault::DropReplies,
@@ -59,7 +59,7 @@ pub const POSTGRES: &[Fault] = &[
     Fault {
         ttl: LEASE,
         ..failover_fault(
-            "postgres_taken_over",
+            "postgres_failover",
             "The server dies, and a standby that lacks the last writes takes over",
             (10, 60),
             Injection::Database(Database::Postgres, SqlFault::Failover),
@@ -71,10 +71,16 @@ pub const POSTGRES: &[Fault] = &[
 macro_rules! mysqld_faults {
     ($prefix:literal, $database:expr) => {
         &[
-            on($database, concat!($prefix, "_ended"), "KILL of all connections", (0, 0), SqlFault::Ended),
             on(
                 $database,
-                concat!($prefix, "_hasty"),
+                concat!($prefix, "_sessions_killed"),
+                "KILL of all connections",
+                (0, 0),
+                SqlFault::Ended,
+            ),
+            on(
+                $database,
+                concat!($prefix, "_idle_timeout"),
                 "wait_timeout = 2: connections that are idle for that long are closed",
                 (100, 100),
                 SqlFault::IdleTimeout,
@@ -96,7 +102,7 @@ macro_rules! mysqld_faults {
             on($database, concat!($prefix, "_killed"), "SIGKILL, then a restart", (0, 100), SqlFault::Killed),
             on(
                 $database,
-                concat!($prefix, "_replies_eaten"),
+                concat!($prefix, "_replies_dropped"),
                 "Some clients lose replies, including those to commits, and their connection",
                 (30, 150),
                 SqlFault::DropReplies,
@@ -129,7 +135,7 @@ macro_rules! mysqld_faults {
                 exclusion: false,
                 ..on(
                     $database,
-                    concat!($prefix, "_taken_over"),
+                    concat!($prefix, "_failover"),
                     "The server dies, and a replica that lacks the last writes takes over",
                     (10, 60),
                     SqlFault::Failover,

@@ -29,7 +29,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { processes, seconds, hold_us, seed } = arguments;
     let folder = tempfile::tempdir()?;
     let plan = ContentionTest {
-        name: "fight".to_owned(),
+        name: "contended".to_owned(),
         processes,
         lasting: Duration::from_secs(seconds),
         ttl: Duration::from_secs(30),
