@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `any_store` | the one that `LEASEHOLD_TEST_STORE` names; SQLite by default |
 //! | `any_server` | the server that `LEASEHOLD_TEST_STORE` names; otherwise Redis |
-//! | `sqlite`, `redis` | always that store |
-//! | `diagnostics`, `outcomes`, `scale` | the one in the test's name |
+//! | `sqlite`, `redis`, `redlock` | always that store |
+//! | `diagnostics`, `scale`, `store_specific` | the one in the test's name |
+//! | `once`, `process`, `run`, `scripts`, `slow_links` | the one that the test starts |
 //! | `general` | the store plays no part |
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
@@ -18,7 +19,13 @@ mod any_server;
 mod any_store;
 mod diagnostics;
 mod general;
-mod outcomes;
+mod once;
+mod process;
 mod redis;
+mod redlock;
+mod run;
 mod scale;
+mod scripts;
+mod slow_links;
 mod sqlite;
+mod store_specific;

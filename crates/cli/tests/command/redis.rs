@@ -4,6 +4,7 @@
 mod connection_strings;
 mod denials;
 mod many_keys;
+mod misconfiguration;
 mod outages;
 mod redisson;
 mod secrets;

@@ -1,4 +1,4 @@
-//! Outcomes that are specific to Redis and Valkey.
+//! Clients and servers that do not match: schemes, databases, prefixes, data formats and replica counts.
 
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::{Redis, query, tls_url, url};

@@ -39,7 +39,7 @@ impl Calendar {
 
     fn on(kind: Kind) -> Option<Self> {
         let calendar = Self(Fixture::start(kind)?);
-        preload(&calendar.0.path(""), include_str!("../../clock_shim.c"))?;
+        preload(&calendar.0.path(""), include_str!("../clock_shim.c"))?;
         if calendar.at("2027-01-01T00:00:00Z", "UTC", &["--version"]).code == Some(99) {
             eprintln!("skipped: the clock shim does not work here");
             return None;

@@ -1,4 +1,4 @@
-//! Outcomes that depend on the store: SQLite, PostgreSQL, MySQL, etcd and ZooKeeper.
+//! Behaviour that depends on the store: SQLite, PostgreSQL, MySQL, etcd and ZooKeeper.
 
 mod cooldowns;
 mod holders;

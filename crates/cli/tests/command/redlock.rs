@@ -1,4 +1,4 @@
-//! Outcomes that are specific to Redlock.
+//! Behaviour that is specific to Redlock.
 
 mod ledger;
 
