@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::Result;
-use crate::prove::{Job, run_job};
+use crate::job::{Job, run_job};
 
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 /// The parts and groups of parts that need a package beside the benchmark's own.

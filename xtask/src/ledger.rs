@@ -22,6 +22,7 @@ const fn proven(name: &'static str, seconds: u64) -> Proven {
 pub(crate) const PROVEN: &[Proven] = &[
     proven("models", 3600),
     proven("simulation", 3600),
+    proven("job-simulation", 1800),
     proven("mutants", 0),
     proven("fuzz", 600),
     proven("known-bugs", 0),

@@ -10,7 +10,9 @@ use syn::parse::ParseStream;
 
 use crate::command::{CommandLine, Exit};
 use crate::context::{Context, Outcome, Session, Tier};
+use crate::job::DURATION_LABEL;
 use crate::parts::runner::TestBinary;
+use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
 use crate::{Result, shell};
 
@@ -48,6 +50,7 @@ pub(crate) fn run(session: &mut Session<'_>) -> Result<()> {
     mutants.retain(|Mutant { test, .. }| all || (test.package == "leasehold-core" && test.target != "lib"));
     let tests: BTreeSet<&Test> = mutants.iter().map(|mutant| &mutant.test).collect();
     let Some(binaries) = TestBinary::build(session, &build_command(context, &tests)?)? else { return Ok(()) };
+    let stopwatch = Stopwatch::start();
 
     let cli = Path::new("debug").join("leasehold");
     if contains_fault_var(session, &context.target().join(&cli))? {
@@ -88,6 +91,9 @@ pub(crate) fn run(session: &mut Session<'_>) -> Result<()> {
             let problem = format!("the fault {} is not caught: {problem}\n", mutant.fault);
             session.fail(command, &problem, &outcome.output);
         }
+    }
+    if all {
+        session.notes.push(format!("{DURATION_LABEL}{}", stopwatch.elapsed().as_secs()));
     }
     if all && session.problems.is_empty() && runnable.len() == mutants.len() {
         let faults = mutants.iter().map(|mutant| &mutant.fault).collect::<BTreeSet<_>>().len();

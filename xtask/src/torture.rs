@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::builder::PossibleValuesParser;
 use jiff::SignedDuration;
 
-use crate::prove::{Job, run_job};
+use crate::job::{Job, run_job};
 use crate::{Result, ledger};
 
 /// Injects every known fault into a store, and reports the results.
@@ -37,7 +37,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     for store in &args.store {
         let work = |job: &mut Job| {
             let tools = job.tools()?;
-            let program = job.build("leasehold-harness", "leasehold-harness")?;
+            let program = job.build_test_program("leasehold-harness")?;
             // The MySQL store has two servers, which share the time.
             let servers = if store == "mysql" { vec!["mariadb", "mysql"] } else { vec![store.as_str()] };
             let seconds = duration.div_ceil(servers.len() as u64).to_string();

@@ -6,9 +6,11 @@ use std::time::Duration;
 use crate::Result;
 use crate::command::CommandLine;
 use crate::context::Session;
+use crate::job::BUILD_TEST_PROGRAM;
 
 /// Includes the build.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
+const OPTIMIZED_BUILD_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// Cargo's arguments with which single packages reuse the dependencies of the whole workspace's build.
 pub(super) const WORKSPACE_FEATURES: &str = "--all-features --package leasehold-features";
 /// The packages whose executables and native libraries the tests in other languages use.
@@ -17,6 +19,16 @@ const PROGRAMS: [&str; 5] =
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
     session.run_checked(&session.context.cargo(cargo)?.timeout(TIME_LIMIT)).map(drop)
+}
+
+/// Builds a program as `cargo xtask prove` does, and runs it.
+fn run_optimized(session: &mut Session<'_>, program: &str, args: &str) -> Result<()> {
+    let build = session.context.cargo(BUILD_TEST_PROGRAM)?.args(["--bin", program]);
+    if session.run_checked(&build.timeout(OPTIMIZED_BUILD_TIME_LIMIT))? {
+        let command = CommandLine::new(&text(&session.context.target().join("quick").join(program)));
+        session.run_checked(&command.args(args.split(' ')).timeout(TIME_LIMIT))?;
+    }
+    Ok(())
 }
 
 pub(super) fn doctests(session: &mut Session<'_>) -> Result<()> {
@@ -28,11 +40,11 @@ pub(super) fn libraries(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn models(session: &mut Session<'_>) -> Result<()> {
-    run(session, "run --profile quick --quiet -p leasehold-models -- --states 200000 --steps 1000000")
+    run_optimized(session, "leasehold-models", "--states 200000 --steps 1000000")
 }
 
 pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
-    run(session, "run --profile quick --quiet -p leasehold-simulation -- --stories 500")
+    run_optimized(session, "leasehold-simulation", "--scenarios 500")
 }
 
 /// Builds the executables and native libraries, and returns whether that succeeded.

@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::Job;
 use crate::Result;
+use crate::job::Job;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 

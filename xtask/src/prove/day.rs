@@ -1,9 +1,9 @@
-//! `prove day`: runs `examples/day`, which checks `leasehold history` against what actually happened.
+//! The workload `day`: runs `examples/day`, which checks `leasehold history` against what actually happened.
 
 use std::process::Command;
 
-use super::{Job, leasehold_env_vars};
 use crate::Result;
+use crate::job::{Job, leasehold_env_vars};
 use crate::servers::{Requirement, Tools};
 
 /// The programs needed to run the whole example.

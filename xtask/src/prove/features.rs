@@ -1,6 +1,6 @@
 //! `prove features`: each published crate compiles without features, and with each feature alone.
 
-use super::Job;
+use crate::job::Job;
 use crate::{Result, shell};
 
 pub(super) fn run(job: &mut Job) -> Result<bool> {

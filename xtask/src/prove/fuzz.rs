@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{Job, leasehold_env_vars};
-use crate::Result;
+use crate::job::{Job, leasehold_env_vars};
+use crate::{Result, shell};
 
 /// Default duration per target, in seconds.
 const DEFAULT_SECONDS: u64 = 60;
@@ -20,13 +20,11 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
     let dir = job.root().join("fuzz");
     let target = job.workspace.target_directory.join("fuzz");
     let triple = host_triple()?;
-    let mut build = Command::new("cargo");
+    let mut build = shell::cargo("build --quiet --release");
     // An explicit `--target` keeps the flags away from build scripts, which would fail to link.
-    build
-        .args(["build", "--quiet", "--release", "--target", &triple, "--manifest-path"])
-        .arg(dir.join("Cargo.toml"));
+    build.args(["--target", &triple, "--manifest-path"]).arg(dir.join("Cargo.toml"));
     build.arg("--target-dir").arg(&target).env("RUSTFLAGS", RUSTFLAGS);
-    if !job.run(&mut build)? {
+    if !job.set_up(|| build.current_dir(job.root()).status())?.success() {
         return Err("the fuzzer does not build; it needs a C++ compiler".into());
     }
     let program = target.join(triple).join("release").join("leasehold-fuzz");

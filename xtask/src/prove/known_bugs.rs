@@ -3,8 +3,9 @@
 
 use std::process::{Command, Stdio};
 
-use super::{Job, wrappers};
 use crate::Result;
+use crate::job::Job;
+use crate::measure::wrappers;
 use crate::servers::Tools;
 
 /// Duration of one fault injection run against a real server, in seconds.
@@ -154,7 +155,7 @@ fn find_line(text: &str, pattern: &str) -> Option<String> {
 }
 
 fn detect_by_chaos_test(job: &Job, tools: &Tools, fault: &str) -> Result<Option<String>> {
-    let program = job.build("leasehold-harness", "leasehold-harness")?;
+    let program = job.build_test_program("leasehold-harness")?;
     let seeds: Vec<u64> = (0..MAX_ATTEMPTS).map(|attempt| job.seed.wrapping_add(attempt)).collect();
     for batch in seeds.chunks(PARALLEL_ATTEMPTS) {
         let mut children = Vec::new();
@@ -185,15 +186,15 @@ fn detect_by_chaos_test(job: &Job, tools: &Tools, fault: &str) -> Result<Option<
 }
 
 fn detect_by_model(job: &Job, model: &str, mutant: &str) -> Result<Option<String>> {
-    let program = job.build("leasehold-models", "leasehold-models")?;
+    let program = job.build_test_program("leasehold-models")?;
     let mut command = Command::new(program);
     command.args([model, "--mutant", mutant, "--seed", &job.seed.to_string()]);
     Ok(find_line(&combined_output(&mut command)?, ": found after"))
 }
 
 fn detect_by_client(job: &Job, tools: &Tools, client: &str) -> Result<Option<String>> {
-    job.build("leasehold-cli", "leasehold")?;
-    let program = job.build("leasehold-harness", "leasehold-harness")?;
+    job.build_test_program("leasehold")?;
+    let program = job.build_test_program("leasehold-harness")?;
     let mut command = Command::new(program);
     tools.add_to_path(&mut command)?;
     command.args(["interop", "--client", client, "--seconds", "10"]);

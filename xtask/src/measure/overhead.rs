@@ -1,4 +1,4 @@
-//! `prove overhead`: the cost that `leasehold run` adds to a command. This half measures time.
+//! `measure overhead`: the cost that `leasehold run` adds to a command. This half measures time.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use super::idle;
 use super::samples::{Samples, format_millis};
-use super::{Job, idle, leasehold_env_vars};
 use crate::Result;
+use crate::job::{Job, leasehold_env_vars};
 use crate::servers::{Requirement, Server, Tools};
 use crate::stopwatch::Stopwatch;
 

@@ -1,9 +1,9 @@
-//! `prove points`: kills `run` and its guard on every store, at many more points than the regular tests.
+//! `prove kill-points`: kills `run` and its guard on every store, at many more points than the regular tests.
 
 use std::process::Command;
 
-use super::Job;
 use crate::Result;
+use crate::job::Job;
 
 /// The values of `LEASEHOLD_TEST_STORE`. Redlock is missing because these tests need a queue or markers.
 const STORES: [&str; 7] = ["sqlite", "redis", "zookeeper", "etcd", "postgres", "mariadb", "mysql"];
@@ -14,7 +14,7 @@ const TESTS: [&str; 3] = [
     "any_store::clock_skew::check_19_job_runs_once_with_50_seconds_of_skew",
 ];
 
-pub(super) fn points(job: &mut Job) -> Result<bool> {
+pub(super) fn run(job: &mut Job) -> Result<bool> {
     let mut passed = true;
     for (store, test) in STORES.into_iter().flat_map(|store| TESTS.map(|test| (store, test))) {
         let mut command = Command::new("cargo");

@@ -3,10 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::ledger;
+
 /// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
     let commit = stdout_of(root, "git", &["rev-parse", "HEAD"]);
-    let changed = stdout_of(root, "git", &["status", "--porcelain"]).lines().count();
+    // Each run writes its result to this page, which changes nothing that the next run tests.
+    let without_results = format!(":(exclude){}", ledger::PAGE);
+    let changed = stdout_of(root, "git", &["status", "--porcelain", "--", &without_results]).lines().count();
     let state = if changed == 0 { "clean".to_owned() } else { format!("{changed} files changed") };
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
@@ -41,7 +45,7 @@ fn stdout_of(dir: &Path, program: &str, args: &[&str]) -> String {
 }
 
 /// Returns the value for `name` in a text of `name : value` lines.
-pub(super) fn field<'a>(text: &'a str, name: &str) -> &'a str {
+pub(crate) fn field<'a>(text: &'a str, name: &str) -> &'a str {
     let fields = text.lines().filter_map(|line| line.split_once(':'));
     let mut values = fields.filter(|(key, _)| key.trim() == name).map(|(_, value)| value.trim());
     values.next().unwrap_or("unknown")
@@ -50,6 +54,19 @@ pub(super) fn field<'a>(text: &'a str, name: &str) -> &'a str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_page_of_results_is_not_a_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        stdout_of(root, "git", &["init"]);
+        std::fs::create_dir(root.join("docs")).unwrap();
+        std::fs::write(root.join(ledger::PAGE), "").unwrap();
+        stdout_of(root, "git", &["add", ledger::PAGE]);
+        assert!(describe(root, 1)[0].ends_with("(clean)"));
+        std::fs::write(root.join("main.rs"), "").unwrap();
+        assert!(describe(root, 1)[0].ends_with("(1 files changed)"));
+    }
 
     #[test]
     fn describes_and_summarizes_the_conditions() {

@@ -1,4 +1,4 @@
-//! `prove wrappers`: runs the same scripts under `leasehold run` and under other lock wrappers.
+//! `measure wrappers`: runs the same scripts under `leasehold run` and under other lock wrappers.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::wrapper_cases::{CASES, Verdict};
-use super::{Job, leasehold_env_vars};
 use crate::Result;
+use crate::job::{Job, leasehold_env_vars};
 use crate::servers::{Requirement, Server, Tools};
 
 /// Startup timeout for etcd.
@@ -127,8 +127,8 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
 }
 
 /// Returns the verdict of one case under one wrapper.
-pub(super) fn verdict(job: &mut Job, wrapper: &str, case: usize) -> Result<Verdict> {
-    let program = job.build("leasehold-cli", "leasehold")?;
+pub(crate) fn verdict(job: &mut Job, wrapper: &str, case: usize) -> Result<Verdict> {
+    let program = job.build_test_program("leasehold")?;
     let (_, columns) = run_cases(job, &program, |candidate| candidate.name == wrapper)?;
     let verdict = columns.into_iter().next().and_then(|column| column.into_iter().nth(case));
     verdict.ok_or_else(|| format!("{wrapper} was not run").into())

@@ -1,13 +1,13 @@
-//! `prove list`: the time and memory that `leasehold list` needs for many locks on Redis, beside version 0.1.0.
+//! `measure list`: the time and memory that `leasehold list` needs for many locks on Redis, beside version 0.1.0.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Stdio;
 use std::time::Duration;
 
-use super::Job;
 use super::overhead::{Bench, start_redis};
 use super::samples::Samples;
+use crate::job::Job;
 use crate::stopwatch::Stopwatch;
 use crate::{Result, releases};
 

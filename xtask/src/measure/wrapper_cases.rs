@@ -1,4 +1,4 @@
-//! The cases of `prove wrappers`. Each is a shell script that runs under every wrapper and reports a verdict.
+//! The cases of `measure wrappers`. Each is a shell script that runs under every wrapper and reports a verdict.
 
 use std::fs;
 use std::path::Path;
@@ -127,9 +127,9 @@ pub(super) const CASES: &[Case] = &[
 
 /// A script's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verdict {
-    pub(super) status: &'static str,
-    pub(super) detail: String,
+pub(crate) struct Verdict {
+    pub(crate) status: &'static str,
+    pub(crate) detail: String,
 }
 
 impl Verdict {

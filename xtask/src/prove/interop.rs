@@ -1,10 +1,10 @@
-//! `prove foreign`: third-party clients contend with Leasehold for 30 s each on each server type, using
+//! `prove interop`: third-party clients contend with Leasehold for 30 s each on each server type, using
 //! release builds.
 
 use std::process::Command;
 
-use super::Job;
 use crate::Result;
+use crate::job::Job;
 
 const DEFAULT_SECONDS: u64 = 30;
 /// The server setups: one server of each type, and a five-node quorum.
@@ -20,14 +20,14 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
         );
         job.log(&format!("{tool:<10} {version}"))?;
     }
-    job.build("leasehold-cli", "leasehold")?;
-    let program = job.build("leasehold-harness", "leasehold-harness")?;
+    job.build_test_program("leasehold")?;
+    let program = job.build_test_program("leasehold-harness")?;
     let seconds = job.seconds.unwrap_or(DEFAULT_SECONDS).to_string();
     // An unavailable client counts as a failure, because nothing was verified.
     let mut passed = true;
     for setup in SETUPS {
         let mut command = Command::new(&program);
-        command.args(["foreign", "--seconds", &seconds, "--on", setup]);
+        command.args(["interop", "--seconds", &seconds, "--on", setup]);
         tools.add_to_path(&mut command)?;
         passed &= job.run(&mut command)?;
     }

@@ -1,4 +1,4 @@
-//! The second half of `prove overhead`: memory and wake-ups of `run` while its command is idle.
+//! The second half of `measure overhead`: memory and wake-ups of `run` while its command is idle.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use super::overhead::Bench;
-use super::{Job, machine};
+use crate::job::{Job, machine};
 use crate::{Result, sys};
 
 /// Maximum Pss of an idle run, including its guard, in KiB.

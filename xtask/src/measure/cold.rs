@@ -1,4 +1,4 @@
-//! `prove cold`: measures the time from a fresh clone and an empty cargo home to the end of the README's first command.
+//! `measure cold`: measures the time from a fresh clone and an empty cargo home to the end of the README's first command.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Job, leasehold_env_vars};
 use crate::Result;
 use crate::context::format_seconds;
+use crate::job::{Job, leasehold_env_vars};
 use crate::stopwatch::Stopwatch;
 
 /// The longest acceptable wait for a new user.
