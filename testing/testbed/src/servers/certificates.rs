@@ -37,8 +37,8 @@ impl Certificates {
     ///
     /// Fails if they cannot be written.
     pub fn untrusted(folder: &Path) -> io::Result<Self> {
-        std::fs::create_dir(folder.join("stranger"))?;
-        let files = Self::of(&folder.join("stranger"));
+        std::fs::create_dir(folder.join("untrusted"))?;
+        let files = Self::of(&folder.join("untrusted"));
         files.make().map(|()| files)
     }
 
