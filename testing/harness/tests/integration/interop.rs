@@ -1,4 +1,4 @@
-//! A short version of `cargo xtask prove foreign`: third-party clients share a lock with Leasehold, and the
+//! A short version of `cargo xtask prove interop`: third-party clients share a lock with Leasehold, and the
 //! checker detects broken clients.
 
 use std::cell::Cell;

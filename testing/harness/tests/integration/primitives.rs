@@ -1,4 +1,4 @@
-//! Random programs against every primitive, one line for each store: a part of what `cargo xtask prove primitives`
+//! Random programs against every primitive, one line for each store: a part of what `cargo xtask prove workloads --only linearizability`
 //! runs.
 
 use leasehold_harness::linearizability::{

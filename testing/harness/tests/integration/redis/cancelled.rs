@@ -1,4 +1,4 @@
-//! A tenth of what `cargo xtask prove cancelled-redis` does: 1,000 acquires that are dropped on a real Redis server.
+//! A tenth of what `cargo xtask prove workloads --only cancellation` does: 1,000 acquires that are dropped on a real Redis server.
 
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::workloads::cancelled::{cancelled, server};

@@ -1,4 +1,4 @@
-//! A waiter gets a lock that a third-party client releases. `cargo xtask prove foreign-release` measures how soon.
+//! A waiter gets a lock that a third-party client releases. `cargo xtask measure interop-release` measures how soon.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Checks that server load per handoff does not grow with the number of waiters. A short version of
-//! `cargo xtask prove waiting`.
+//! `cargo xtask measure waiting`.
 
 use std::time::Duration;
 
