@@ -1,11 +1,14 @@
 //! `cargo xtask`: development commands, one module each.
 
 mod bench;
+mod book;
 mod command;
 mod context;
 mod deny;
 mod extended;
+mod job;
 mod ledger;
+mod measure;
 mod mutants;
 mod nightly;
 mod package;
@@ -49,8 +52,10 @@ enum Command {
     Test(test::Args),
     /// Runs the command's sweeps over every store: faults, limits, combined features, old and new clients
     Extended(extended::Args),
-    /// Runs an extended test or a measurement, and records the result
+    /// Runs a long test, and records the result
     Prove(prove::Args),
+    /// Repeats a measurement from the documentation; needs an idle machine
+    Measure(measure::Args),
     /// Injects every known fault into a store, and reports the results
     Torture(torture::Args),
     /// Runs every test that has a row in docs/proof.md
@@ -69,6 +74,7 @@ fn main() -> ExitCode {
         Command::Test(args) => test::run(&args),
         Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
+        Command::Measure(args) => measure::run(&args),
         Command::Torture(args) => torture::run(&args),
         Command::Nightly(args) => nightly::run(&args),
         Command::Bench(args) => bench::run(&args),
