@@ -47,11 +47,15 @@ impl Suite {
     /// Creates the suite for the named store.
     #[must_use]
     pub fn new(name: &str, subject: impl Subject) -> Self {
-        let name = name.to_owned();
-        let factory = Factory::new(subject);
-        let prefix = String::new();
-        let broken = Vec::new();
-        Self { name, prefix, factory, broken, only: None, missing: None, as_one: false }
+        Self {
+            name: name.to_owned(),
+            prefix: String::new(),
+            factory: Factory::new(subject),
+            broken: Vec::new(),
+            only: None,
+            missing: None,
+            as_one: false,
+        }
     }
 
     /// Prefixes the case names with `prefix` and `::`, to distinguish several suites in one program.

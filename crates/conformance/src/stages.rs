@@ -13,9 +13,15 @@ use crate::direct::{claim, end, granted};
 /// Returns a marker of the lock `job` that lasts an hour.
 #[must_use]
 pub fn marker(kind: MarkerKind, key: &str) -> Marker {
-    let name = claim("job").name;
-    let lasting = Duration::from_secs(3600);
-    Marker { kind, name, key: key.into(), by: "me".into(), text: key.into(), lasting, age: Duration::ZERO }
+    Marker {
+        kind,
+        name: claim("job").name,
+        key: key.into(),
+        by: "me".into(),
+        text: key.into(),
+        lasting: Duration::from_secs(3600),
+        age: Duration::ZERO,
+    }
 }
 
 /// Makes the calls of a job's first run, in the six stages that a run has. Returns how much `requests` has grown in each.

@@ -231,9 +231,18 @@ impl StoreError {
             StoreErrorKind::Unexpected => Code::BUG,
         };
         let store = store.to_string();
-        let message = String::new();
-        let effect = Effect::None;
-        Self { kind, op, store, name: None, effect, message, code, help: None, detail: None, source: None }
+        Self {
+            kind,
+            op,
+            store,
+            name: None,
+            effect: Effect::None,
+            message: String::new(),
+            code,
+            help: None,
+            detail: None,
+            source: None,
+        }
     }
 
     /// Sets the lock's name.

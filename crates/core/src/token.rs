@@ -16,7 +16,8 @@ const LIMIT: u64 = 1 << 53;
 /// ```
 /// use leasehold_core::Token;
 ///
-/// let (old, new) = (Token::new(41).unwrap(), Token::new(42).unwrap());
+/// let old = Token::new(41).unwrap();
+/// let new = Token::new(42).unwrap();
 /// assert!(old < new);
 /// assert_eq!(new.as_i64(), 42);
 /// ```

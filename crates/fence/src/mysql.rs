@@ -21,7 +21,8 @@ pub const TABLE: &str = include_str!("sql/mysql.sql");
 /// use leasehold_fence::mysql;
 /// use sqlx::Connection as _;
 ///
-/// let (name, token) = ("payment:17", lease.as_i64());
+/// let name = "payment:17";
+/// let token = lease.as_i64();
 /// let mut tx = db.begin().await?;
 /// sqlx::query(mysql::SHOW_TOKEN).bind(name).bind(token).bind(token).execute(&mut *tx).await?;
 /// let highest: i64 = sqlx::query_scalar(mysql::HIGHEST_TOKEN).bind(name).fetch_one(&mut *tx).await?;

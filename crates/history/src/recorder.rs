@@ -44,10 +44,11 @@ impl Recorder {
     /// Records an attempt to acquire `claim`.
     pub fn asked(&self, process: u32, number: u64, attempt: u32, claim: &Claim) {
         let Claim { name, share, turn, .. } = claim;
-        let name = name.clone();
-        let turn = *turn;
-        let share = *share;
-        self.record(process, number, EventKind::Asked { name, attempt, turn, share });
+        self.record(
+            process,
+            number,
+            EventKind::Asked { name: name.clone(), attempt, turn: *turn, share: *share },
+        );
     }
 
     /// Records an injected fault.

@@ -81,13 +81,11 @@ pub struct Event {
 
 impl Event {
     pub fn new(at: u64, name: &str, kind: EventKind, by: &str) -> Self {
-        let name = name.to_owned();
-        let by = by.to_owned();
         Self {
             at,
-            name,
+            name: name.to_owned(),
             kind,
-            by,
+            by: by.to_owned(),
             token: None,
             duration: None,
             outcome: None,
@@ -157,10 +155,19 @@ impl From<Event> for WatchEvent {
     fn from(event: Event) -> Self {
         let Event { at, name, kind, by, token, duration, outcome, exit_code, note, waiting_for } = event;
         let reserved = waiting_for.is_some();
-        let at = Time::from_micros(at);
-        let token = token.map(FencingToken);
-        let ms = duration.map(millis);
-        Self { v: V1, at, name, event: kind, by, token, ms, outcome, exit_code, note, reserved }
+        Self {
+            v: V1,
+            at: Time::from_micros(at),
+            name,
+            event: kind,
+            by,
+            token: token.map(FencingToken),
+            ms: duration.map(millis),
+            outcome,
+            exit_code,
+            note,
+            reserved,
+        }
     }
 }
 
@@ -373,10 +380,12 @@ impl EventTracker {
             // The lease was taken away earlier, and its holder has now noticed.
             Some(ReportedEnd { has_outcome: false, .. }) if run.outcome == RunOutcome::Lost => {
                 let event = Event::new(at, name, EventKind::Lost, &record.by);
-                let token = run.token;
-                let duration = run.took;
-                let outcome = Some(run.outcome.to_string());
-                self.pending.push(Event { token, duration, outcome, ..event });
+                self.pending.push(Event {
+                    token: run.token,
+                    duration: run.took,
+                    outcome: Some(run.outcome.to_string()),
+                    ..event
+                });
                 return;
             }
             Some(_) => return,

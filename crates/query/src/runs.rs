@@ -170,9 +170,11 @@ impl Run {
     fn seen(record: &Record, text: &RecordText, now: u64) -> Option<Self> {
         let SeenRun { host, token, started_at, ms } = text.held_by.clone()?;
         let seen = RecordText { host, token, started_at, ms, ..RecordText::default() };
-        let took = None;
-        let outcome = RunOutcome::Unknown;
-        Some(Self { took, outcome, ..Self::from_record(RecordId(0), record, &seen, now) })
+        Some(Self {
+            took: None,
+            outcome: RunOutcome::Unknown,
+            ..Self::from_record(RecordId(0), record, &seen, now)
+        })
     }
 
     /// Marks the run as broken, which its own record cannot say.

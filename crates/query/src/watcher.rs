@@ -48,7 +48,9 @@ impl<'a> Watcher<'a> {
         let mut locks = BTreeMap::new();
         for (name, snapshot) in names.into_iter().zip(snapshots) {
             match snapshot {
-                Ok(snapshot) => drop(locks.insert(name, snapshot)),
+                Ok(snapshot) => {
+                    locks.insert(name, snapshot);
+                }
                 // Foreign data under one name must not hide the other locks.
                 Err(error) if error.code() == Code::FOREIGN => {}
                 Err(error) => return Err(error),

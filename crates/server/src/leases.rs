@@ -44,8 +44,15 @@ impl Leases {
         log: Arc<dyn Log>,
     ) -> Self {
         let routing = (!config.rule_stores().is_empty()).then(|| url.clone());
-        let (pauses, ttl_cap) = Default::default();
-        Self { client, config: config.clone(), routing, stats, log, pauses, ttl_cap }
+        Self {
+            client,
+            config: config.clone(),
+            routing,
+            stats,
+            log,
+            pauses: pauses::Cache::default(),
+            ttl_cap: OnceLock::new(),
+        }
     }
 
     fn has_sessions(&self) -> bool {

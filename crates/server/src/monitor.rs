@@ -74,9 +74,20 @@ impl Monitor {
         let health = Health::new(client.clone(), stats.clone());
         let jobs = JobSampler::new(store.clone(), client.clock().clone());
         let demand = Demand::new(client.clock().clone());
-        let (latest, recent) = Default::default();
         let updates = broadcast::Sender::new(256);
-        Self { client, config, leases, stats, log, health, jobs, demand, latest, updates, recent }
+        Self {
+            client,
+            config,
+            leases,
+            stats,
+            log,
+            health,
+            jobs,
+            demand,
+            latest: watch::Sender::default(),
+            updates,
+            recent: Mutex::default(),
+        }
     }
 
     /// Keeps the sampler running.

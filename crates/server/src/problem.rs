@@ -140,11 +140,16 @@ impl Problem {
         let mut busy = busy.clone();
         busy.holder.iter_mut().for_each(|holder| holder.is_you = false);
         let mut problem = Self::refused(reason, has_waited, busy.to_string());
-        problem.0.holder = busy.holder.map(|Holder { id, host, user, note, token, held, left, .. }| {
-            let note = note.text().map(str::to_owned);
-            let token = token.into();
-            HolderDetails { id, host, user, note, token, held_ms: millis(held), left_ms: millis(left) }
-        });
+        problem.0.holder =
+            busy.holder.map(|Holder { id, host, user, note, token, held, left, .. }| HolderDetails {
+                id,
+                host,
+                user,
+                note: note.text().map(str::to_owned),
+                token: token.into(),
+                held_ms: millis(held),
+                left_ms: millis(left),
+            });
         problem
     }
 

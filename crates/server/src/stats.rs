@@ -104,8 +104,16 @@ impl Stats {
         );
         metrics::counter!("leasehold_release_gone_total", "store" => scheme).increment(0);
         let outages = OutageLog::new(log, clock.clone());
-        let (handled, fates, changes, changed) = Default::default();
-        Self { metrics, scheme, clock, handled, outages, fates, changes, changed }
+        Self {
+            metrics,
+            scheme,
+            clock,
+            handled: Handled::default(),
+            outages,
+            fates: Mutex::default(),
+            changes: Mutex::default(),
+            changed: Notify::new(),
+        }
     }
 
     fn changes(&self) -> MutexGuard<'_, Vec<(u64, Change)>> {
@@ -163,7 +171,10 @@ impl Stats {
         let zero = Duration::ZERO;
         self.metrics.on(&match result {
             Ok(left) => Event::Renewed { name, token, left, remaining: zero },
-            Err(Error::Lost(_)) => return self.lost(name, token, UNKNOWN_END),
+            Err(Error::Lost(_)) => {
+                self.lost(name, token, UNKNOWN_END);
+                return;
+            }
             Err(error) => {
                 Event::RenewalFailed { name, token, error: error.clone(), silent: zero, remaining: zero }
             }
@@ -206,9 +217,12 @@ impl Stats {
     }
 
     pub(crate) fn broke(&self, name: &LockName, token: Token, holder: &str, by: &Owner) {
-        let holder = holder.to_owned();
-        let by = format!("{}@{}", by.user, by.host);
-        self.record_change(Change::Broken { name: name.clone(), token, holder, by });
+        self.record_change(Change::Broken {
+            name: name.clone(),
+            token,
+            holder: holder.to_owned(),
+            by: format!("{}@{}", by.user, by.host),
+        });
         metrics::counter!("leasehold_break_total", "store" => self.scheme).increment(1);
     }
 

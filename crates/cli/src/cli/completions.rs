@@ -159,7 +159,7 @@ fn parse_partial_name(words: &[OsString]) -> Option<(String, Global)> {
     let mut position = 1;
     while let Some(at) = flags.positional(before, next) {
         next = at + 1;
-        position = position + 1;
+        position += 1;
     }
     // Otherwise the current word is the value of the preceding flag.
     flags.all_known(&before[next..]).then_some(())?;

@@ -82,8 +82,12 @@ impl From<&Check> for CheckResult {
             Health::Failed => CheckVerdict::Failed,
             _ => CheckVerdict::Unknown,
         };
-        let says = check.says.clone();
-        let fix = check.fix.clone();
-        Self { name: check.name, verdict, says, fix, code: check.code.map(ErrorCode::from) }
+        Self {
+            name: check.name,
+            verdict,
+            says: check.says.clone(),
+            fix: check.fix.clone(),
+            code: check.code.map(ErrorCode::from),
+        }
     }
 }

@@ -86,7 +86,8 @@ impl Supervisor<'_> {
         if let Some(ticket) = ticket
             && !self.take_back(ticket, child).await
         {
-            return self.on_lease_lost(LostReason::Expired, child, state);
+            self.on_lease_lost(LostReason::Expired, child, state);
+            return;
         }
         match self.lease.get().map(|lease| lease.check()) {
             Some(Err(lost)) => self.on_lease_lost(lost.reason, child, state),

@@ -338,10 +338,14 @@ impl<'a> Bookkeeper<'a> {
             }
             Ok(Ok(None)) => {}
             Ok(Err(error @ Error::Unsupported(_))) if self.plan.options.job.overdue.is_none() => {
-                return self.printer.debug(format_args!("this run is not recorded: {error}"));
+                self.printer.debug(format_args!("this run is not recorded: {error}"));
+                return;
             }
             Ok(Err(error)) => self.warn_unrecorded(&error),
-            Err(_) => return self.warn_unrecorded(&"the store did not respond"),
+            Err(_) => {
+                self.warn_unrecorded(&"the store did not respond");
+                return;
+            }
         }
         if let Ok(Some(warning)) = eviction {
             let warning = format::sanitize(&warning);

@@ -212,8 +212,8 @@ fn url_identity(url: &StoreUrl) -> Option<String> {
             return Some(format!("{}/{collection}", members(scheme.as_str(), MONGODB_PORT, MONGODB_NAME)));
         }
         Scheme::Kubernetes => {
-            let [file, context] =
-                ["kubeconfig", "context"].map(|name| options.get(name).map_or("", |value| value));
+            let file = options.get("kubeconfig").map_or("", |value| value);
+            let context = options.get("context").map_or("", |value| value);
             return Some(format!("kubernetes:{}/{file}/{context}", hosts.first()?.host));
         }
         // With a socket, the host does not identify the server.

@@ -79,14 +79,12 @@ async fn c20_a_batch_of_free_names_is_granted_renewed_and_released(ctx: &Context
 }
 
 async fn c20_each_claim_of_a_batch_gets_its_own_result(ctx: &Context) -> Check {
-    let [free, held, held_fresh, twice, cooling, late] =
-        ["free", "held", "held:fresh", "twice", "cooling", "late"].map(name);
-    let free = free?;
-    let held = held?;
-    let held_fresh = held_fresh?;
-    let twice = twice?;
-    let cooling = cooling?;
-    let late = late?;
+    let free = name("free")?;
+    let held = name("held")?;
+    let held_fresh = name("held:fresh")?;
+    let twice = name("twice")?;
+    let cooling = name("cooling")?;
+    let late = name("late")?;
     ctx.two.granted(&ctx.claim(&held)).await?;
     ctx.two.granted_fresh(&ctx.claim(&held_fresh)).await?;
     let cools = ctx.features.capabilities.closing;
@@ -160,7 +158,8 @@ async fn c20_a_batch_respects_lock_modes(ctx: &Context) -> Check {
 }
 
 async fn c20_tokens_rise_across_fresh_and_ordinary_claims(ctx: &Context) -> Check {
-    let (name, other) = (name("tokens")?, name("other")?);
+    let other = name("other")?;
+    let name = name("tokens")?;
     let counts = ctx.features.capabilities.minting == TokenSource::Counter;
     let mut last: Option<Token> = None;
     for round in 0..7 {
@@ -357,7 +356,9 @@ async fn c20_a_persist_or_release_dropped_at_any_poll_can_be_repeated(ctx: &Cont
 
 /// A direct connection may decline any request, so each falls back as it does in the engine.
 async fn c20_direct_requests_act_like_fresh_ones(ctx: &Context) -> Check {
-    let (name, held, timeout) = (name("direct")?, name("held")?, ctx.hang_timeout());
+    let held = name("held")?;
+    let name = name("direct")?;
+    let timeout = ctx.hang_timeout();
     ctx.one.granted(&ctx.claim(&held)).await?;
     let Some(direct) = ctx.one.direct() else { return Ok(()) };
     let queues = ctx.features.capabilities.queueing != Queueing::Never;

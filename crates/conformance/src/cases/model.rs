@@ -136,13 +136,11 @@ struct Pair<'a> {
 impl<'a> Pair<'a> {
     fn new(ctx: &'a Context) -> Self {
         let model = MemoryStore::with_clock(ctx.clock().clone());
-        let slots = HashMap::new();
-        let queued = HashMap::new();
         Self {
             ctx,
             model,
-            slots,
-            queued,
+            slots: HashMap::new(),
+            queued: HashMap::new(),
             last_tokens: TokenTracker::default(),
             coverage: Coverage::new(),
             calls: 0,
@@ -227,9 +225,12 @@ impl<'a> Pair<'a> {
     async fn transfer(&mut self, slot: usize, params: &ClaimParams, same_mode: bool, at: usize) -> Check {
         let Some(Submitted { claim: old, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let share = if same_mode { old.share } else { params.share };
-        let succeeds = Some(old.id);
-        let name = old.name.clone();
-        let claim = Claim { name, share, succeeds, ..self.new_claim(params, 8 * at)? };
+        let claim = Claim {
+            name: old.name.clone(),
+            share,
+            succeeds: Some(old.id),
+            ..self.new_claim(params, 8 * at)?
+        };
         self.put(slot, claim);
         self.count("succeeded");
         self.claim(slot).await

@@ -25,7 +25,7 @@ async fn sweep(sweeper: &dyn Sweeper, dry_run: bool) -> Check<u64> {
     while let Some(from) = position {
         let step = sweeper.sweep(&from, dry_run).await?;
         position = step.next;
-        removed = removed + step.removed;
+        removed += step.removed;
     }
     Ok(removed)
 }
@@ -34,17 +34,14 @@ async fn ledger_a_sweep_removes_only_expired_markers(ctx: &Context) -> Check {
     let Some((ledger, sweeper)) = sweeper(ctx).filter(|(_, sweeper)| sweeper.needs_sweeping()) else {
         return Ok(());
     };
-    let by = String::new();
-    let text = String::new();
-    let age = Duration::ZERO;
     let live = Marker {
         kind: MarkerKind::Once,
         name: name("a")?,
         key: "live".to_owned(),
-        by,
-        text,
+        by: String::new(),
+        text: String::new(),
         lasting: ctx.long(),
-        age,
+        age: Duration::ZERO,
     };
     ledger.mark(&live).await?;
     for (kind, lock) in [(MarkerKind::Once, "a"), (MarkerKind::Once, "b/c"), (MarkerKind::Pause, "a")] {

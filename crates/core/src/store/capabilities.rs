@@ -156,7 +156,9 @@ impl Capabilities {
             return unsupported("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {
-            let [ttl, low, high] = [claim.ttl, *ttl.start(), *ttl.end()].map(exact);
+            let low = exact(*ttl.start());
+            let high = exact(*ttl.end());
+            let ttl = exact(claim.ttl);
             let what = format!("a TTL of {ttl}: expected {low} to {high}");
             return Err(Unsupported::new(what).help("choose a TTL within that range").into());
         }

@@ -42,7 +42,8 @@ macro_rules! define_failure {
             /// Creates an error for an operation that had no effect.
             #[must_use]
             $vis fn new(kind: $crate::StoreErrorKind, message: impl Into<String>) -> Self {
-                let (message, effect) = (message.into(), $crate::Effect::None);
+                let message = message.into();
+                let effect = $crate::Effect::None;
                 Self { kind, code: None, message, help: None, effect, detail: None, source: None, $($field: $initial,)* }
             }
 

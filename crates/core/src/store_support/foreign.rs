@@ -6,8 +6,13 @@ use crate::{ClaimId, Entry, LockMode, Note, Owner};
 
 /// Returns the owner of a third-party lock. `tag` is whatever the store knows to identify it.
 pub fn foreign_owner(tag: String) -> Owner {
-    let [host, user, program] = ["another client", "unknown", "foreign"].map(str::to_owned);
-    Owner { host, user, pid: 0, program, tag }
+    Owner {
+        host: "another client".to_owned(),
+        user: "unknown".to_owned(),
+        pid: 0,
+        program: "foreign".to_owned(),
+        tag,
+    }
 }
 
 /// Returns the entry of an exclusive third-party lock of unknown age. It has no token, which is how readers

@@ -173,12 +173,14 @@ impl Clock {
     }
 
     fn new(source: Source) -> Self {
-        let ahead = AtomicI64::new(0);
-        let stepped = AtomicI64::new(0);
-        let advanced = watch::Sender::new(());
-        let timers = Mutex::default();
-        let next_timer_id = AtomicU64::new(0);
-        Self(Arc::new(Inner { source, ahead, stepped, advanced, timers, next_timer_id }))
+        Self(Arc::new(Inner {
+            source,
+            ahead: AtomicI64::new(0),
+            stepped: AtomicI64::new(0),
+            advanced: watch::Sender::new(()),
+            timers: Mutex::default(),
+            next_timer_id: AtomicU64::new(0),
+        }))
     }
 
     /// Returns the current time on the boot clock.

@@ -87,7 +87,8 @@ impl Client {
                 self.send_direct(Op::Release, name, |direct, timeout| {
                     direct.release(name, renewal.claim_id, timeout)
                 });
-                return waiter.reply.fail(self.shared.queues.rejection());
+                waiter.reply.fail(self.shared.queues.rejection());
+                return;
             }
         }
         // The waiter is being polled, and so needs no wake-up.

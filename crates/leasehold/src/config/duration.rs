@@ -124,9 +124,8 @@ fn parse_iso(text: &str) -> Option<Duration> {
 }
 
 /// Parses numbers with units, longest unit first. Only the last number may have a fraction.
-fn parse_units(text: &str, units: &[(&str, u64)]) -> Option<Duration> {
+fn parse_units(text: &str, mut units: &[(&str, u64)]) -> Option<Duration> {
     let mut rest = text;
-    let mut units = units;
     let mut sum = Duration::ZERO;
     let mut fraction_seen = false;
     while !rest.is_empty() {

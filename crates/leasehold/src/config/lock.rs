@@ -199,7 +199,8 @@ impl LockSettings {
                 // No `..`: a new key must be listed.
                 let LockOptions { once_key, $($key),+ } = weaker;
                 if self.once.is_none() && let Some(value) = once_key {
-                    (self.once, self.once_is_key) = (Some(file.setting(key("once_key"), value)), true);
+                    self.once = Some(file.setting(key("once_key"), value));
+                    self.once_is_key = true;
                 }
                 $(if self.$key.is_none() {
                     self.$key = $key.map(|value| file.setting(key(stringify!($key)), value.into()));

@@ -40,7 +40,8 @@ const MISSPELT: [&str; 20] = [
 /// use leasehold::{Clock, Period, Zone};
 ///
 /// let period: Period = "daily".parse()?;
-/// let (clock, zone): (Clock, Zone) = (Clock::system(), "Europe/Berlin".parse()?);
+/// let clock = Clock::system();
+/// let zone: Zone = "Europe/Berlin".parse()?;
 /// println!("today is the slot {}", period.slot(clock.wall_micros(), &zone));
 /// # Ok::<(), leasehold::ConfigError>(())
 /// ```

@@ -83,12 +83,10 @@ impl Engine {
     }
 
     pub(super) fn timing(&self) -> Timing {
-        let attempt = self.latency.first_attempt();
-        let shortest = self.latency.lookup();
         Timing {
             timeout: self.shared.timeout,
-            attempt,
-            shortest,
+            attempt: self.latency.first_attempt(),
+            shortest: self.latency.lookup(),
             extra: self.store.extra_time(),
             last_response: self.latency.last_response(),
         }

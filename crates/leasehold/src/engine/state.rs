@@ -133,9 +133,12 @@ impl LeaseInner {
             self.until(),
             offer_for,
         );
-        let count = self.count + 1;
-        let slot = self.slot.load(Ordering::SeqCst).into();
-        Arc::new(Self { renewal_id: self.renewal_id, count, slot, ..next })
+        Arc::new(Self {
+            renewal_id: self.renewal_id,
+            count: self.count + 1,
+            slot: self.slot.load(Ordering::SeqCst).into(),
+            ..next
+        })
     }
 
     fn new(
@@ -178,9 +181,13 @@ impl LeaseInner {
 
     /// Rebuilds the lease's claim.
     pub(crate) fn to_claim(&self, renewal: &RenewalState) -> Claim {
-        let name = self.name.clone();
-        let share = self.mode();
-        Claim { name, id: renewal.claim_id, share, reshape: renewal.reshape, ..self.terms.claim.clone() }
+        Claim {
+            name: self.name.clone(),
+            id: renewal.claim_id,
+            share: self.mode(),
+            reshape: renewal.reshape,
+            ..self.terms.claim.clone()
+        }
     }
 
     /// Returns the claim of a detached lease as it was granted, or `None` for any other lease.

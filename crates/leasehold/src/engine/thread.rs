@@ -78,7 +78,8 @@ fn serve(
             let error = ConfigError::new(format!("cannot start the client's runtime: {error}"));
             // A client that is made from an existing store does not wait for the opening.
             shared.queues.close(error.clone().into());
-            return drop(opened.send(Err(error.into())));
+            drop(opened.send(Err(error.into())));
+            return;
         }
     };
     // The caller may have gone away, in which case no commands follow either.

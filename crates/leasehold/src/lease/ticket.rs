@@ -197,9 +197,6 @@ fn claim(
     let aftermath = LockDelay::NONE;
     let tokens = 1;
     let succeeds = None;
-    let seen = None;
-    let proposed = None;
-    let not_after = None;
     Claim {
         name,
         id,
@@ -213,9 +210,9 @@ fn claim(
         aftermath,
         succeeds,
         tokens,
-        seen,
-        proposed,
-        not_after,
+        seen: None,
+        proposed: None,
+        not_after: None,
     }
 }
 

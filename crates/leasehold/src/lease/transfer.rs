@@ -59,7 +59,8 @@ impl Lease {
     /// # use std::sync::Arc;
     /// # use leasehold::{Leasehold, LeaseTicket, MemoryStore};
     /// # let store = Arc::new(MemoryStore::new());
-    /// # let (giver, taker) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
+    /// # let giver = Leasehold::builder().store(store.clone());
+    /// # let taker = Leasehold::builder().store(store);
     /// let lease = giver.lock("migration").acquire().await?;
     /// let old = lease.token();
     /// let given = lease.hand_over().await?;

@@ -377,7 +377,7 @@ impl PeriodSlot {
         let caused = period.slot_at(unchanged, &self.zone) != self.key
             && period.slot_at(then, &host) != period.slot_at(self.at, &host);
         caused.then(|| {
-            let [before, after] = [then, self.at].map(|time| format_in(&host.rules, time, "%:z"));
+            let before = format_in(&host.rules, then, "%:z"); let after = format_in(&host.rules, self.at, "%:z");
             format!(
                 "this host's UTC offset changed from {before} to {after}, so this run and the last one both fall \
                  in the slot {} ({})",

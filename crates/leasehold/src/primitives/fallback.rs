@@ -194,7 +194,8 @@ impl Lock {
     ///
     /// ```
     /// # leasehold::doc_test(async {
-    /// # let (cluster, this_host) = (leasehold::Leasehold::memory(), leasehold::Leasehold::memory());
+    /// # let cluster = leasehold::Leasehold::memory();
+    /// # let this_host = leasehold::Leasehold::memory();
     /// let lock = cluster.lock("cleanup").or_else(this_host.lock("cleanup"));
     /// lock.acquire().await?.into_lease().release().await
     /// # });

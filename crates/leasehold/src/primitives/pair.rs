@@ -50,7 +50,8 @@ impl Lock {
     ///
     /// ```
     /// # leasehold::doc_test(async {
-    /// # let (redis, etcd) = (leasehold::Leasehold::memory(), leasehold::Leasehold::memory());
+    /// # let redis = leasehold::Leasehold::memory();
+    /// # let etcd = leasehold::Leasehold::memory();
     /// let lock = redis.lock("cron:report").and(etcd.lock("report:daily"));
     /// lock.run(async |both| println!("under the tokens {} and {}", both.first().token(), both.second().token()))
     ///     .await
@@ -239,8 +240,8 @@ impl LockPair {
             return Err(ConfigError::new(message).help("acquire it as a single lock").into());
         }
         // Layouts of one server have the same name, and so can in-process stores, where the client address breaks ties.
-        let [here, there] =
-            [one, other].map(|client| (client.limiting_option().is_some(), Arc::as_ptr(client).addr()));
+        let here = (one.limiting_option().is_some(), Arc::as_ptr(one).addr());
+        let there = (other.limiting_option().is_some(), Arc::as_ptr(other).addr());
         Ok((other.store_name(), second, there) < (one.store_name(), first, here))
     }
 }

@@ -126,7 +126,8 @@ impl Lock {
     /// # let client = leasehold::Leasehold::memory();
     /// let me = client.scope("nightly");
     /// let lock = client.lock("stock").within(&me);
-    /// let (first, second) = (lock.acquire().await?, lock.acquire().await?);
+    /// let first = lock.acquire().await?;
+    /// let second = lock.acquire().await?;
     /// assert_eq!(first.token(), second.token());
     /// # Ok(()) });
     /// ```

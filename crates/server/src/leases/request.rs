@@ -124,8 +124,8 @@ impl Leases {
             wait,
             note,
             holder,
-            shared,
-            slots,
+            mut shared,
+            mut slots,
             fair,
             job,
             once,
@@ -167,8 +167,6 @@ impl Leases {
         let (job, file) = self.job(&name, options, rules)?;
         let settings = job.as_deref().map(Attempt::settings);
         let wait = settings.map_or(wait, |job| job.standby().map(Wait::For).or(job.wait));
-        let mut shared = shared;
-        let mut slots = slots;
         if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
             let mode = lock_mode(file).map_err(Error::from)?.value;
             shared = Some(mode == LockMode::SHARED);

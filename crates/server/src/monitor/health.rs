@@ -58,8 +58,14 @@ pub(crate) struct Health {
 
 impl Health {
     pub(super) fn new(client: Leasehold, stats: Arc<Stats>) -> Self {
-        let (probes, reachable, checkup, last_checkup) = Default::default();
-        Self { client, stats, probes, reachable, checkup, last_checkup }
+        Self {
+            client,
+            stats,
+            probes: Mutex::default(),
+            reachable: SharedRead::default(),
+            checkup: SharedRead::default(),
+            last_checkup: Mutex::default(),
+        }
     }
 
     pub(super) async fn keep_probing(&self) {

@@ -45,7 +45,8 @@ impl Notifier {
         let mut failures = 0;
         while let Err(error) = self.webhook.post(message).await {
             if waited >= GIVE_UP_AFTER {
-                return self.log.warn(&format!("gave up notifying that the store has lost data: {error}"));
+                self.log.warn(&format!("gave up notifying that the store has lost data: {error}"));
+                return;
             }
             if failures == 0 {
                 self.log.warn(&format!("cannot notify that the store has lost data: {error}; retrying"));

@@ -38,9 +38,12 @@ pub(super) struct Held {
 
 impl Held {
     pub(super) fn new(name: &LockName, token: Token, validity: Validity, received: BootTime) -> Self {
-        let left_ms = millis(validity.until().since(validity.sent));
-        let waited_ms = millis(validity.sent.since(received));
-        Self { name: name.to_string(), token: token.into(), left_ms, waited_ms }
+        Self {
+            name: name.to_string(),
+            token: token.into(),
+            left_ms: millis(validity.until().since(validity.sent)),
+            waited_ms: millis(validity.sent.since(received)),
+        }
     }
 }
 

@@ -19,9 +19,11 @@ use crate::problem::ProblemDetails;
 pub(super) async fn document() -> Json<Value> {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
-    let requests = settings.clone().into_generator();
-    let responses = settings.for_serialize().into_generator();
-    let mut api = Api { requests, responses, paths: json!({}) };
+    let mut api = Api {
+        requests: settings.clone().into_generator(),
+        responses: settings.for_serialize().into_generator(),
+        paths: json!({}),
+    };
     api.leases();
     api.reads();
     api.jobs();

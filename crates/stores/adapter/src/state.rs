@@ -101,11 +101,20 @@ pub(crate) struct Client<B: Backend> {
 
 impl<B: Backend> Client<B> {
     pub(crate) fn new(backend: B, clock: Clock) -> Self {
-        let (observations, last_record, turns, copies, sample, expects_new_names) = Default::default();
         let label = backend.to_string();
         let link = Link::new(backend, clock);
         let admissions = [(); 2].map(|()| Semaphore::new(MAX_REQUESTS));
-        Self { link, label, observations, last_record, turns, admissions, copies, sample, expects_new_names }
+        Self {
+            link,
+            label,
+            observations: Observations::default(),
+            last_record: AtomicU64::new(0),
+            turns: Turns::default(),
+            admissions,
+            copies: Mutex::default(),
+            sample: Mutex::default(),
+            expects_new_names: AtomicBool::new(false),
+        }
     }
 
     /// Returns the function that completes a failure.

@@ -46,7 +46,9 @@ pub(crate) fn object_name(key: &Key) -> String {
     let mut object = format!("lh-{}-{}", kind.as_str(), readable.to_ascii_lowercase());
     object.extend((!object.ends_with('-')).then_some('-'));
     let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-    digest.as_ref()[..16].iter().for_each(|byte| _ = write!(object, "{byte:02x}"));
+    for byte in &digest.as_ref()[..16] {
+        _ = write!(object, "{byte:02x}");
+    }
     object
 }
 

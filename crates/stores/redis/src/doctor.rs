@@ -404,9 +404,12 @@ mod tests {
             let check = check_cleartext(&Topology::Fixed(addr.clone()), password);
             assert_eq!((check.health, check.fix.is_some()), (health, health != Health::Ok), "{addr:?}");
         }
-        let addrs = vec![at("cache-1", None)];
-        let password = Some(leasehold_core::Secret::new("x"));
-        let sentinels = crate::config::Sentinels { addrs, master: "main".into(), user: None, password };
+        let sentinels = crate::config::Sentinels {
+            addrs: vec![at("cache-1", None)],
+            master: "main".into(),
+            user: None,
+            password: Some(leasehold_core::Secret::new("x")),
+        };
         assert_eq!(check_cleartext(&Topology::Sentinel(sentinels), false).health, Health::Warning);
     }
 }

@@ -191,9 +191,15 @@ fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Mark
     let now: u64 = row.count()?;
     let lasting = until.saturating_sub(now);
     let age = now.saturating_sub(made);
-    let lasting = Duration::from_micros(lasting);
-    let age = Duration::from_micros(age);
-    Ok(Marker { kind, name: name.clone(), key, by, text, lasting, age })
+    Ok(Marker {
+        kind,
+        name: name.clone(),
+        key,
+        by,
+        text,
+        lasting: Duration::from_micros(lasting),
+        age: Duration::from_micros(age),
+    })
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.

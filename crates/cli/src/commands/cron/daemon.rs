@@ -172,7 +172,10 @@ impl Line {
         let warn = move |text: &str| printer.warn(text);
         let mut scheduler = match Scheduler::new(client, job.clone(), self.progress.clone(), warn) {
             Ok(scheduler) => scheduler,
-            Err(error) => return printer.error(&error.into()),
+            Err(error) => {
+                printer.error(&error.into());
+                return;
+            }
         };
         while let Ok(firing) = scheduler.next_firing().await {
             let turn = match self.children.free_turn() {

@@ -35,7 +35,8 @@ impl Supervisor<'_> {
                         .notice("", format_args!("{}: a second signal, killing the command", self.name));
                     state.kill_at = Some(now);
                     state.stopped.get_or_insert((StopReason::Signalled, now));
-                    return state.kill(child, now);
+                    state.kill(child, now);
+                    return;
                 }
             }
         }

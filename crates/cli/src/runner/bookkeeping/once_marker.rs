@@ -45,9 +45,8 @@ impl Bookkeeper<'_> {
                 Remedy::LocalZone => "Use --tz local to follow this host's clock",
                 _ => "Use --once-tolerance to count an early run for the next slot",
             };
-            return self
-                .printer
-                .warn(format_args!("{name} was skipped: {warning}. {remedy}\n  reset    {command}"));
+            self.printer.warn(format_args!("{name} was skipped: {warning}. {remedy}\n  reset    {command}"));
+            return;
         }
         let by = format::sanitize(host_of(&marker.by));
         let ago = format::humanize(marker.age);
@@ -83,10 +82,12 @@ impl Bookkeeper<'_> {
             let has_writes =
                 self.attempt.withdraws_after_failure() || self.plan.options.job.recovery.is_some();
             self.kept_for_marker.set(still_held && has_writes);
-            return self.withdraw(self.attempt.mark_failed(client, self.plan.ttl)).await;
+            self.withdraw(self.attempt.mark_failed(client, self.plan.ttl)).await;
+            return;
         }
         if !still_held {
-            return self.store_loss(client).await;
+            self.store_loss(client).await;
+            return;
         }
         if !self.attempt.marks_after(OnceAfter::Success) {
             return;

@@ -105,11 +105,9 @@ impl RunReport {
             exit,
             once: attempt.and_then(|attempt| {
                 let slot = attempt.slot()?;
-                let period = Some(slot.period().to_string());
-                let slot = slot.key().to_owned();
                 Some(ReportedSlot {
-                    period,
-                    slot,
+                    period: Some(slot.period().to_string()),
+                    slot: slot.key().to_owned(),
                     done: attempt.is_done(),
                     attempt: started.map(|_| attempt.number()),
                 })

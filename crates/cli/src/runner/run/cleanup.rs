@@ -57,7 +57,8 @@ impl Run<'_> {
     /// Releases a lease under which no command ran.
     pub(super) async fn release_unused(&self, lease: Leases) {
         if self.plan.nested == Nested::Borrowed {
-            return lease.keep();
+            lease.keep();
+            return;
         }
         // If it is abandoned, closing the client tries again and warns.
         if let Some(Err(error)) = self.cleanup(lease.unused().release()).await {
@@ -86,7 +87,8 @@ impl Run<'_> {
     pub(crate) async fn close(&self, client: Leasehold) {
         if !self.requested.get() && store_activity::is_failing() {
             // Dropping it would start to close it, and the process would wait for that at exit.
-            return std::mem::forget(client);
+            std::mem::forget(client);
+            return;
         }
         // A store that never completed a handshake was sent no claim, and `--store-down skip` is silent.
         let skipped = self.bookkeeper.info().skipped == Some(Skipped::StoreDown);

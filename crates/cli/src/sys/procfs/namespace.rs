@@ -66,7 +66,8 @@ pub(super) fn translate(mut stat: Stat) -> Option<Stat> {
         let status = Status::read(&listed(stat.pid));
         stat.pid = status.own_id("NSpid")?;
         stat.ppid = own_pid(stat.ppid).unwrap_or(0);
-        (stat.pgrp, stat.session) = (status.own_id("NSpgid")?, status.own_id("NSsid")?);
+        stat.pgrp = status.own_id("NSpgid")?;
+        stat.session = status.own_id("NSsid")?;
     }
     Some(stat)
 }

@@ -64,7 +64,9 @@ impl TlsClient {
         let mut loaded = self.loaded.lock().ignore_poison();
         let TlsOptions { ca, identity, .. } = &*self.options;
         let files = ca.iter().chain(identity.iter().flat_map(|(cert, key)| [cert, key]));
-        files.for_each(|file| drop(file.reload(|_| Ok(()))));
+        for file in files {
+            drop(file.reload(|_| Ok(())));
+        }
         let (ca, identity) = contents(&self.options);
         if (ca != loaded.ca || identity != loaded.identity)
             && let Ok(newer) = load(&self.options)

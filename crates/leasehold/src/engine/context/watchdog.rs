@@ -170,12 +170,16 @@ impl Watchdog {
     /// Registers a lease for renewal.
     pub(crate) fn add(&self, lease: Arc<LeaseInner>, renewal: RenewalState) {
         let renew_at = renewal.sent.after(options::renew_after(renewal.granted)).max(lease.since);
-        let lost = false;
-        let in_flight = false;
-        let loss_suspected = false;
-        let expiring = false;
-        let mut entry =
-            Entry { lease, renewal, renew_at, check_at: renew_at, lost, in_flight, loss_suspected, expiring };
+        let mut entry = Entry {
+            lease,
+            renewal,
+            renew_at,
+            check_at: renew_at,
+            lost: false,
+            in_flight: false,
+            loss_suspected: false,
+            expiring: false,
+        };
         entry.check_at = entry.limit(renew_at, entry.lease.since);
         let Inner { entries, schedule, .. } = &mut *self.inner.borrow_mut();
         // Memory runs out long before the slots do.
@@ -345,7 +349,8 @@ impl Watchdog {
             return;
         };
         if entry.expiring {
-            return send_reply(reply, Err(errors::client_closed()));
+            send_reply(reply, Err(errors::client_closed()));
+            return;
         }
         entry.renew_at = now;
         schedule.plan(entry, Some(now));

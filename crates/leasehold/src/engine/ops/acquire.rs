@@ -118,7 +118,10 @@ async fn serve(engine: Rc<Engine>, mut waiter: Admitted, mut driver: Box<Driver>
         };
         engine.blocked.borrow_mut().remove(&waiter.seq);
         let refusal = match result {
-            Some(Ok(grants)) => return deliver::offer(&engine, &waiter, &grants, Path::Queued),
+            Some(Ok(grants)) => {
+                deliver::offer(&engine, &waiter, &grants, Path::Queued);
+                return;
+            }
             Some(Err(refusal)) => Some(refusal),
             None => None,
         };

@@ -61,7 +61,10 @@ pub(crate) async fn upgrade(
     let mut conversion = tokio::select! {
         biased;
         conversion = Conversion::begin(&engine, &lease) => conversion,
-        error = queued => return drop(reply.send(Err(error))),
+        error = queued => {
+            drop(reply.send(Err(error)));
+            return;
+        }
     };
     let result = tokio::select! {
         biased;
@@ -71,7 +74,10 @@ pub(crate) async fn upgrade(
         result = conversion.upgrade(Policy { deadline, outlasts, ..Policy::new(Kind::Conversion, on_busy) }) => result,
     };
     let refusal = match result {
-        Ok(token) => return conversion.deliver(token, reply).await,
+        Ok(token) => {
+            conversion.deliver(token, reply).await;
+            return;
+        }
         Err(refusal) => refusal,
     };
     conversion.is_cancelled = reply.is_closed();
@@ -108,7 +114,8 @@ pub(crate) async fn downgrade(
                 conversion.set_unsettled(true);
                 conversion.apply_mode(downgraded, None);
             }
-            return conversion.settle(Some(reply)).await;
+            conversion.settle(Some(reply)).await;
+            return;
         }
         None => {
             let message = format!("{}: {} is neither a reader nor a writer", lease.name, lease.mode());

@@ -77,7 +77,8 @@ async fn detect(engine: &Engine, waiting: &[Arc<Waiter>], reported: &mut Reporte
     let mut waiters: Vec<_> =
         waiting.iter().filter(|waiter| now.since(waiter.requested_at) >= MIN_WAIT).collect();
     if waiters.is_empty() {
-        return reported.cycles.clear();
+        reported.cycles.clear();
+        return;
     }
     let leases = engine.watchdog.leases(|lease| wanted.contains(&lease.name)).await;
     waiters.retain(|waiter| waiter.reply.is_waiting());
@@ -89,8 +90,8 @@ async fn detect(engine: &Engine, waiting: &[Arc<Waiter>], reported: &mut Reporte
     }
     reported.cycles.retain(|cycle| cycle.iter().all(|id| by_id.contains_key(id)));
 
-    // The leases that block each lock, by their id, scope and task.
     let mut graph = Graph::default();
+    // The leases that block each lock, by their id, scope and task.
     let mut blockers = HashMap::new();
     for (index, waiter) in waiters.iter().enumerate() {
         let name = &waiter.options().name;

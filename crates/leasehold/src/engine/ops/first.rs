@@ -112,7 +112,8 @@ fn settle(
     if let Some(Ok(ClaimStatus { state: State::Granted(grant), server_time, .. })) = response
         && let Some(granted) = Granted::at_once(&engine.shared, claim, sent, grant, server_time)
     {
-        return deliver::offer(engine, &waiter, &[granted], Path::Batched);
+        deliver::offer(engine, &waiter, &[granted], Path::Batched);
+        return;
     }
     acquire::start(engine, waiter, Some(FirstAttempt { claim: claim.clone(), sent, response }));
 }

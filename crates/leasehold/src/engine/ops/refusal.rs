@@ -58,7 +58,8 @@ pub(super) async fn look_up(engine: &Engine, name: &LockName) -> Option<Snapshot
 pub(super) fn report(engine: &Rc<Engine>, waiter: Admitted, refusal: Refusal) {
     let Request { wait, identify_holder, .. } = waiter.request;
     let Some(name) = refusal.lock().filter(|_| identify_holder).cloned() else {
-        return waiter.reply.fail(refusal.into_error(wait, None, &engine.shared.owner));
+        waiter.reply.fail(refusal.into_error(wait, None, &engine.shared.owner));
+        return;
     };
     let owned = engine.clone();
     engine.spawn_tracked(async move {

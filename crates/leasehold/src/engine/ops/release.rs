@@ -65,7 +65,8 @@ pub(crate) fn lease(engine: &Rc<Engine>, lease: Arc<LeaseInner>, mode: ReleaseMo
 /// Disposes of a lease that no caller has received: passes it to the next local waiter, or releases it.
 pub(crate) fn undelivered(engine: &Rc<Engine>, retracted: Arc<LeaseInner>) {
     if retracted.has_shared_id() {
-        return keep(engine, &retracted);
+        keep(engine, &retracted);
+        return;
     }
     match engine.shared.hand_off(&retracted) {
         Some(Ok(next)) => engine.watchdog.recheck(&[next]),

@@ -148,7 +148,8 @@ fn release_at_deadline(engine: &Rc<Engine>, lease: Arc<LeaseInner>) {
     // An ended lease is not handed off, but its holder may just have done that.
     drop(lease.check());
     if engine.watchdog.update(&lease, |_| ()).is_none() {
-        return engine.watchdog.recheck(&[lease]);
+        engine.watchdog.recheck(&[lease]);
+        return;
     }
     engine.lose(Key::of(&lease), LostReason::HeldTooLong);
     release::lease(engine, lease, ReleaseMode::Open, None);
@@ -281,12 +282,14 @@ fn on_renewed(engine: &Engine, key: Key, validity: Validity) {
     let left = entry.lease.valid_until().since(now);
     let extended = entry.extend(&engine.shared.queues, validity.until(), ttl);
     if !extended.valid && entry.lease.is_past_deadline() {
-        return schedule.plan(entry, Some(now));
+        schedule.plan(entry, Some(now));
+        return;
     }
     if !extended.valid {
         // The lease expired before the response arrived, and the holder may have acted on that.
         drop(inner);
-        return engine.lose(key, LostReason::Expired);
+        engine.lose(key, LostReason::Expired);
+        return;
     }
     let state = &mut entry.renewal;
     state.failures = 0;

@@ -30,8 +30,13 @@ pub(crate) struct ClaimFactory {
 
 impl ClaimFactory {
     pub(crate) fn new(owner: Arc<Owner>, clock: Clock) -> Self {
-        let (highest_token, server_time, recent_terms) = Default::default();
-        Self { owner, clock, highest_token, server_time, recent_terms }
+        Self {
+            owner,
+            clock,
+            highest_token: AtomicU64::new(0),
+            server_time: Mutex::default(),
+            recent_terms: Mutex::default(),
+        }
     }
 
     /// Creates a claim. Its id is new, unless the options have one.

@@ -77,14 +77,16 @@ impl Dispatcher {
 
     pub(crate) fn emit(&self, event: &Event) {
         if self.observers.is_empty() && !log::may_be_traced(event) {
-            return deliver(&[], event);
+            deliver(&[], event);
+            return;
         }
         let mut state = self.backlog.lock();
         let started = self.clock.now();
         let queued = state.sent - state.delivered;
         let Some(queue) = state.queue.get_or_insert_with(|| self.start()) else {
             drop(state);
-            return deliver(&self.observers, event);
+            deliver(&self.observers, event);
+            return;
         };
         if queued >= MAX_QUEUED || queue.send(event.clone()).is_err() {
             return;

@@ -86,7 +86,9 @@ impl ExpiryTimer {
                     let expired = state.take_expired(clock.now());
                     // Unlock first: a waker may run its task inline.
                     drop(state);
-                    expired.iter().for_each(|lease| drop(lease.check()));
+                    for lease in &expired {
+                        drop(lease.check());
+                    }
                     self.state()
                 }
                 Some(pause) => self.changed.wait_timeout(state, pause).ignore_poison().0,

@@ -105,18 +105,17 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(admitted: u32, status: Status) -> Self {
-        let (waiters, overdue, submitting, handoff, had_handoffs) = Default::default();
         Self {
-            waiters,
-            overdue,
+            waiters: BTreeMap::new(),
+            overdue: BTreeMap::new(),
             reached: 0,
             grants: 0,
             admitted,
-            submitting,
+            submitting: None,
             status,
-            handoff,
+            handoff: None,
             reserve: INITIAL_RESERVE,
-            had_handoffs,
+            had_handoffs: false,
         }
     }
 

@@ -23,8 +23,13 @@ pub(crate) struct ModeState {
 
 impl ModeState {
     pub(super) fn new(mode: LockMode) -> Self {
-        let (unsettled, guard, waiting) = Default::default();
-        Self { initial: mode, mode: Mutex::new(mode), unsettled, guard, waiting }
+        Self {
+            initial: mode,
+            mode: Mutex::new(mode),
+            unsettled: AtomicBool::new(false),
+            guard: Arc::default(),
+            waiting: sync::watch::Sender::new(0),
+        }
     }
 
     pub(crate) fn mode(&self) -> LockMode {

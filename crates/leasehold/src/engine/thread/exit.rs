@@ -82,9 +82,12 @@ pub(super) fn register(handle: &Handle) -> Option<Registration> {
     if !HOOKED.swap(true, Ordering::SeqCst) {
         sys::at_exit(at_exit);
     }
-    let process = Process::this();
-    let commands = handle.downgrade();
-    let flush = Arc::new(Flush { process, commands, done: Mutex::new(false), changed: Condvar::new() });
+    let flush = Arc::new(Flush {
+        process: Process::this(),
+        commands: handle.downgrade(),
+        done: Mutex::new(false),
+        changed: Condvar::new(),
+    });
     engines()?.push(flush.clone());
     Some(Registration(flush))
 }

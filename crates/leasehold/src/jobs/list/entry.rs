@@ -49,9 +49,12 @@ pub(crate) struct Names {
 impl Names {
     pub(crate) fn new(client: &Leasehold, name: &LockName) -> Result<Self, NameError> {
         let key = digest(name.as_str());
-        let full = name.within(client.namespace())?;
-        let index = index_name(client, &key[key.len() - 1..])?;
-        Ok(Self { short: name.clone(), full, index, key })
+        Ok(Self {
+            short: name.clone(),
+            full: name.within(client.namespace())?,
+            index: index_name(client, &key[key.len() - 1..])?,
+            key,
+        })
     }
 }
 
@@ -308,9 +311,15 @@ pub(crate) struct Write {
 
 impl Write {
     fn marker(&self, name: &LockName, key: String, text: String) -> Marker {
-        let name = name.clone();
-        let by = self.by.clone();
-        Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
+        Marker {
+            kind: MarkerKind::Job,
+            name: name.clone(),
+            key,
+            by: self.by.clone(),
+            text,
+            lasting: MAX_DURATION,
+            age: Duration::ZERO,
+        }
     }
 
     /// Adds the job to the index, which changes nothing if it is there.

@@ -55,9 +55,13 @@ impl Term {
     /// Returns a view of this term that does not own the lease.
     pub(crate) fn view(&self) -> Self {
         let Self { shared, lease: _, client, warned, ended } = self;
-        let shared = shared.clone();
-        let client = client.clone();
-        Self { shared, lease: None, client, warned: warned.clone(), ended: ended.clone() }
+        Self {
+            shared: shared.clone(),
+            lease: None,
+            client: client.clone(),
+            warned: warned.clone(),
+            ended: ended.clone(),
+        }
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {

@@ -197,7 +197,9 @@ impl Drop for Partial {
             self.leases.drain(..).for_each(Lease::keep);
         }
         // No work ran under them, so `at_least` must not start a cooldown.
-        self.leases.drain(..).for_each(|lease| drop(lease.unused()));
+        for lease in self.leases.drain(..) {
+            drop(lease.unused());
+        }
     }
 }
 

@@ -81,7 +81,10 @@ impl Quorum {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut claims = Vec::new();
         for (index, node) in self.0.nodes.iter().enumerate() {
-            let (node, sender, name, call) = (node.clone(), sender.clone(), name.cloned(), call(node));
+            let call = call(node);
+            let node = node.clone();
+            let sender = sender.clone();
+            let name = name.cloned();
             let sent = self.0.clock.now();
             let request = tokio::spawn(async move {
                 let result = node.request(op, name.as_ref(), timeout, call).await;

@@ -145,7 +145,7 @@ impl Quorum {
             match response.result {
                 Ok(Release::NotHeld) => not_held += 1,
                 Ok(result) => {
-                    released = released + 1;
+                    released += 1;
                     outcome = result;
                 }
                 Err(error) => {

@@ -42,8 +42,8 @@ impl SignalSocket {
     /// Replaces the pair if the program has closed it. Fails with the number if the program now uses that.
     pub(crate) fn restore(self) -> Result<Self, RawFd> {
         let same = |one: Stat, other: Stat| (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino);
-        let (number, are_open) =
-            (self.0[0].0, self.0.map(|(number, own)| stat(number).is_some_and(|it| same(it, own))));
+        let number = self.0[0].0;
+        let are_open = self.0.map(|(number, own)| stat(number).is_some_and(|it| same(it, own)));
         if are_open == [true; 2] {
             return Ok(self);
         }

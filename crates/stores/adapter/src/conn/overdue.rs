@@ -101,10 +101,14 @@ impl<B: Backend> Link<B> {
         let mut finding = Finding::Silent;
         loop {
             if let Some(took) = self.later_round_trip(sent) {
-                return sleep(sent.after(took * ROUND_TRIPS).since(self.clock.now())).await;
+                sleep(sent.after(took * ROUND_TRIPS).since(self.clock.now())).await;
+                return;
             }
             match finding {
-                Finding::Answered(connection) => return self.replace(connecting, connection),
+                Finding::Answered(connection) => {
+                    self.replace(connecting, connection);
+                    return;
+                }
                 Finding::Refused => return,
                 Finding::Silent => finding = self.probe().await,
             }

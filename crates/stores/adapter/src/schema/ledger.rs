@@ -27,9 +27,15 @@ impl StoredMarker {
 
     pub(crate) fn to_marker(&self, kind: MarkerKind, name: &LockName, now: BootTime) -> Marker {
         let Self { key, by, text, created, until } = self.clone();
-        let age = now.since(time(created));
-        let lasting = time(until).since(now.max(time(created)));
-        Marker { kind, name: name.clone(), key, by, text, lasting, age }
+        Marker {
+            kind,
+            name: name.clone(),
+            key,
+            by,
+            text,
+            lasting: time(until).since(now.max(time(created))),
+            age: now.since(time(created)),
+        }
     }
 }
 

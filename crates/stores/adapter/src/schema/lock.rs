@@ -175,7 +175,9 @@ impl Claim {
             })
         };
         let mode = |(take, of)| LockMode::from_parts(take, of).ok();
-        let [ttl, delay, at_least] = [self.ttl, self.delay.0, self.delay.1].map(Duration::from_micros);
+        let ttl = Duration::from_micros(self.ttl);
+        let delay = Duration::from_micros(self.delay.0);
+        let at_least = Duration::from_micros(self.delay.1);
         Some(QueueEntry {
             id: id(&self.id)?,
             owner: owner(&self.owner),

@@ -83,7 +83,8 @@ async fn delete_keys(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_
         if refusal.category() == Category::TooManyOperations {
             cx.batch_limit.refused(batch.len());
         }
-        return release_each(cx, batch, on_result).await;
+        release_each(cx, batch, on_result).await;
+        return;
     }
     for &(index, (name, id)) in batch {
         let released = result.as_mut().map_err(|failure| failure.clone()).and_then(|result| {

@@ -70,9 +70,15 @@ impl LockKeys {
         let key = [&self.queue[..], format!("{lease:x}").as_bytes()].concat();
         let id_hex = hex_id(id);
         let tombstone = format!("{}{TOMBSTONE}{}/{id_hex}", self.prefix, self.name).into_bytes();
-        let [waiter_lease, short_delay_lease, delay_lease, at_least_lease] =
-            [2, 3, 4, 5].map(|purpose| derive_lease_id(&self.queue, id, purpose));
-        ClaimKeys { key, tombstone, lease, waiter_lease, short_delay_lease, delay_lease, at_least_lease }
+        ClaimKeys {
+            key,
+            tombstone,
+            lease,
+            waiter_lease: derive_lease_id(&self.queue, id, 2),
+            short_delay_lease: derive_lease_id(&self.queue, id, 3),
+            delay_lease: derive_lease_id(&self.queue, id, 4),
+            at_least_lease: derive_lease_id(&self.queue, id, 5),
+        }
     }
 
     /// Returns a claim's deferred cooldown key. `kind` is `delay` or `least`.

@@ -24,12 +24,16 @@ pub(crate) struct ClaimValue {
 impl ClaimValue {
     /// Creates the value of a waiting claim.
     pub(crate) fn waiting(claim: &Claim) -> Self {
-        let held = Duration::ZERO;
-        let renewals = 0;
-        let tenure = 0;
-        let note = claim.note.clone();
-        let owner = Owner::clone(&claim.owner);
-        Self { id: claim.id, tenure, mode: claim.share, ttl: claim.ttl, held, renewals, note, owner }
+        Self {
+            id: claim.id,
+            tenure: 0,
+            mode: claim.share,
+            ttl: claim.ttl,
+            held: Duration::ZERO,
+            renewals: 0,
+            note: claim.note.clone(),
+            owner: Owner::clone(&claim.owner),
+        }
     }
 
     /// Marks the claim as granted.

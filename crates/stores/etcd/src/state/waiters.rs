@@ -188,13 +188,11 @@ pub(crate) struct Waiters {
 
 impl Waiters {
     pub(crate) fn new(prefix: &str) -> Self {
-        let since = watch::Sender::new(None);
-        let include_puts = watch::Sender::new(false);
         Self {
             prefix: prefix.to_owned(),
             registry: Mutex::default(),
-            since,
-            include_puts,
+            since: watch::Sender::new(None),
+            include_puts: watch::Sender::new(false),
             on_request: Notify::new(),
             on_hold: Notify::new(),
             followers: Semaphore::new(MAX_FOLLOWERS),

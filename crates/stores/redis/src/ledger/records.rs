@@ -174,7 +174,7 @@ impl Context {
             }
             let Some(oldest) = ids.get(count - 1) else { break };
             newest = format!("({}", oldest.0);
-            left = left - count;
+            left -= count;
         }
         Ok(found)
     }

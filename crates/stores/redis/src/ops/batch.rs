@@ -32,7 +32,8 @@ impl Context {
     ) {
         self.open_direct_if_wanted();
         if let ([claim], false) = (claims, self.batches_singles()) {
-            return on_result(0, self.claim_alone(claim).await);
+            on_result(0, self.claim_alone(claim).await);
+            return;
         }
         let (by_node, alone) =
             self.split_by_node(claims.len(), |at| &claims[at].name, |at| self.fits_batch(&claims[at]));
@@ -47,7 +48,8 @@ impl Context {
         on_result: OnResult<'_, Release>,
     ) {
         if let ([(name, id)], false) = (leases, self.batches_singles()) {
-            return on_result(0, self.release_alone(name, *id).await);
+            on_result(0, self.release_alone(name, *id).await);
+            return;
         }
         let (by_node, alone) = self.split_by_node(leases.len(), |at| &leases[at].0, |_| true);
         let batched =
@@ -66,9 +68,12 @@ impl Context {
     }
 
     pub(super) fn encoder(&self, rule: KeyRule) -> Encoder<'_> {
-        let prefix = self.prefix();
-        let layout = self.settings.layout;
-        Encoder { prefix, layout, rule, is_quorum_node: self.quorum.is_some() }
+        Encoder {
+            prefix: self.prefix(),
+            layout: self.settings.layout,
+            rule,
+            is_quorum_node: self.quorum.is_some(),
+        }
     }
 
     /// Splits `count` requests into those to be batched, by node, and those to be sent alone.
@@ -133,7 +138,10 @@ impl Context {
         let mut route = self.router.route(&self.plain_key(name(indices[0])));
         let (rule, attempt) = match granting_attempt(&mut route).await {
             Ok(ready) => ready,
-            Err(failure) => return fail(&indices, failure),
+            Err(failure) => {
+                fail(&indices, failure);
+                return;
+            }
         };
         let mut granted = Vec::with_capacity(indices.len());
         let mut declined = Vec::new();
@@ -187,7 +195,10 @@ impl Context {
         }
         let confirmed = &self.are_writes_confirmed(attempt).await;
         if matches!(confirmed, Ok(true)) {
-            return granted.into_iter().for_each(|(at, status)| on_result(at, Ok(status)));
+            for (at, status) in granted {
+                on_result(at, Ok(status));
+            }
+            return;
         }
         join_all(granted.into_iter().map(|(at, status)| async move {
             on_result(at, self.keep_or_undo(confirmed.clone(), &[&claims[at]]).await.map(|()| status));
@@ -231,7 +242,10 @@ impl Context {
         let mut route = self.router.route(&self.plain_key(name(indices[0])));
         let attempt = match route.next_attempt().await {
             Ok(attempt) => attempt,
-            Err(failure) => return fail(&indices, failure),
+            Err(failure) => {
+                fail(&indices, failure);
+                return;
+            }
         };
         let encode = |encoder: &Encoder<'_>, batch: &[usize]| {
             encoder.releases(&batch.iter().map(|at| (name(*at), leases[*at].1)).collect::<Vec<_>>())

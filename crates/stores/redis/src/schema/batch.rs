@@ -170,7 +170,9 @@ fn append_claims(claims: &[&Claim], command: &mut Cmd, append_run: impl Fn(&Clai
 fn append_ids(ids: impl Iterator<Item = ClaimId>, call: &mut Cmd) {
     let mut arg = call.writer_for_next_arg();
     // Writing to a command cannot fail.
-    ids.for_each(|id| drop(arg.write_all(&hex_digits(id))));
+    for id in ids {
+        drop(arg.write_all(&hex_digits(id)));
+    }
 }
 
 /// Which requests of a batch were served. Positions count from 1.

@@ -280,8 +280,9 @@ impl fmt::Display for EncodedClaim<'_> {
             QueuePolicy::Any => 'A',
             QueuePolicy::Fifo => 'F',
         };
-        let [ttl, delay, least] =
-            [*ttl, (*delay).min(MAX_LOCK_DELAY), (*at_least).min(MAX_LOCK_DELAY)].map(short_millis);
+        let ttl = short_millis(*ttl);
+        let delay = short_millis((*delay).min(MAX_LOCK_DELAY));
+        let least = short_millis((*at_least).min(MAX_LOCK_DELAY));
         // The claim starts with its queue entry, to which the script only has to append the time. Older releases
         // grant the lock directly to a waiter whose fourth number is not zero.
         write!(f, "{}{turn}", Hex(*id))?;

@@ -221,7 +221,9 @@ pub(crate) fn plain_key_of(index: &str) -> Option<&str> {
 pub(crate) fn append_joined(parts: &[&[u8]], call: &mut Cmd) {
     let mut arg = call.writer_for_next_arg();
     // Writing to a command cannot fail.
-    parts.iter().for_each(|part| drop(arg.write_all(part)));
+    for part in parts {
+        drop(arg.write_all(part));
+    }
 }
 
 /// Formats a claim id as hexadecimal.

@@ -12,8 +12,7 @@ impl fmt::Display for EncodedOwner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Destructured in full, so that a new field cannot be left out by accident.
         let Owner { host, user, pid, program, tag } = self.0;
-        let [host, user, program, tag] = [host, user, program, tag].map(|text| Escaped(text));
-        write!(f, "{host}/{user}/{pid}/{program}/{tag}")
+        write!(f, "{}/{}/{pid}/{}/{}", Escaped(host), Escaped(user), Escaped(program), Escaped(tag))
     }
 }
 

@@ -76,7 +76,9 @@ fn shared_counter(keys: &Keys, layout: Layout, rule: KeyRule) -> Option<String> 
 /// Formats a claim for claim.lua.
 pub(crate) fn encode_claim(claim: &Claim, layout: Layout) -> String {
     let LockDelay { delay, at_least } = claim.aftermath;
-    let [ttl, delay, at_least] = [claim.ttl, delay, at_least].map(|time| time.min(MAX_DURATION).as_millis());
+    let ttl = claim.ttl.min(MAX_DURATION).as_millis();
+    let delay = delay.min(MAX_DURATION).as_millis();
+    let at_least = at_least.min(MAX_DURATION).as_millis();
     // Only Leasehold's own counter for proposed tokens expires.
     let counter_expires = claim.proposed.is_some() && layout != Layout::RedissonFenced;
     format!(

@@ -209,7 +209,10 @@ impl Waiters {
     /// the server sends keyspace events, the claim is woken when the key is removed.
     pub(crate) fn watch_key(&self, id: ClaimId, foreign: Option<String>) {
         let mut inner = self.lock();
-        let Some(channel) = foreign else { return inner.unwatch_key(id) };
+        let Some(channel) = foreign else {
+            inner.unwatch_key(id);
+            return;
+        };
         let node = inner.by_claim.get(&id).and_then(|waiter| waiter.inbox.as_ref()).map(|inbox| inbox.node);
         if let Some(subscriber) = node.and_then(|node| inner.subscribers.get_mut(&node)) {
             subscriber.keyspace.subscribe(id, channel);

@@ -91,8 +91,13 @@ impl Hosts {
                     silent.remove(&index);
                     match result {
                         Ok(connection) if known.as_deref() == Some(connection.server()) => break (index, connection),
-                        Ok(connection) => drop(ready.insert(index, connection)),
-                        Err(failure) => (last, next_start) = (last.or_later(failure), now),
+                        Ok(connection) => {
+                            ready.insert(index, connection);
+                        }
+                        Err(failure) => {
+                            last = last.or_later(failure);
+                            next_start = now;
+                        }
                     }
                 }
                 () = sleep_until(if attempts.len() > 0 { end.min(next_start) } else { end }) => {}

@@ -154,7 +154,9 @@ impl<D: Database> Client<D> {
             Err(failure) => {
                 queue.close();
                 take_arrived(&mut queue, &mut calls);
-                calls.into_iter().for_each(|call| drop(call.reply.send(Err(failure.clone()))));
+                for call in calls {
+                    drop(call.reply.send(Err(failure.clone())));
+                }
             }
         }
     }

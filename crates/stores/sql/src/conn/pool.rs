@@ -189,9 +189,14 @@ impl<D: Database> Pool<D> {
         if priority == Priority::Renewal && others_in_use == 0 {
             self.keep_a_spare_if_slow();
         }
-        let connection = Some(connection);
-        let permit = Some(permit);
-        Ok(PooledConnection { pool: self, connection, idle_since, set_up, timeout, permit })
+        Ok(PooledConnection {
+            pool: self,
+            connection: Some(connection),
+            idle_since,
+            set_up,
+            timeout,
+            permit: Some(permit),
+        })
     }
 
     async fn find_connection(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
@@ -208,7 +213,10 @@ impl<D: Database> Pool<D> {
                 Some(failure) if stale.is_none() && self.in_use.load(Ordering::SeqCst) > 0 => {
                     tokio::select! {
                         biased;
-                        () = freed => (refusal, has_asked) = (Some(failure), false),
+                        () = freed => {
+                            refusal = Some(failure);
+                            has_asked = false;
+                        }
                         () = &mut deadline => return Err(failure),
                     }
                 }

@@ -158,12 +158,18 @@ impl<D: Database> Context<D> {
         // A shortcut that waits in vain counts toward the deadline.
         let deadline = match prepared.await {
             Ok(deadline) => deadline,
-            Err(failure) => return batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
+            Err(failure) => {
+                for job in batch {
+                    job.respond(Err(failure.clone()));
+                }
+                return;
+            }
         };
         // A caller that gave up during the first connection was told that nothing had been sent.
         batch.retain(|job| !job.reply.is_closed());
         let Some(shortcuts) = self.usable_shortcuts() else {
-            return self.run_transactions(priority, deadline, batch).await;
+            self.run_transactions(priority, deadline, batch).await;
+            return;
         };
         let (simple, others) = batch.into_iter().partition(|job| shortcuts.suits_batch(&job.request));
         let simple = async {
@@ -212,7 +218,8 @@ impl<D: Database> Context<D> {
 
     async fn run_alone(self: Arc<Self>, priority: Priority, deadline: RetryDeadline, job: Job) {
         if let Some(done) = self.run_contended(&job.request).await.transpose() {
-            return job.respond(done);
+            job.respond(done);
+            return;
         }
         let targets = [job.target()];
         let apply = |queues: &mut [Queue], at: Moment, counter: &mut Counter| {

@@ -140,8 +140,8 @@ impl<D: Database> Context<D> {
         };
         let rows = self.client.read(Statement::new(&sql.names, vec![after.into(), (&end).into()])).await?;
         let found = rows.len();
-        let mut step = Step::default();
-        step.swept = Swept::new(size as u64, found as u64, (size == LARGE_PAGE).then_some(end));
+        let swept = Swept::new(size as u64, found as u64, (size == LARGE_PAGE).then_some(end));
+        let mut step = Step { swept, ..Step::default() };
         for mut row in rows {
             let name = row.text()?;
             let has_cooled = row.int()? == 1;

@@ -189,15 +189,16 @@ fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
 pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
     let life = row.maybe_text()?.map(Into::into);
-    let host = row.text()?;
-    let user = row.text()?;
-    let pid = row.count()?;
-    let program = row.text()?;
-    let tag = row.text()?;
-    let owner = Owner { host, user, pid, program, tag };
+    let owner = Owner {
+        host: row.text()?,
+        user: row.text()?,
+        pid: row.count()?,
+        program: row.text()?,
+        tag: row.text()?,
+    };
     let take = row.count()?;
     let whole = row.count()?;
-    let share =
+    let decode_mode =
         |take| LockMode::from_parts(take, whole).map_err(|_| Failure::invalid_data("invalid lock mode"));
     let wants = row.maybe_int()?;
     let wants = wants
@@ -224,7 +225,8 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
             tenure: row.count()?,
         }),
     };
-    let (share, wanted) = (share(take)?, wants.map(share).transpose()?);
+    let share = decode_mode(take)?;
+    let wanted = wants.map(decode_mode).transpose()?;
     let aftermath = LockDelay { delay, at_least };
     Ok(QueueEntry {
         id,

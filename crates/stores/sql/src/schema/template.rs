@@ -16,8 +16,12 @@ impl Template {
         let (head, rest) = text.split_once("[[").unwrap_or((text, "|]]"));
         let (row, tail) = rest.split_once("]]").unwrap_or((rest, ""));
         let (row_sql, separator) = row.split_once('|').unwrap_or((row, ""));
-        let [head, row_sql, separator, tail] = [head, row_sql, separator, tail].map(str::to_owned);
-        Self { head, row_sql, separator, tail }
+        Self {
+            head: head.to_owned(),
+            row_sql: row_sql.to_owned(),
+            separator: separator.to_owned(),
+            tail: tail.to_owned(),
+        }
     }
 
     /// Builds the statement from each row's values. Returns `None` if there are no rows.

@@ -206,8 +206,8 @@ impl SessionPool {
         let client = self.connector.connect(SessionOptions { timeout: wanted, detached: true }).await?;
         let lifetime = client.session_timeout();
         {
-            // The protocol has whole milliseconds. An administrator may have raised the limit.
             let mut max = self.max_lifetime.lock().ignore_poison();
+            // The protocol has whole milliseconds. An administrator may have raised the limit.
             let is_capped = lifetime.as_millis() < wanted.as_millis();
             *max = if is_capped { Some(lifetime) } else { max.filter(|max| *max >= lifetime) };
         }

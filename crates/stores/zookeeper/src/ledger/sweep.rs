@@ -62,7 +62,8 @@ pub(crate) async fn old_records(
 ) -> Result<(Vec<LockName>, Option<String>)> {
     let session = cx.sessions.any().await?;
     let (page, next) = read_page(cx, &session, &cx.paths.all_records(), from).await?;
-    let (session, now) = (&*session, server_time(cx, &session).await?);
+    let now = server_time(cx, &session).await?;
+    let session = &*session;
     let old = page.iter().filter_map(|node| lock_name(node)).map(|name| async move {
         let directory = cx.paths.records(&name);
         let Some(oldest) = list_or_remove(session, &directory).await?.into_iter().min() else {

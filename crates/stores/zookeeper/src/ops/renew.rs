@@ -71,8 +71,8 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
     if ttl.is_zero() {
         return Err(Failure::session_may_have_expired());
     }
-    let (tenure, note) = (tenure.count, tenure.note.clone());
-    let kept = cx.claims.grant(claim.id, LocalGrant { until: started.after(ttl), tenure, note });
+    let grant = LocalGrant { until: started.after(ttl), tenure: tenure.count, note: tenure.note.clone() };
+    let kept = cx.claims.grant(claim.id, grant);
     Ok(kept.then_some(ttl))
 }
 

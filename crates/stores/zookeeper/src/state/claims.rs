@@ -52,27 +52,22 @@ pub(crate) struct LocalClaim {
 impl LocalClaim {
     /// Creates the state of a claim for which nothing has been sent yet.
     pub(crate) fn new(session: Arc<Session>, queue: String, mode: LockMode, submitted_at: BootTime) -> Self {
-        let from = None;
-        let node = None;
-        let value = None;
-        let granted = None;
-        let position_guard = Arc::default();
         Self {
             session,
-            from,
+            from: None,
             queue,
             mode,
-            node,
-            value,
+            node: None,
+            value: None,
             reserved: None,
             moving: None,
             blocker: None,
             first: None,
-            granted,
+            granted: None,
             submitted_at,
             sent: false,
             has_deferred: false,
-            position_guard,
+            position_guard: Arc::default(),
         }
     }
 

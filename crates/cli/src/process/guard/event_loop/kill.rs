@@ -80,7 +80,8 @@ impl Guard {
             if may_release { takeover.release(cooldown) } else { takeover.keep() }
         };
         let Some(Release { lease, timeout, cooldown, run }) = release else {
-            return adopted.into_iter().for_each(|adopted| end(adopted, None));
+            adopted.into_iter().for_each(|adopted| end(adopted, None));
+            return;
         };
         let progress = match self.guarded {
             None => Progress::NotStarted,

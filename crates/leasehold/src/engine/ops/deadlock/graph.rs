@@ -20,8 +20,8 @@ impl<N: Copy + Eq + Hash> Graph<N> {
 
     /// Returns cycles that share no node, by a depth-first search that consumes each edge.
     pub(super) fn cycles(mut self, starts: impl Iterator<Item = N>) -> Vec<Vec<N>> {
-        // The position that each visited node had on the path.
         let mut cycles = Vec::new();
+        // The position that each visited node had on the path.
         let mut visited = HashMap::new();
         for start in starts {
             let mut path = Vec::new();
@@ -36,7 +36,9 @@ impl<N: Copy + Eq + Hash> Graph<N> {
                         cycles.push(path.split_off(*node.get()));
                     }
                     Some(Entry::Occupied(_)) => {}
-                    None => _ = path.pop(),
+                    None => {
+                        path.pop();
+                    }
                 }
                 let Some(last) = path.last() else { break };
                 next = self.0.get_mut(last).and_then(Vec::pop);

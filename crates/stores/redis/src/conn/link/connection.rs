@@ -103,13 +103,11 @@ impl Connection {
         dead: Arc<AtomicBool>,
         driver: AbortHandle,
     ) -> Self {
-        let misses = AtomicU32::new(0);
-        let last_used = AtomicU64::new(0);
         Self {
             inner,
             target,
-            misses,
-            last_used,
+            misses: AtomicU32::new(0),
+            last_used: AtomicU64::new(0),
             has_replied: AtomicBool::new(false),
             dead,
             driver,

@@ -174,11 +174,13 @@ impl Driver {
                 biased;
                 received = receive(&mut reader, &mut input) => {
                     received?;
-                    (self.last_received, silence) = (clock.now(), None);
+                    self.last_received = clock.now();
+                    silence = None;
                     traffic.consume(&mut input, &mut self.ticket.zxid)?;
                 }
                 sent = send(&mut writer, &mut traffic.output), if writing => {
-                    (flushed, last_sent) = (sent?, clock.now());
+                    flushed = sent?;
+                    last_sent = clock.now();
                 }
                 _ = ticks.tick() => {
                     silence = traffic.is_waiting().then(|| silence.map_or(Duration::ZERO, |so_far| so_far + tick));
@@ -228,7 +230,9 @@ async fn send(to: &mut (impl AsyncWrite + Unpin), output: &mut Vec<u8>) -> Resul
     }
     match to.write(output).await? {
         0 => return Err(Error::ConnectionLoss.into()),
-        written => drop(output.drain(..written)),
+        written => {
+            output.drain(..written);
+        }
     }
     Ok(false)
 }

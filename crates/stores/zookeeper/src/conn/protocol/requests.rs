@@ -137,7 +137,9 @@ impl Client {
         let mut missing = vec![path];
         while let Some(path) = missing.last() {
             match self.create(path, b"", options).await {
-                Ok(_) | Err(Error::NodeExists) => drop(missing.pop()),
+                Ok(_) | Err(Error::NodeExists) => {
+                    missing.pop();
+                }
                 Err(Error::NoNode) => match path.rsplit_once('/') {
                     Some((parent, _)) if !parent.is_empty() => missing.push(parent),
                     _ => return Err(Error::NoNode),

@@ -84,8 +84,10 @@ async fn look_around(
             }
         }
     }
-    let [node, tombstone, cooldown, deferred] =
-        [path, &tombstone, &cooldown, &deferred].map(|path| client.check_stat(path));
+    let node = client.check_stat(path);
+    let tombstone = client.check_stat(&tombstone);
+    let cooldown = client.check_stat(&cooldown);
+    let deferred = client.check_stat(&deferred);
     let (node, tombstone, cooldown, deferred) = join4(node, tombstone, cooldown, deferred).await;
     Ok((node?, tombstone == Ok(None) && cooldown == Ok(None) && is_childless(deferred)))
 }
