@@ -138,7 +138,9 @@ impl CommandLine {
         if !self.inherits_env {
             command.env_clear();
         }
-        cargo_package_vars().for_each(|name| _ = command.env_remove(name));
+        for name in cargo_package_vars() {
+            command.env_remove(name);
+        }
         // The output is parsed, and a developer's own store settings must not reach a test.
         command.env("CARGO_TERM_COLOR", "never").env_remove("LEASEHOLD_STORE").env_remove("LEASEHOLD_SCOPE");
         command.args(&self.args).envs(self.envs.iter().chain(&self.hidden_envs).cloned());

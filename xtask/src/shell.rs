@@ -10,7 +10,9 @@ use crate::{Result, sys};
 /// Returns a `cargo` command with these space-separated arguments.
 pub(crate) fn cargo(args: &str) -> Command {
     let mut command = Command::new("cargo");
-    cargo_package_vars().for_each(|name| _ = command.env_remove(name));
+    for name in cargo_package_vars() {
+        command.env_remove(name);
+    }
     command.args(args.split_whitespace());
     command
 }

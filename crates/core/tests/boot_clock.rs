@@ -21,7 +21,8 @@ fn uptime() -> f64 {
 #[test]
 fn clock_counts_time_in_suspend() {
     if std::env::var_os(INSIDE).is_some() {
-        return counts_like_the_kernel();
+        counts_like_the_kernel();
+        return;
     }
     counts_like_the_kernel();
     for rights in [&[][..], &["--user", "--map-root-user"]] {

@@ -282,7 +282,7 @@ impl Adapter {
             (Phase::Claiming, Some(_)) if is_mine && self.is(Mutant::RepeatWithoutRenewal) => holding,
             (Phase::Claiming | Phase::Holding { .. }, Some(holder)) if is_mine => {
                 world.reached.extend((me.phase == Phase::Claiming).then_some(FOUND_BY_REPEAT));
-                holder.renewals = holder.renewals + 1;
+                holder.renewals += 1;
                 holder.until = now + TTL;
                 holding
             }
@@ -367,7 +367,8 @@ impl Model for Adapter {
 
     fn actions(&self, world: &World, events: &mut Vec<Event>) {
         if self.timing == Timing::CoarseClock && world.clocks.is_none() {
-            return events.extend(Clocks::all().map(Event::Skew));
+            events.extend(Clocks::all().map(Event::Skew));
+            return;
         }
         // These mutants need a long, calm run, which a random walk would rarely take.
         let is_calm = [Mutant::RenewalUnnoticed, Mutant::RepeatWithoutRenewal, Mutant::RemovalIgnored]
@@ -415,7 +416,7 @@ impl Model for Adapter {
                     me.phase = then;
                     return Some(world);
                 }
-                me.writes = me.writes + 1;
+                me.writes += 1;
                 me.is_awaiting_reply = true;
                 let previous = me.copy.map(|copy| copy.version);
                 world.in_flight.insert(Write { client, number: me.writes, previous, document, then });

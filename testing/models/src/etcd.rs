@@ -270,13 +270,13 @@ impl Etcd {
             }
             Event::Expire(id) => world.delete_lease(id),
             Event::WrongRevoke(id) => {
-                world.budget.wrong_revokes = world.budget.wrong_revokes - 1;
+                world.budget.wrong_revokes -= 1;
                 world.wrongly_revoked = true;
                 world.delete_lease(id);
             }
             Event::Compact => {
-                (world.budget.compactions, world.compacted) =
-                    (world.budget.compactions - 1, world.revision());
+                world.budget.compactions -= 1;
+                world.compacted = world.revision();
             }
             Event::Acquire(client) => self.acquire(world, client),
             Event::Retry(client) => self.retry(world, client),

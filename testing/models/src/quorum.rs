@@ -400,7 +400,7 @@ impl Model for Quorum {
                 *node = Node { clock_offset: node.clock_offset, data_lost_at: Some(time), ..Node::default() };
             }
             Event::Jump(node) => {
-                world.jumps = world.jumps - 1;
+                world.jumps -= 1;
                 world.jumped = true;
                 world.nodes[usize::from(node)].clock_offset += self.ttl;
             }

@@ -345,7 +345,9 @@ impl Table {
             }
             Event::DeleteIdleRow => {
                 let rows = &mut world.rows;
-                (rows.exists, rows.counter, rows.written) = Default::default();
+                rows.exists = false;
+                rows.counter = Default::default();
+                rows.written = Default::default();
             }
             Event::ReadEarly(index) => {
                 let read = Stage::ReadEarly(world.read(), Box::new(world.rows.clone()));

@@ -107,7 +107,8 @@ mod tests {
     #[test]
     fn launcher_execs_with_arguments_and_library_path() {
         let root = tempfile::Builder::new().prefix("it's a root").tempdir().unwrap();
-        let (root, libraries) = (root.path(), root.path().join("usr/lib/x86_64-linux-gnu"));
+        let root = root.path();
+        let libraries = root.join("usr/lib/x86_64-linux-gnu");
         fs::create_dir_all(&libraries).unwrap();
         fs::create_dir_all(root.join("usr/sbin")).unwrap();
         link(&root.join("usr/sbin/sh"), Path::new("/bin/sh")).unwrap();

@@ -132,7 +132,8 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
         let silence = WAIT.saturating_sub(fault_at.unwrap_or(released));
         assert!(silence < TIMEOUT + Duration::from_secs(1), "busy, after {silence:?} without an answer");
         assert_eq!(sandbox.logged("start"), 0);
-        return check_leftovers(sandbox, &finished, fatal);
+        check_leftovers(sandbox, &finished, fatal);
+        return;
     }
     check(sandbox, &finished, fatal);
 }
@@ -173,7 +174,8 @@ fn block_sqlite(sandbox: &Sandbox, stage: &str, lasting: bool) {
     let finished = run.wait();
     if lasting && stage == "wait" && finished.code == Some(75) {
         // Reads still work, and they showed the holder until the end.
-        return assert_eq!(sandbox.logged("start"), 0);
+        assert_eq!(sandbox.logged("start"), 0);
+        return;
     }
     check(sandbox, &finished, lasting);
 }
@@ -206,7 +208,8 @@ fn check(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
 /// The lock is free within 3 s, unless the store stayed down and stderr says that the lock may remain.
 fn check_leftovers(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
     if finished.stderr.contains("may remain") {
-        return assert!(fatal, "the release was not retried");
+        assert!(fatal, "the release was not retried");
+        return;
     }
     if fatal {
         // A request that was held back needs a moment to take effect.

@@ -67,8 +67,16 @@ impl Sandbox {
         let proxies: Vec<_> = servers.iter().map(|server| Proxy::start(*server, 1).unwrap()).collect();
         let proxied: Vec<_> = proxies.iter().map(Proxy::address).collect();
         let [url, direct_url] = [proxied, servers].map(|at| backend.url(&at).unwrap_or_else(|| home.url()));
-        let (client, commands) = Default::default();
-        Self { store: backend.store, name: name.to_owned(), proxies, url, direct_url, client, commands, home }
+        Self {
+            store: backend.store,
+            name: name.to_owned(),
+            proxies,
+            url,
+            direct_url,
+            client: OnceCell::new(),
+            commands: RefCell::default(),
+            home,
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

@@ -262,7 +262,10 @@ impl Etcd {
             }
             Message::Enqueued { created, ahead, revision, .. } => {
                 let Phase::Enqueuing(_) = me.phase else { return };
-                let Some(created) = created else { return me.reset() };
+                let Some(created) = created else {
+                    me.reset();
+                    return;
+                };
                 let stage = ahead.map_or(Stage::First, |ahead| Stage::OpenWatch { ahead, at: revision });
                 me.phase = Phase::Waiting { id, created, stage };
                 if stage == Stage::First

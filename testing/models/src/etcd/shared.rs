@@ -321,14 +321,16 @@ impl SharedLeases {
             |created, sent, ttl, settled| Phase::Holding { created, until: holds_until(sent, ttl), settled };
         world.clients[usize::from(id)].phase = match (phase, reply) {
             (Phase::Trying { resent: true }, _) => {
-                return world.send(id, Request::Persist, Phase::Persisting);
+                world.send(id, Request::Persist, Phase::Persisting);
+                return;
             }
             (Phase::Trying { .. }, Reply::Granted { created, sent }) => holding(created, sent, TTL, true),
             (Phase::Trying { .. }, Reply::Queued { created, ends }) => {
                 Phase::Waiting { created, ends: Some(ends) }
             }
             (Phase::Persisting, Reply::Persisted) => {
-                return world.send(id, Request::Repeat, Phase::Repeating);
+                world.send(id, Request::Repeat, Phase::Repeating);
+                return;
             }
             (Phase::Repeating, Reply::Repeated { created, ends }) => {
                 world.covered.insert(RECOVERED);

@@ -116,7 +116,9 @@ impl GuardModel {
             }
         } else if world.guard == Process::Dead {
             // `run` adopts the command, and the new guard receives the current deadline.
-            (world.guard, world.deadline, world.unread) = (Process::Running, self.kills_at(world), None);
+            world.guard = Process::Running;
+            world.deadline = self.kills_at(world);
+            world.unread = None;
             world.coverage.replaced = true;
         } else if time < world.outage_until {
             world.renew_at = time + RETRY_DELAY;

@@ -227,7 +227,8 @@ impl Quorum {
                 let until = valid_until(at(sent), left);
                 me.highest_seen = me.highest_seen.max(proposed);
                 if at(world.time) >= until {
-                    return self.release(world, client);
+                    self.release(world, client);
+                    return;
                 }
                 me.phase = Phase::Holding { id, token: proposed, until, renewals: 0, renewing: None };
                 if proposed <= floor || !world.won.insert(proposed) {

@@ -328,7 +328,7 @@ impl ZooKeeper {
 
     pub(super) fn acquire(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
-        me.claims = me.claims + 1;
+        me.claims += 1;
         me.short = false;
         let id = (client, me.claims);
         me.phase = Phase::Creating(id);

@@ -446,7 +446,7 @@ fn decode_base64(encoded: &str) -> String {
     let mut count = 0;
     for digit in encoded.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
         bits = bits << 6 | u32::try_from(digit).unwrap_or(0);
-        count = count + 6;
+        count += 6;
         if count >= 8 {
             count -= 8;
             bytes.push((bits >> count) as u8);

@@ -247,7 +247,9 @@ fn kill_at(point: &Point) -> Result<Phase, String> {
         if *victim == Victim::Both {
             // Kill the process that is not frozen first.
             let both = if *thread == Thread::Guard { [&run, &guard] } else { [&guard, &run] };
-            both.into_iter().for_each(|item| _ = pidfd_send_signal(item, Signal::KILL));
+            for item in both {
+                _ = pidfd_send_signal(item, Signal::KILL);
+            }
         }
         drop(strace);
         let waiter = waiter.unwrap_or_else(|| start_next(&env));

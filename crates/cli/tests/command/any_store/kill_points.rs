@@ -181,7 +181,8 @@ const IN_NAMESPACE: &str = "LEASEHOLD_TEST_INSIDE";
 /// Runs the calling test again in a PID namespace, where a faulty guard can kill nothing outside of the test.
 pub(crate) fn in_pid_namespace(test: impl FnOnce()) {
     if std::env::var_os(IN_NAMESPACE).is_some() {
-        return test();
+        test();
+        return;
     }
     let Some(mut command) = unshare(&["--pid", "--fork", "--mount-proc", "--kill-child"]) else { return };
     // libtest names each thread after its test.

@@ -84,7 +84,8 @@ async fn tokens_rise_and_late_claims_are_rejected() {
 #[tokio::test]
 async fn releases_only_own_leases_and_notifies_waiters() {
     let server = server!();
-    let (store, releaser) = (store(&server, ""), store(&server, ""));
+    let releaser = store(&server, "");
+    let store = store(&server, "");
     let own = claim("own");
     let wanted = claim("wanted");
     let reader = shared("read");

@@ -52,7 +52,8 @@ async fn opens_late_with_the_same_login_and_closes_with_the_store() {
 #[tokio::test]
 async fn respects_and_serves_the_queue() {
     let server = server!();
-    let (store, other) = (store(&server, "?timeout=30s"), store(&server, "?timeout=30s"));
+    let other = store(&server, "?timeout=30s");
+    let store = store(&server, "?timeout=30s");
     open_socket(&store).await;
     let holder = claim("job");
     let waiter = Claim { turn: QueuePolicy::Fifo, ..shared("job") };
@@ -104,7 +105,8 @@ async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
 
 #[tokio::test]
 async fn another_server_at_the_same_address_is_not_used() {
-    let (server, other) = (server!(), server!());
+    let server = server!();
+    let other = server!();
     let link = server.dir().join("link");
     symlink(server.socket(), &link).unwrap();
     let store =

@@ -93,7 +93,7 @@ async fn every_key_has_an_expiry() {
                     0 | 1 => *claim = random_claim(&mut rng),
                     2 => {
                         claim.share = random_claim(&mut rng).share;
-                        claim.reshape = claim.reshape + 1;
+                        claim.reshape += 1;
                     }
                     3 => {
                         *claim =

@@ -33,7 +33,8 @@ async fn newcomer_overtakes_the_waiter_of_a_freed_lock_only_if_that_is_gone() {
     let server = Server::with_clock(&[]).unwrap();
     let second = Clock::system().wall_micros() / 1_000_000 * 1_000_000;
     for (name, is_gone) in [("present", false), ("gone", true)] {
-        let (store, other) = (store(&server, "?timeout=20s"), store(&server, "?timeout=20s"));
+        let other = store(&server, "?timeout=20s");
+        let store = store(&server, "?timeout=20s");
         let holder = claim(name);
         let waiter = claim(name);
         let newcomer = claim(name);
