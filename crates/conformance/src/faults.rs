@@ -348,6 +348,10 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "any_store::descendants::descendants_are_counted_after_the_command_exits",
         "demo is not held";
     // The models run the shipped code, so they must find these faults too.
+    "validity_from_reply": "leasehold-models", "integration", "acquire::the_claim_machine_is_sound",
+        "NOT TRUE: the store keeps a lease for as long as it is valid";
+    "retry_with_new_id": "leasehold-models", "integration", "acquire::the_claim_machine_is_sound",
+        "NOT TRUE: every claim in the store is in use or being released";
     "admission_ignores_queue": "leasehold-models", "integration",
         "shipped::the_line_of_a_fair_queue_is_sound",
         "NOT TRUE: who came first is served first";

@@ -11,6 +11,7 @@
 //! 6. [`claim`] has the rules of acquiring, as a state machine without I/O.
 //! 7. [`options`], [`errors`] and [`panics`].
 
+#[doc(hidden)]
 pub(crate) mod claim;
 pub(crate) mod context;
 pub(crate) mod errors;

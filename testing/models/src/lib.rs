@@ -5,6 +5,7 @@
 //! The models call the production formulas, so they cannot diverge from them.
 #![forbid(unsafe_code)]
 
+pub mod acquire;
 pub mod adapter;
 mod claims;
 mod clock;

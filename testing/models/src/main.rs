@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
+use leasehold_models::acquire::{self, Acquire};
 use leasehold_models::adapter::{self, Adapter};
 use leasehold_models::cohort::{self, CohortModel};
 use leasehold_models::etcd::shared::{self, SharedLeases};
@@ -34,6 +35,7 @@ struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum ModelName {
+    Acquire,
     Quorum,
     #[value(name = "zookeeper")]
     ZooKeeper,
@@ -53,6 +55,7 @@ fn main() -> ExitCode {
     for name in ModelName::value_variants() {
         if models.is_empty() || models.contains(name) {
             passed &= match name {
+                ModelName::Acquire => check_acquire(&budget),
                 ModelName::Quorum => check_quorum(&budget),
                 ModelName::ZooKeeper => check_zookeeper(&budget),
                 ModelName::Etcd => check_etcd(&budget),
@@ -68,6 +71,16 @@ fn main() -> ExitCode {
     }
     println!("in all: {}", budget.totals());
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn check_acquire(budget: &Budget) -> bool {
+    let mut passed = budget.search("acquire", "a waiter and a job", Acquire::small());
+    let large = "four kinds of caller, at random";
+    passed &= budget.with_mutant_limit().walk("acquire", large, Acquire::large(None), &acquire::SITUATIONS);
+    for mutant in acquire::Mutant::ALL {
+        passed &= budget.detects(mutant, Acquire::large(Some(mutant)));
+    }
+    passed
 }
 
 fn check_quorum(budget: &Budget) -> bool {

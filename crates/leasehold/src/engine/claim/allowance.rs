@@ -14,7 +14,7 @@ const ALLOWANCE: u32 = 6;
 const MAX_ALLOWANCE: Duration = Duration::from_secs(20);
 
 /// The durations of the last two answered claims.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ClaimLatency {
     last: Duration,
     previous: Option<Duration>,

@@ -8,7 +8,7 @@ use crate::engine::errors::is_permanent;
 
 /// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// One claim.
     Single,
     /// Several claims that are granted together or not at all.
@@ -38,7 +38,7 @@ impl Kind {
 
 /// What to do when the lock is busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnBusy {
+pub enum OnBusy {
     Fail,
     /// Fail only for a confirmed holder or a cooldown. A waiter either becomes a holder or is dead.
     FailIfHeld,
@@ -47,7 +47,7 @@ pub(crate) enum OnBusy {
 
 /// The failures that a wait outlasts beyond the client's timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outlasts {
+pub enum Outlasts {
     Nothing,
     /// A server that has no connection to spare.
     FullServer,
@@ -56,18 +56,18 @@ pub(crate) enum Outlasts {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Policy {
-    pub(crate) kind: Kind,
-    pub(crate) on_busy: OnBusy,
+pub struct Policy {
+    pub kind: Kind,
+    pub on_busy: OnBusy,
     /// When to make the last attempt.
-    pub(crate) deadline: Option<BootTime>,
-    pub(crate) outlasts: Outlasts,
+    pub deadline: Option<BootTime>,
+    pub outlasts: Outlasts,
     /// Whether the caller has something else to do if the store is down.
-    pub(crate) has_fallback: bool,
+    pub has_fallback: bool,
     /// Whether the caller is a job, which must not be skipped for a dead holder.
-    pub(crate) is_job: bool,
+    pub is_job: bool,
     /// Whether the store has responded during this wait.
-    pub(crate) has_reached: bool,
+    pub has_reached: bool,
 }
 
 /// A series of failed requests.
@@ -82,13 +82,12 @@ pub(crate) struct Outage {
 
 impl Policy {
     /// Creates a policy without a deadline, which fails after the client's timeout.
-    pub(crate) fn new(kind: Kind, on_busy: OnBusy) -> Self {
-        let outlasts = Outlasts::Nothing;
+    pub fn new(kind: Kind, on_busy: OnBusy) -> Self {
         Self {
             kind,
             on_busy,
             deadline: None,
-            outlasts,
+            outlasts: Outlasts::Nothing,
             has_fallback: false,
             is_job: false,
             has_reached: false,
@@ -115,17 +114,17 @@ impl Policy {
 
 /// How long requests may take on the current link.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Timing {
+pub struct Timing {
     /// The client's timeout.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// The time for one complete attempt, however short the wait.
-    pub(crate) attempt: Duration,
+    pub attempt: Duration,
     /// The least time that any request gets.
-    pub(crate) shortest: Duration,
+    pub shortest: Duration,
     /// How much the store extends each of these on a slow link.
-    pub(crate) extra: Duration,
+    pub extra: Duration,
     /// When the store last answered any request of the client.
-    pub(crate) last_response: Option<BootTime>,
+    pub last_response: Option<BootTime>,
 }
 
 impl Timing {

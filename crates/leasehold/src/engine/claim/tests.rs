@@ -1,12 +1,16 @@
 //! Seeded property tests: the machine against a model store that refuses, stalls, forgets and loses responses.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use fastrand::Rng;
-use leasehold_core::{Op, SHORT_GRANT, StoreErrorKind};
+use leasehold_core::store_support::ClaimKind;
+use leasehold_core::{BootTime, Op, SHORT_GRANT, StoreError, StoreErrorKind, WAITER_TTL};
 
-use super::policy::Outlasts;
+use super::blocker::{HOLDERLESS_DELAY, HOLDERLESS_LIMIT, UNEXPLAINED_LIMIT};
+use super::policy::{Kind, OnBusy, Outlasts, Policy, Timing};
 use super::*;
+use crate::engine::options;
 
 const SEEDS: u64 = 5000;
 const TIMING: Timing = Timing {

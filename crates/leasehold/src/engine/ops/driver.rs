@@ -51,19 +51,18 @@ impl Driver {
     pub(super) fn new(engine: &Rc<Engine>, claims: PerLock<Claim>, policy: Policy) -> Self {
         let machine = Machine::new(policy);
         let busy = Box::new(Busy::unknown(claims[0].name.clone(), None));
-        let (step, grants, is_inspected, cursor) = Default::default();
         Self {
             engine: engine.clone(),
             claims,
             held: None,
             note: None,
             machine,
-            step,
-            grants,
+            step: None,
+            grants: PerLock::new(),
             busy,
-            is_inspected,
+            is_inspected: false,
             has_reported_takeover: false,
-            cursor,
+            cursor: Cursor::default(),
         }
     }
 
