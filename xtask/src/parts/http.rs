@@ -18,6 +18,7 @@ const CLIENTS: &[Requirement] = &[
     tool("curl", "curl", "runs the guide's samples"),
     tool("jq", "jq", "runs the guide's samples"),
     tool("openssl", "openssl", "makes a certificate"),
+    tool("pgrep", "procps", "runs the tutorial"),
 ];
 const PEERS: &[Requirement] = &[
     tool("chromium", "chromium", "shows the dashboard"),

@@ -1,0 +1,151 @@
+"""Runs docs/tutorial.md as a reader does: block by block, in one shell."""
+
+import contextlib
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from guide import DIRECTORY, adapt
+from stores import url_of
+from support import TIMEOUT, Processes, until
+
+SIMULATION, REAL_SET_UP = (DIRECTORY.parent / "tutorial.md").read_text().split("\n## The real set-up\n")
+EXECUTABLE = Path(os.environ["LEASEHOLD_TEST_EXECUTABLE"])
+ANY_PORT = {"leasehold serve": "leasehold serve --listen 127.0.0.1:0"}
+DONE = "[end of block]"
+
+
+class Terminal:
+    """A shell that exits when a command fails. Its output goes to a file."""
+
+    def __init__(self, processes: Processes) -> None:
+        self.log = processes.directory / "terminal.log"
+        self.block_start = 0
+        path = [EXECUTABLE.parent, Path(sys.executable).parent, os.environ["PATH"]]
+        environment = {
+            **processes.environment,
+            "PATH": os.pathsep.join(map(str, path)),
+            # A zone in which it is about noon, so that the day does not change during the test.
+            "TZ": f"Etc/GMT{time.gmtime().tm_hour - 12:+}",
+        }
+        with self.log.open("a") as log:
+            self.shell = subprocess.Popen(
+                ["bash", "-e"],
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                cwd=processes.directory,
+                env=environment,
+                text=True,
+                start_new_session=True,
+            )
+
+    def output(self) -> str:
+        """Returns the output since the last block began."""
+        assert self.shell.poll() is None, "a command failed"
+        return self.log.read_bytes()[self.block_start :].decode(errors="replace")
+
+    def run(self, block: str) -> None:
+        self.block_start = self.log.stat().st_size
+        print(f"{{\n{block}\n}} < /dev/null; echo '{DONE}'", file=self.shell.stdin, flush=True)
+        until(lambda: DONE in self.output())
+
+    def expect(self, lines: str) -> None:
+        """Waits for the lines, in any order. `...` matches any text, and columns may have any width."""
+        for line in lines.splitlines():
+            pattern = " ".join(map(re.escape, line.split())).replace(re.escape("..."), ".*")
+            print("waiting for:", line)
+            until(lambda pattern=pattern: re.search(pattern, re.sub(" +", " ", self.output())))
+
+    def attempts(self) -> list[str]:
+        """Returns the attempt number of every start of the report."""
+        return re.findall(r"starts attempt (\d+)", self.log.read_text())
+
+
+@pytest.fixture
+def terminal(processes: Processes) -> Iterator[Terminal]:
+    terminal = Terminal(processes)
+    with terminal.shell:
+        yield terminal
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(terminal.shell.pid, signal.SIGKILL)
+    # pytest shows this with a failure.
+    print(terminal.log.read_text())
+
+
+def blocks(text: str) -> list[tuple[str, str]]:
+    """Returns the language and the text of each code block."""
+    return re.findall(r"^```(\w+)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+
+
+def simulation_block(containing: str) -> str:
+    [found] = [text for _, text in blocks(SIMULATION) if containing in text]
+    return found
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def run_as_administrator(port: int, sql: str) -> None:
+    """The harness's PostgreSQL admits its superuser only on its Unix socket."""
+    [directory] = set(re.findall(rf" (/.*)/\.s\.PGSQL\.{port}$", Path("/proc/net/unix").read_text(), re.MULTILINE))
+    psql = ["psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", f"--host={directory}", f"--port={port}"]
+    subprocess.run([*psql, "postgres", "postgres"], input=sql, text=True, check=True, timeout=TIMEOUT)
+
+
+def test_three_hosts_on_one_machine(terminal: Terminal) -> None:
+    for language, text in blocks(adapt(SIMULATION, ANY_PORT)):
+        if language == "sh":
+            terminal.run(text.replace("7071", str(free_port())))
+        else:
+            terminal.expect(text)
+    # The first run, the host that dies, the takeover, the failure and the recovery.
+    assert terminal.attempts() == ["1", "1", "2", "1", "1"]
+
+
+def test_the_real_set_up(terminal: Terminal, tmp_path: Path) -> None:
+    """The test stands in for cron, systemd and the user `app`."""
+    postgres = urlsplit(url_of("postgres"))
+    chat_port = free_port()
+    changes = {
+        **ANY_PORT,
+        "/etc/leasehold": tmp_path,
+        "@db-1": f"@{postgres.hostname}:{postgres.port}",
+        "https://hooks.slack.com": f"http://127.0.0.1:{chat_port}",
+        "sudo -u app ": "",
+        "-o app ": "",
+        "-- /opt/app/report.sh": "--ttl 6s -- sh report.sh",
+    }
+    sql, connect, crontab, secret, unit, fail, retire = (text for _, text in blocks(adapt(REAL_SET_UP, changes)))
+    chat, _ = adapt(simulation_block("chat.py"), {"7071": chat_port}).split("leasehold serve")
+    terminal.run(simulation_block("cat > report.sh") + chat)
+    terminal.run(f"unset LEASEHOLD_STORE; export LEASEHOLD_CONFIG={tmp_path}/config.toml")
+
+    run_as_administrator(postgres.port, sql)
+    terminal.run(connect)
+
+    _, command = crontab.strip().split("0 2 * * *  app  ")
+    terminal.run(f"{command} web-1 600 & web1=$!")
+    terminal.expect("web-1 starts attempt 1")
+    terminal.run(f"{command} web-2 0 & web2=$!; {command} web-3 0 & web3=$!")
+    terminal.run(simulation_block("kill -STOP") + "wait $web2; wait $web3")
+    terminal.expect("has sent the report")
+    assert terminal.attempts() == ["1", "2"]
+
+    service = dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
+    terminal.run(f"{secret}env $(cat {service['EnvironmentFile']}) {service['ExecStart']} &")
+    terminal.expect("listening on")
+    terminal.run(fail)
+    terminal.expect("chat: job alert-test has failed on ...: exit 1")
+    terminal.run(retire)
+    terminal.expect("retired alert-test")
