@@ -11,7 +11,7 @@ COPY . .
 # The timestamp of packaged files, because the build has no git history.
 ARG SOURCE_DATE_EPOCH=0
 # Use the image's toolchain, which omits the components that only tests need.
-RUN RUSTUP_TOOLCHAIN=$RUST_VERSION cargo xtask package static
+RUN RUSTUP_TOOLCHAIN=$RUST_VERSION cargo xtask package static --no-book
 RUN mkdir -p /image/usr /image/etc/ssl/certs /image/tmp /image/var/lib /state \
     && tar --extract --gzip --strip-components 1 --directory /image/usr --file target/package/leasehold-*.tar.gz \
     && cp /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ \

@@ -19,10 +19,10 @@ use std::process::Command;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use target::{System, TARGETS, Target};
 
-use crate::Result;
 use crate::servers::Requirement;
 use crate::shell::{self, output};
 use crate::workspace::Workspace;
+use crate::{Result, book};
 
 const CLI: &str = "leasehold-cli";
 const PYTHON: &str = "leasehold-python";
@@ -30,7 +30,7 @@ const JAVA: &str = "leasehold-java";
 const NODE: &str = "leasehold-node";
 
 const HELP_FOOTER: &str = "\
-Packages are built on Linux and written to target/package, with their checksums in SHA256SUMS. Zig, maturin and the \
+Packages are built on Linux and written to target/package, with their checksums in SHA256SUMS. Zig, maturin, mdBook and the \
 source of Rust's standard library are downloaded to target/ when needed. docs/install.md says how to install the packages.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -69,6 +69,9 @@ pub(crate) struct Args {
     /// Uses the development profile instead of `dist`, and writes to target/package/dev
     #[arg(long)]
     dev: bool,
+    /// Leaves the HTML manual out of `static` and `debian`, so that mdBook is not needed
+    #[arg(long)]
+    no_book: bool,
 }
 
 /// One package to build.
@@ -175,7 +178,13 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     if !missing.is_empty() {
         return Err(missing.join("\n       ").into());
     }
-    let packager = Packager::new(host, args.dev, crates_to_compile(&jobs))?;
+    let mut packager = Packager::new(host, args.dev, crates_to_compile(&jobs))?;
+    // Reports a missing mdBook before the long compilation.
+    if !args.no_book && jobs.iter().any(|job| matches!(job, Job::Static(_) | Job::Debian)) {
+        let mdbook = book::provide_mdbook(packager.target_dir());
+        packager.mdbook =
+            Some(mdbook.map_err(|error| format!("{error}\n--no-book leaves out the HTML manual"))?);
+    }
     for job in &jobs {
         let packages = match job {
             Job::Static(target) => vec![archive::build(&packager, *target)?],
@@ -241,6 +250,8 @@ struct Packager {
     date: String,
     /// The directory of the finished packages.
     out: PathBuf,
+    /// The program that builds the HTML manual, if the packages include it.
+    mdbook: Option<PathBuf>,
 }
 
 impl Packager {
@@ -253,7 +264,7 @@ impl Packager {
         })?;
         let out = workspace.target_directory.join(if is_dev { "package/dev" } else { "package" });
         std::fs::create_dir_all(&out)?;
-        Ok(Self { workspace, host, is_dev, crates, version, date, out })
+        Ok(Self { workspace, host, is_dev, crates, version, date, out, mdbook: None })
     }
 
     fn root(&self) -> &Path {

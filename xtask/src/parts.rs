@@ -89,6 +89,7 @@ pub(crate) const PARTS: &[Part] = &[
         "Imports, features, file sizes, links and contract numbers",
     ),
     part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
+    part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
     part("build", Tier::Quick, runner::build, "Compiles the tests").per_store().portable(),
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
         .per_store()

@@ -7,7 +7,9 @@ mod files;
 mod imports;
 mod layers;
 mod links;
+mod packed;
 mod store_calls;
+mod summary;
 mod surface;
 
 use cargo_metadata::{DependencyKind, Package};
@@ -29,7 +31,9 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         surface::check(workspace, &libraries, &files)?,
         store_calls::check(&files, &stores)?,
         files::check(&files),
+        packed::check(&files)?,
         contract::check(&files)?,
+        summary::check(&files)?,
         links::check(&workspace.workspace_root, &files)?,
     ];
     Ok(problems.concat())

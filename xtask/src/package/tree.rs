@@ -6,7 +6,14 @@ use std::process::Command;
 use super::target::Target;
 use super::{CLI, Packager, notices, sh};
 use crate::shell::output;
-use crate::{Result, sys};
+use crate::{Result, book, sys};
+
+/// Ends the copyright file of a package that has the HTML manual.
+const BOOK_NOTICE: &str = "
+The scripts, styles, icons and fonts in html/ come with mdBook (MPL-2.0),
+whose source is at https://github.com/rust-lang/mdBook. Its third-party files
+name their licences in their headers, and in html/fonts/.
+";
 
 /// The directory layout: `/usr` for distribution packages, `/usr/local` otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,11 +66,28 @@ impl<'a> Tree<'a> {
             tree.write(path, &(run(&["completions", name])? + "\n"))?;
         }
 
-        tree.copy("README.md", "share/doc/leasehold/README.md")?;
+        tree.add_manual()?;
         // Ship only an example: a file in /etc would select a store before the user chose one.
         tree.copy("crates/leasehold/src/config/example.toml", "share/doc/leasehold/examples/config.toml")?;
-        tree.write("share/doc/leasehold/copyright", &notices::all(packager, &[CLI], &[target])?)?;
+        let mut copyright = notices::all(packager, &[CLI], &[target])?;
+        if packager.mdbook.is_some() {
+            copyright.push_str(BOOK_NOTICE);
+        }
+        tree.write("share/doc/leasehold/copyright", &copyright)?;
         Ok(tree)
+    }
+
+    /// Adds the README and the other pages, as Markdown and as a book.
+    fn add_manual(&self) -> Result<()> {
+        let directory = self.root.join("share/doc/leasehold");
+        book::pages::export(self.packager.root(), &directory, str::to_owned)?;
+        if let Some(mdbook) = &self.packager.mdbook {
+            book::build(mdbook, self.packager.root(), &directory.join("html"))?;
+        }
+        for file in book::files_below(&directory)? {
+            sys::set_mode(&directory.join(file), 0o644)?;
+        }
+        Ok(())
     }
 
     /// Returns a path in the tree and creates its parent directories.

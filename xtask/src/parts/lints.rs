@@ -3,7 +3,7 @@
 use crate::command::CommandLine;
 use crate::context::Session;
 use crate::servers::{on_path, provide_environment};
-use crate::{Result, deny, structure};
+use crate::{Result, book, deny, structure};
 
 /// The benchmark's programs in other languages.
 const PEERS: &str = "testing/bench/peers";
@@ -42,6 +42,19 @@ pub(super) fn structure(session: &mut Session<'_>) -> Result<()> {
 
 pub(super) fn deny(session: &mut Session<'_>) -> Result<()> {
     session.problems.extend(deny::check(session.context.root())?);
+    Ok(())
+}
+
+pub(super) fn book(session: &mut Session<'_>) -> Result<()> {
+    let target = session.context.target();
+    match book::provide_mdbook(target) {
+        Ok(mdbook) => {
+            let html = target.join("book/html");
+            book::build(&mdbook, session.context.root(), &html)?;
+            session.problems.extend(book::links::check(&html)?);
+        }
+        Err(error) => session.skipped.push(error.to_string()),
+    }
     Ok(())
 }
 
