@@ -24,9 +24,11 @@ fn assert_counts(event: &Event, metric: &str, labels: &str) {
 
 #[tokio::test]
 async fn released_metrics_remain() {
-    let (client, time) = (Leasehold::memory(), Duration::from_millis(1));
+    let client = Leasehold::memory();
+    let time = Duration::from_millis(1);
     let lease = client.lock("a").acquire().await.unwrap();
-    let (name, token) = (|| lease.name().clone(), lease.token());
+    let name = || lease.name().clone();
+    let token = lease.token();
     let error = || Error::from(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, "store"));
 
     let refused = |error| Event::NotAcquired { name: name(), waited: time, error };
