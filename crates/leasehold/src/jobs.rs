@@ -26,6 +26,7 @@ mod series;
 mod settings;
 
 pub use self::attempt::busy::BusyWarning;
+pub use self::attempt::forecast::Forecast;
 pub use self::attempt::record::Overdue;
 pub use self::attempt::saved::SavedAttempt;
 pub use self::attempt::{Attempt, Refusal, Remedy, Runner, Warning};

@@ -13,6 +13,7 @@
 
 pub(super) mod busy;
 mod counted;
+pub(super) mod forecast;
 mod marker;
 mod past;
 mod reads;

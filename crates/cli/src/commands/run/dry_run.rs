@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{Config, OnBusy, OnPaused, exact};
-use leasehold::jobs::Recovery;
+use leasehold::jobs::{Attempt, Forecast, Recovery};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, host_of, humanize, sanitize};
@@ -69,7 +69,14 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     for name in &plan.also {
         free &= lock_mode::fits(plan.mode, &client.inspect(name).await?);
     }
-    let would = predict(plan, &ledger_state, free);
+    let attempt =
+        Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), clock.wall_micros());
+    let forecast = Box::pin(attempt.forecast(client, plan.ttl)).await?;
+    let would = match forecast {
+        Some(Forecast::StandBy) => "wait",
+        Some(Forecast::GiveUp(_)) => "skip: gave up",
+        None => predict(plan, &ledger_state, free),
+    };
     LockRequest::of(plan).check_supported(client, plan.wait.is_none())?;
     if printer.json {
         print(&json::line(&DryRunOutput {
@@ -138,6 +145,9 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
         _ => would,
     };
     rows.push(("action", action.to_owned()));
+    if let Some(Forecast::GiveUp(why)) = forecast {
+        rows.push(("reason", why.to_string()));
+    }
     let durations = advice::recent_success_durations(client, &plan.name).await;
     if let Some(advice) = Advice::of(&durations) {
         rows.push(("advice", advice.text_with_limit(&durations, plan.at_most)));

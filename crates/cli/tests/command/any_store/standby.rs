@@ -105,6 +105,28 @@ fn fleet_starts_a_failing_job_once_and_then_for_each_retry() {
 }
 
 #[test]
+fn dry_run_predicts_what_a_standby_does() {
+    let env = TestEnv::new();
+    let line = "run report --once-key k";
+    let would = |flags: &str| {
+        let line = format!("{line} {flags} --dry-run --json -- true");
+        json_lines(&env, &Vec::from_iter(line.split(' ')))[0]["would"].clone()
+    };
+    assert_eq!(would("--standby 1h"), "run");
+    let running =
+        spawn(&env, &format!("{line} --standby 1h"), "until [ -s fail ]; do sleep 0.05; done; exit 3");
+    wait_until("the command has started", || !starts(&env).is_empty());
+    assert_eq!(would("--standby 1h"), "wait");
+    std::fs::write(env.path("fail"), "now").unwrap();
+    assert_eq!(code(running.output().status), 3);
+    assert_eq!(would("--standby 1h"), "skip: gave up");
+    assert_eq!(would("--standby 1h --retries 1 --retry-delay 10m"), "wait");
+    assert_eq!(would("--standby 1m --retries 1 --retry-delay 10m"), "skip: gave up");
+    assert_eq!(would("--retries 1"), "run");
+    assert_eq!(attempts(&env), [1]);
+}
+
+#[test]
 fn one_host_retries_by_itself_and_exits_as_its_last_attempt() {
     let env = TestEnv::new();
     let line = "run report --once-key k --retries 2 --retry-delay 50ms --report report.json";

@@ -105,7 +105,7 @@ pub(super) enum Next {
 }
 
 /// The result of one look.
-enum Look {
+pub(super) enum Look {
     /// The lock seems to be free, and an attempt is due.
     Acquire,
     Blocked,
@@ -256,7 +256,7 @@ impl Attempt {
         Box::pin(self.look(client, ttl)).await
     }
 
-    async fn look(&self, client: &Leasehold, ttl: Duration) -> Result<Look> {
+    pub(super) async fn look(&self, client: &Leasehold, ttl: Duration) -> Result<Look> {
         let clock = client.clock();
         let asked = clock.now();
         // The locks come first. If they are free, the reads that follow see the ending of their last holder.
