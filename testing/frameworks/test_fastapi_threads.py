@@ -12,13 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import test_counter
 from instances import TIMEOUT, WebInstance, until
 from stores import url_of
 
 import leasehold
-
-db = test_counter.db
 
 ROUTES = ["dependency", "decorator"]
 WAITERS = 50

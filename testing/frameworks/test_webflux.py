@@ -15,13 +15,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import test_counter
 from instances import TIMEOUT, Spring, until
 from stores import url_of
 
 import leasehold
-
-db = test_counter.db
 
 UNCANCELLABLE = ["mono", "future"]
 """The routes whose work keeps its lock after a cancellation."""
