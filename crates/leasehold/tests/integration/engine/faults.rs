@@ -116,6 +116,8 @@ async fn short_grant_survives_an_unanswered_renewal() {
     let first = sim.host("other").lock("x").acquire().await.unwrap();
     let lock = client.lock("x").ttl(Duration::from_secs(60));
     let waiting = queued(&sim, lock.acquire()).await;
+    // The claim after a wake-up would get the full TTL. Its retry gets a short grant.
+    sim.faults(&client).next(Op::Claim, InjectedFault::Refused, 1);
     sim.faults(&client).next(Op::Renew, InjectedFault::Silent, 1);
     first.release().await.unwrap();
     let (lease, took) = timed(&sim, waiting).await;
