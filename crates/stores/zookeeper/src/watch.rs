@@ -36,7 +36,7 @@ async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
         return Ok(());
     };
     // The claim has just read the queue.
-    if let Some(blocker) = blocker {
+    if let Some(blocker) = blocker.filter(|_| !fault!("zookeeper_watches_queue_head")) {
         wait_for_node(cx, &session, &format!("{queue}/{blocker}"), POLL_INTERVAL).await?;
     }
     loop {
