@@ -35,7 +35,7 @@ enum Phase {
     Pending,
     /// The claim is in flight, so the store may grant it at any moment.
     Claiming,
-    /// The claim is granted, but for less than its TTL or too long ago. It is renewed before it is delivered.
+    /// The claim is granted, but not in full or too long ago. It is renewed before it is delivered.
     Confirming { ttl: Duration, renewals: u32 },
     /// Several ids in a row have ended, so the next one is sent only after a backoff.
     Restarting { not_before: BootTime },

@@ -57,6 +57,7 @@ pub enum Input {
     /// The claim is granted. For a set, `ttl` is the shortest.
     Granted {
         ttl: Duration,
+        /// Whether the grant has the TTL and the note that the caller asked for.
         is_full: bool,
     },
     /// Other claims or a cooldown block the claim.

@@ -220,9 +220,11 @@ impl Driver {
                 self.error("the store neither granted nor refused the claim").unknown().into(),
             );
         }
-        let is_full =
+        let has_ttl =
             self.grants.iter().zip(&self.claims).all(|(grant, claim)| claim::is_full(grant.ttl, claim.ttl));
-        Input::Granted { ttl: self.shortest_ttl(), is_full }
+        // Only a renewal replaces the note of an inherited claim.
+        let has_note = self.note.as_ref().is_none_or(|note| *note == self.claims[0].note);
+        Input::Granted { ttl: self.shortest_ttl(), is_full: has_ttl && has_note }
     }
 
     fn shortest_ttl(&self) -> Duration {

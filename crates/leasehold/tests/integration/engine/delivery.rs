@@ -203,14 +203,23 @@ async fn closing_releases_a_lease_that_was_not_received() {
 
 #[tokio::test]
 async fn an_inherited_claim_shows_the_note_of_its_holder() {
-    let sim = Sim::new();
-    let client = sim.client();
-    let first = sim.host("other").lock("x").acquire().await.unwrap();
-    let [leaves, stays] = ["leaves", "stays"].map(|note| client.lock("x").note(note));
-    let cancelled = queued(&sim, leaves.acquire()).await;
-    let waiting = queued(&sim, stays.acquire()).await;
-    drop(cancelled);
-    first.release().await.unwrap();
-    let _lease = sim.until(waiting).await.unwrap();
-    assert_eq!(client.inspect("x").await.unwrap().holders[0].note.text(), Some("stays"));
+    // A claim that the release wakes gets its full TTL. One that is sent without a wake-up gets a short grant.
+    for is_woken in [true, false] {
+        let sim = Sim::new();
+        let client = sim.client();
+        let first = sim.host("other").lock("x").acquire().await.unwrap();
+        let [leaves, stays] = ["leaves", "stays"].map(|note| client.lock("x").note(note));
+        let cancelled = queued(&sim, leaves.acquire()).await;
+        let waiting = queued(&sim, stays.acquire()).await;
+        if !is_woken {
+            sim.freeze(&client);
+        }
+        drop(cancelled);
+        sim.advance(ms(1)).await;
+        first.release().await.unwrap();
+        sim.heal(&client).await;
+        let _lease = sim.until(waiting).await.unwrap();
+        let holders = client.inspect("x").await.unwrap().holders;
+        assert_eq!(holders[0].note.text(), Some("stays"), "woken: {is_woken}");
+    }
 }
