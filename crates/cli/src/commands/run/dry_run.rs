@@ -60,7 +60,9 @@ pub(crate) async fn run(config: &Config, plan: &Plan, printer: Printer) -> Resul
 
 async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer) -> Result<()> {
     let clock = &Clock::system();
-    let slot = plan.options.job.once.as_ref().map(|once| once.slot(clock.wall_micros()));
+    let now = clock.wall_micros();
+    let attempt = Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), now);
+    let slot = attempt.slot().cloned();
     let snapshot = client.inspect(&plan.name).await?;
     let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
@@ -69,8 +71,6 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     for name in &plan.also {
         free &= lock_mode::fits(plan.mode, &client.inspect(name).await?);
     }
-    let attempt =
-        Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), clock.wall_micros());
     let forecast = Box::pin(attempt.forecast(client, plan.ttl)).await?;
     let would = match forecast {
         Some(Forecast::StandBy) => "wait",
@@ -122,7 +122,7 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
             Some(marker) => format!("done {} ago by {}", humanize(marker.age), host_of(&marker.by)),
             None => "not done yet".to_owned(),
         };
-        let wall = format::utc(clock.wall_micros()).unwrap_or_default();
+        let wall = format::utc(now).unwrap_or_default();
         rows.push((
             "once",
             format!(

@@ -127,6 +127,21 @@ fn dry_run_predicts_what_a_standby_does() {
 }
 
 #[test]
+#[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
+fn dry_run_predicts_that_no_takeover_is_left() {
+    let env = TestEnv::new();
+    let line = "run report --once-key k --standby 1h --ttl 4s";
+    for number in 1..=3 {
+        let mut fleet = vec![spawn(&env, line, "exec sleep 600")];
+        kill_with_guard(take_runner(&env, &mut fleet, number));
+    }
+    let dry_run = format!("{line} --dry-run --json -- true");
+    let would = || json_lines(&env, &Vec::from_iter(dry_run.split(' ')))[0]["would"].clone();
+    wait_until("the last lease has expired", || would() != "wait");
+    assert_eq!(would(), "skip: gave up");
+}
+
+#[test]
 fn one_host_retries_by_itself_and_exits_as_its_last_attempt() {
     let env = TestEnv::new();
     let line = "run report --once-key k --retries 2 --retry-delay 50ms --report report.json";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::Result;
 
-use super::standby::{Look, Next};
+use super::standby::Look;
 use super::{Attempt, Refusal};
 use crate::client::Leasehold;
 use crate::jobs::series::GiveUp;
@@ -26,13 +26,8 @@ impl Attempt {
         Ok(match Box::pin(self.look(client, ttl)).await? {
             Look::NotBefore(time) if time > now.after(standby) => Some(Forecast::GiveUp(GiveUp::OutOfTime)),
             Look::NotBefore(_) | Look::Blocked => Some(Forecast::StandBy),
-            Look::Refuse(Refusal::GaveUp(why)) => Some(Forecast::GiveUp(why)),
-            Look::Refuse(_) => None,
-            // A run applies the limit on takeovers only once it has the lease.
-            Look::Acquire => match self.read_attempts(client).await?.map(|seen| self.next_step(&seen, now)) {
-                Some(Next::GiveUpOnVanished(why)) => Some(Forecast::GiveUp(why)),
-                _ => None,
-            },
+            Look::Refuse(Refusal::GaveUp(why)) | Look::AcquireToGiveUp(why) => Some(Forecast::GiveUp(why)),
+            Look::Refuse(_) | Look::Acquire => None,
         })
     }
 }

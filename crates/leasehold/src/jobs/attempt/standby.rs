@@ -108,6 +108,8 @@ pub(super) enum Next {
 pub(super) enum Look {
     /// The lock seems to be free, and an attempt is due.
     Acquire,
+    /// The lock seems to be free, and the run takes it only to confirm that it must give up.
+    AcquireToGiveUp(GiveUp),
     Blocked,
     NotBefore(BootTime),
     Refuse(Refusal),
@@ -145,7 +147,7 @@ impl Attempt {
             let next_look = self.next_look(now, ttl).min(ends);
             wake_at = Some(match look {
                 Ok(Look::Refuse(refusal)) => return Ok(Some(refusal)),
-                Ok(Look::Acquire) => return Ok(None),
+                Ok(Look::Acquire | Look::AcquireToGiveUp(_)) => return Ok(None),
                 // The last try tells who is in the way.
                 Ok(Look::Blocked) if now >= ends => return Ok(None),
                 Ok(Look::Blocked) => next_look,
@@ -198,7 +200,10 @@ impl Attempt {
 
     /// Looks once, and returns `false` if a try would certainly be skipped.
     pub(in crate::jobs) async fn may_start_now(&self, client: &Leasehold, ttl: Duration) -> bool {
-        matches!(Box::pin(self.look(client, ttl)).await, Ok(Look::Acquire) | Err(_))
+        matches!(
+            Box::pin(self.look(client, ttl)).await,
+            Ok(Look::Acquire | Look::AcquireToGiveUp(_)) | Err(_)
+        )
     }
 
     /// Reads what has become of the slot, without regard to its lock.
@@ -288,7 +293,8 @@ impl Attempt {
             Next::Refuse(refusal) => Look::Refuse(refusal),
             Next::NotBefore(time) => Look::NotBefore(time),
             Next::Start(_) | Next::GiveUpOnVanished(_) if is_blocked => Look::Blocked,
-            Next::Start(_) | Next::GiveUpOnVanished(_) => Look::Acquire,
+            Next::Start(_) => Look::Acquire,
+            Next::GiveUpOnVanished(why) => Look::AcquireToGiveUp(why),
         })
     }
 
