@@ -28,6 +28,7 @@ mod semaphore;
 mod short_waits;
 mod shutdown;
 mod slow_store;
+mod suspend;
 mod transfer;
 mod user_code;
 mod waits;

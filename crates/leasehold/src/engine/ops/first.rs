@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, Result, State};
 
@@ -16,6 +17,9 @@ use crate::engine::shared::Status;
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::queues::{Due, TimedOut};
 use crate::engine::shared::waiter::Admitted;
+
+/// Timers stop during suspend. This limits how late after a resume an overdue wait ends.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// The members of a batch whose result is outstanding.
 type Members = RefCell<Vec<Option<Admitted>>>;
@@ -41,10 +45,11 @@ pub(crate) async fn serve_queues(engine: Rc<Engine>) {
         let Due { admitted, timed_out, next } = queues.take_due(now, extended);
         admitted.into_iter().for_each(|waiter| start(&engine, waiter));
         refusal::report_timeouts(&engine, timed_out);
+        let wake_at = next.map(|at| if engine.clock.runs() { at.min(now.after(MAX_SLEEP)) } else { at });
         tokio::select! {
             biased;
             () = queues.due.notified() => {}
-            () = sleep_until(&engine, next) => {}
+            () = sleep_until(&engine, wake_at) => {}
         }
     }
 }
