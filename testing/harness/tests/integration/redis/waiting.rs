@@ -17,9 +17,10 @@ async fn handoff_takes_two_commands() {
         let notified = measure(&server, WaitMode::Notified, plan).await.unwrap();
         println!("{waiters} wait: {notified}");
         let handoffs = notified.gaps.len() as f64;
-        // Allow for loading the scripts, the initial enqueues, and long-time waiters refreshing their queue
-        // entries.
-        let overhead = 8.0 + waiters as f64 * (2.0 + notified.lasted.as_secs_f64() / 0.5);
+        // Allow for loading the scripts, each client's first wait, and refreshes of queue entries. The holder is a
+        // client too. One more command per handoff would add 200.
+        let clients = notified.turns.len() as f64;
+        let overhead = 8.0 + clients * (3.0 + notified.lasted.as_secs_f64() / 0.5);
         // A release and a claim. The third command re-enqueues the client.
         assert!(notified.sent * handoffs <= 3.0 * handoffs + overhead, "{notified}");
         // A claim that arrives while the lock is free notifies the first waiter once more.
