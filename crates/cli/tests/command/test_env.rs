@@ -221,6 +221,11 @@ impl TestEnv {
     pub(crate) fn is_free(&self, name: &str) -> bool {
         self.leasehold(["status", name, "-q"]).status().unwrap().code() == Some(1)
     }
+
+    /// Returns whether a lock has no valid lease. On Kubernetes, it is free only 30 seconds after its lease has expired.
+    pub(crate) fn is_free_or_expired(&self, name: &str) -> bool {
+        matches!(self.status(name)["state"].as_str(), Some("free" | "expired"))
+    }
 }
 
 /// Splits a shell line after its leading `trap '..' SIGNAL;` commands, which must run before it reports readiness.

@@ -34,7 +34,7 @@ fn check_12_dropped_packets_stop_the_command() {
     let holder = env.start(&["-s", &url, "--ttl", "6s"], IGNORES_SIGTERM);
     let ((), expires) = inject_after_renewal(&env, || freeze(&network));
     assert_killed_before(&env, &holder.output(), expires);
-    wait_until("the lease expires", || env.is_free("demo"));
+    wait_until("the lease expires", || env.is_free_or_expired("demo"));
 }
 
 #[test]

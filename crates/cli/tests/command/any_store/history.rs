@@ -89,7 +89,7 @@ fn run_killed_with_its_guard_is_inferred_from_skips() {
     signal(guard, "KILL");
     holder.signal("KILL");
     drop(holder.output());
-    wait_until("the lock is free", || env.is_free("demo"));
+    wait_until("the lease expires", || env.is_free_or_expired("demo"));
     run_ok(&env, &["run", "demo", "--", "true"]);
     wait_until("the history has both runs", || history(&env).len() == 2);
     let runs = history(&env);

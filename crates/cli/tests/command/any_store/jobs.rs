@@ -97,7 +97,8 @@ fn periodic_job_without_a_limit_becomes_late() {
     let env = TestEnv::new();
     run(&env, "run tick --once 1s -- true");
     wait_for_state(&env, "tick", "late");
-    assert!(run(&env, "status tick").1.contains("late      due since "));
+    // A slower read dates the run later, which can move it into the next of these short periods.
+    wait_until("status shows it", || run(&env, "status tick").1.contains("late      due since "));
     assert_eq!(run(&env, "jobs --check").0, 0);
 }
 

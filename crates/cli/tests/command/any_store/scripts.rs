@@ -143,7 +143,7 @@ fn unrenewed_lease_expires() {
     // Each poll starts a process, and the machine may be busy.
     assert!(took < MAX_DELAY, "{took:?}");
     assert_eq!(run_with_token(&env, &["renew"], &token), 79);
-    assert!(env.is_free("demo"));
+    assert!(env.is_free_or_expired("demo"));
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: true,
     pushes_loss: false,
     thread: None,
-    release_calls: ["writev(", "recvfrom("],
+    release_calls: ["sendto(", "recvfrom("],
 };
 
 pub(crate) struct Store(pub(crate) Server);
