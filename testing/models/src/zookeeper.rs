@@ -204,12 +204,25 @@ impl World {
         })
     }
 
-    /// Returns whether another client also believes that it holds this client's lease.
+    /// Returns whether another client also believes that it holds this client's lease, or will once it reads the
+    /// response to a takeover that came before this client's.
     fn is_shared(&self, client: u8) -> bool {
-        let id = self.clients[usize::from(client)].id();
-        let also_holds =
-            |(other, number): (&Client, u8)| number != client && other.id() == id && other.holds(self.time);
-        self.clients.iter().zip(0..).any(also_holds)
+        let Phase::Holding { id, node_zxid, .. } = self.clients[usize::from(client)].phase else {
+            return false;
+        };
+        let took_over_earlier = |number: u8| {
+            self.log[..usize::from(node_zxid)].iter().any(|txn| match *txn {
+                Txn::Done { conn, write: Write::TakeOver(taken, _), ok, .. } => {
+                    ok && conn.0 == number && taken == id
+                }
+                _ => false,
+            })
+        };
+        self.clients.iter().zip(0..).any(|(other, number)| {
+            let will_hold =
+                matches!(other.phase, Phase::TakingOver { in_flight: true, .. }) && took_over_earlier(number);
+            number != client && other.id() == Some(id) && (other.holds(self.time) || will_hold)
+        })
     }
 
     /// Returns whether a claim was reinserted after leaving the queue, so that another may have been granted
