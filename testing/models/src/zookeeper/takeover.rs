@@ -98,35 +98,3 @@ impl ZooKeeper {
             Phase::Holding { id, token, base, until, renewing: false, node_zxid };
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use stateright::Model as _;
-
-    use super::*;
-    use crate::zookeeper::Event;
-
-    #[test]
-    fn a_lease_is_shared_with_a_client_that_has_not_read_its_takeover() {
-        let model = ZooKeeper {
-            servers: 1,
-            setup: Vec::new(),
-            start_connected: true,
-            ..ZooKeeper::with_short_grant()
-        };
-        let mut world = model.init_states().remove(0);
-        let commit = |world: &mut World, request: Event| {
-            for event in [request, Event::Process(0), Event::Apply(0)] {
-                model.apply_event(world, &event);
-            }
-        };
-        commit(&mut world, Event::Acquire(0));
-        model.apply_event(&mut world, &Event::Read(0));
-        commit(&mut world, Event::StartTakeover(2, 0));
-        commit(&mut world, Event::StartTakeover(1, 0));
-        assert!(!world.is_shared(0), "the first holder's release may race with the takeovers");
-        commit(&mut world, Event::Release(0));
-        model.apply_event(&mut world, &Event::Read(1));
-        assert!(world.is_shared(1));
-    }
-}

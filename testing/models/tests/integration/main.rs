@@ -6,6 +6,7 @@ mod adapter;
 mod etcd;
 mod fresh;
 mod quorum;
+mod shared_lease;
 mod shipped;
 mod table;
 mod zookeeper;
