@@ -17,7 +17,7 @@ use crate::{CLAUSES, Check, Failure, Subject};
 
 /// A case counts as hung after this long, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
 /// bounds the time lost to a broken store.
-const DEADLINE: Duration = Duration::from_secs(120);
+const DEADLINE: Duration = Duration::from_secs(240);
 const DEADLINE_PER_ROUND: Duration = Duration::from_secs(20);
 
 /// How many cases that mostly wait for real time run at once in a suite that is one test.

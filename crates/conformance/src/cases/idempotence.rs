@@ -54,10 +54,17 @@ async fn c01_a_retry_does_not_extend_the_lease(ctx: &Context) -> Check {
     // Repeat the claim at short intervals until the store stops granting it.
     let spent = || async {
         let before = ctx.clock().now();
-        let state = ctx.one.claim(&claim).await?.state;
-        let leasehold_core::State::Granted(again) = state else { return Ok(Some(ctx.since(asked))) };
-        let end = ctx.since(asked).saturating_sub(ctx.since(before)) + again.ttl;
+        let status = ctx.one.claim(&claim).await?;
+        let leasehold_core::State::Granted(again) = status.state else { return Ok(Some(ctx.since(asked))) };
+        let sent = before.since(asked);
+        let end = sent + again.ttl;
         ensure!(again.token == first.token, "a repeat got another token: {again:?} after {first:?}");
+        // The lease began at some time during the first round trip. A store without a clock cannot tell when, so it
+        // renews a lease that may just have ended, instead of granting time that may not be left.
+        let may_have_ended = sent < first.ttl + round_trip && ctx.since(asked) >= first.ttl;
+        if may_have_ended && status.server_time.is_none() && again.ttl == first.ttl {
+            return Ok(Some(sent));
+        }
         // A repeat's expiry, counted from its request, must not exceed the first grant's, apart from the
         // first request's round trip.
         let latest = first.ttl + round_trip + if ctx.features.quorum { ttl / 5 } else { ttl / 10 };

@@ -90,3 +90,18 @@ async fn a_database_that_is_slow_only_to_write_costs_one_attempt() {
         assert!(matches!(client.renew(&renewal).await[..], [Ok(Renewal::Kept { .. })]));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_renews_a_lease_only_once_it_may_have_ended() {
+    let database = Flawed::new(Timing::Observed);
+    let client = client(&database);
+    let held = claim();
+    // The lease begins at an unknown time during this write.
+    database.flaws.lock().unwrap().write_delay = SECOND / 2;
+    let first = granted(&client, &held).await;
+    database.flaws.lock().unwrap().write_delay = Duration::ZERO;
+    tokio::time::sleep(first.ttl - SECOND).await;
+    assert_eq!(granted(&client, &held).await.ttl, SECOND / 2);
+    tokio::time::sleep(SECOND * 3 / 4).await;
+    assert_eq!(granted(&client, &held).await, first);
+}
