@@ -163,11 +163,17 @@ fn plan(kinds: &[Kind], targets: &[Target], host: Target) -> Result<Vec<Job>> {
     Ok(jobs)
 }
 
-/// Lists the Cargo packages to compile for each target. All kinds but `node` share one selection, and so one build.
+/// Lists the Cargo packages to compile for each target. `wheel` and `jar` share one selection, and so one build.
 fn crates_to_compile(jobs: &[Job]) -> Vec<&'static str> {
-    let is_node = |job: &Job| matches!(job, Job::Node(_));
-    let mut crates = if jobs.iter().all(is_node) { Vec::new() } else { vec![PYTHON, JAVA, CLI] };
-    crates.extend(jobs.iter().any(is_node).then_some(NODE));
+    let mut crates = Vec::new();
+    if jobs.iter().any(|job| matches!(job, Job::Wheel(_) | Job::Jar(_))) {
+        crates.extend([PYTHON, JAVA, CLI]);
+    } else if jobs.iter().any(|job| matches!(job, Job::Static(_))) {
+        crates.push(CLI);
+    }
+    if jobs.iter().any(|job| matches!(job, Job::Node(_))) {
+        crates.push(NODE);
+    }
     crates
 }
 
@@ -319,8 +325,9 @@ mod tests {
     }
 
     #[test]
-    fn the_node_library_is_compiled_only_on_request() {
+    fn native_libraries_are_compiled_only_on_request() {
         let crates = |kind| crates_to_compile(&plan(&[kind], &[], LINUX_X86).unwrap());
+        assert_eq!(crates(Kind::Static), [CLI]);
         assert_eq!(crates(Kind::Node), [NODE]);
         assert_eq!(crates(Kind::Wheel), [PYTHON, JAVA, CLI]);
         assert_eq!(crates(Kind::All), [PYTHON, JAVA, CLI, NODE]);
