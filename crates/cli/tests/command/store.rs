@@ -126,6 +126,11 @@ impl Drop for Blocked<'_> {
 }
 
 impl Capabilities {
+    /// Whether a lock stays `expired` for a while before it is free. On Kubernetes, that takes 30 seconds.
+    pub(crate) fn shows_expired(&self) -> bool {
+        self.name == kubernetes::CAPABILITIES.name
+    }
+
     /// Starts a store. Returns `None`, and reports a skip, if its server is not installed.
     pub(crate) fn try_start(&self, directory: &Path) -> Option<Box<dyn Driver>> {
         or_skip((self.start)(directory))

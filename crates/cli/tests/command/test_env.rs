@@ -222,9 +222,10 @@ impl TestEnv {
         self.leasehold(["status", name, "-q"]).status().unwrap().code() == Some(1)
     }
 
-    /// Returns whether a lock has no valid lease. On Kubernetes, it is free only 30 seconds after its lease has expired.
+    /// Returns whether a lock has no valid lease.
     pub(crate) fn is_free_or_expired(&self, name: &str) -> bool {
-        matches!(self.status(name)["state"].as_str(), Some("free" | "expired"))
+        let has_expired = self.capabilities.shows_expired() && self.status(name)["state"] == "expired";
+        has_expired || self.is_free(name)
     }
 }
 

@@ -104,14 +104,17 @@ fn fleet_starts_a_failing_job_once_and_then_for_each_retry() {
     assert_eq!(attempts(&env), [1, 2, 3, 1]);
 }
 
+/// Returns what `--dry-run` says that the command line would do.
+fn prediction(env: &TestEnv, line: &str) -> Value {
+    let line = format!("{line} --dry-run --json -- true");
+    json_lines(env, &Vec::from_iter(line.split(' ')))[0]["would"].clone()
+}
+
 #[test]
 fn dry_run_predicts_what_a_standby_does() {
     let env = TestEnv::new();
     let line = "run report --once-key k";
-    let would = |flags: &str| {
-        let line = format!("{line} {flags} --dry-run --json -- true");
-        json_lines(&env, &Vec::from_iter(line.split(' ')))[0]["would"].clone()
-    };
+    let would = |flags: &str| prediction(&env, &format!("{line} {flags}"));
     assert_eq!(would("--standby 1h"), "run");
     let running =
         spawn(&env, &format!("{line} --standby 1h"), "until [ -s fail ]; do sleep 0.05; done; exit 3");
@@ -135,10 +138,8 @@ fn dry_run_predicts_that_no_takeover_is_left() {
         let mut fleet = vec![spawn(&env, line, "exec sleep 600")];
         kill_with_guard(take_runner(&env, &mut fleet, number));
     }
-    let dry_run = format!("{line} --dry-run --json -- true");
-    let would = || json_lines(&env, &Vec::from_iter(dry_run.split(' ')))[0]["would"].clone();
-    wait_until("the last lease has expired", || would() != "wait");
-    assert_eq!(would(), "skip: gave up");
+    wait_until("the last lease has expired", || prediction(&env, line) != "wait");
+    assert_eq!(prediction(&env, line), "skip: gave up");
 }
 
 #[test]
