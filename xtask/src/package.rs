@@ -207,7 +207,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         };
         for package in packages {
             let size = std::fs::metadata(&package)?.len() as f64 / f64::from(1 << 20);
-            println!("built {} ({size:.1} MiB)", packager.workspace.short(&package).display());
+            println!("built {} ({size:.2} MiB)", packager.workspace.short(&package).display());
         }
         write_checksums(&packager.out)?;
     }

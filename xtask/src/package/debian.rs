@@ -29,6 +29,9 @@ Description: run a command on one of several hosts: locks, leases, leaders
 const OVERRIDES: &str = "\
 # It is not uploaded to Debian, where a bug would have asked for it.
 leasehold: initial-upload-closes-no-bugs
+# The notices of dependencies are included unchanged, and some quote these licences.
+leasehold: copyright-file-contains-full-apache-2-license
+leasehold: copyright-file-contains-full-gfdl-license
 ";
 
 pub(super) fn build(packager: &Packager) -> Result<PathBuf> {
