@@ -46,7 +46,8 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///    may forget an id after [`TOMBSTONE_TTL`](crate::TOMBSTONE_TTL), plus the TTL if the claim was held; a
 ///    later repeat still gets a new grant with a higher token. A store that is made of several nodes also
 ///    reports a claim as spent if some nodes granted it and were then told to release it; the caller retries
-///    with a new id.)
+///    with a new id. A store that reports no server time may renew a lease if it cannot tell whether the
+///    lease has just ended.)
 /// 2. **[`QueuePolicy::Now`](crate::QueuePolicy::Now) leaves nothing** in the store when it is not granted.
 /// 3. **Exclusion.** Claims that the admission rule keeps apart are never both admitted, and a queued claim
 ///    is never overtaken by a later queued claim. ([`QueuePolicy::Any`](crate::QueuePolicy::Any) lets a new claim take a
