@@ -35,7 +35,7 @@ def play_round(programs: dict[str, Program], stalls: dict[str, signal.Signals], 
         for name in stalls:
             enqueue(programs[name], other)
         for name, stall in stalls.items():
-            programs[name].process.send_signal(stall)
+            start_stall(programs[name], stall)
         for name in programs.keys() - stalls.keys():
             programs[name].send("run")
     stall_ends = time.monotonic() + STALL_SECONDS
@@ -52,7 +52,7 @@ def play_round(programs: dict[str, Program], stalls: dict[str, signal.Signals], 
             event = program.poll()
             if event == "timed out":
                 program.send("run")
-            elif event not in (None, "stalled"):
+            elif event is not None:
                 assert event.startswith(samples.MESSAGE), f"{name}: {event}\n{program.stderr()}"
                 assert inside is None, f"the block of {name} started inside that of {inside}"
                 tokens.append(int(event.removeprefix(samples.MESSAGE)))
@@ -77,6 +77,15 @@ def enqueue(program: Program, other: leasehold.Client) -> None:
         time.sleep(0.3)
     else:
         until(lambda: program.process.pid in [waiter.pid for waiter in other.inspect(samples.LOCK).waiters])
+
+
+def start_stall(program: Program, stall: signal.Signals) -> None:
+    """Sends the signal, and waits for its handler, which could otherwise run after the block has started."""
+    program.process.send_signal(stall)
+    if stall == signal.SIGUSR1:
+        while (event := program.receive()) == "timed out":
+            program.send("run")
+        assert event == "stalled", f"{event}\n{program.stderr()}"
 
 
 @pytest.fixture(scope="module")
