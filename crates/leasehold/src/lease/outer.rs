@@ -102,8 +102,8 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
     }))
 }
 
-/// Returns whether a holder is a run that started this program. Unlike [`find`], it also knows a run that is not visible
-/// as an ancestor, as from a container, by the variables that were passed on.
+/// Returns whether a holder is a run that started this program. A run that is not visible as an ancestor,
+/// as from a container, is recognised by the variables that it passed on.
 #[must_use]
 pub fn has_started_this(holder: &Holder, client: &Leasehold) -> bool {
     if !*MAY_BE_NESTED && std::env::var_os(HOLDER_VARIABLE).is_none() {
