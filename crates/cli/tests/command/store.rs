@@ -54,6 +54,8 @@ pub(crate) struct Capabilities {
     pub(crate) resolution: Duration,
     /// Whether `status` shows the remaining time of a lease, as opposed to its whole TTL.
     pub(crate) reports_remaining: bool,
+    /// Whether a lock stays `expired` for a while before it is free. On Kubernetes, that takes 30 seconds.
+    pub(crate) shows_expired: bool,
     /// Whether a holder learns of a deleted lease before its next renewal.
     pub(crate) pushes_loss: bool,
     /// The thread that talks to the store, if that is not the engine's.
@@ -126,11 +128,6 @@ impl Drop for Blocked<'_> {
 }
 
 impl Capabilities {
-    /// Whether a lock stays `expired` for a while before it is free. On Kubernetes, that takes 30 seconds.
-    pub(crate) fn shows_expired(&self) -> bool {
-        self.name == kubernetes::CAPABILITIES.name
-    }
-
     /// Starts a store. Returns `None`, and reports a skip, if its server is not installed.
     pub(crate) fn try_start(&self, directory: &Path) -> Option<Box<dyn Driver>> {
         or_skip((self.start)(directory))

@@ -224,7 +224,7 @@ impl TestEnv {
 
     /// Returns whether a lock has no valid lease.
     pub(crate) fn is_free_or_expired(&self, name: &str) -> bool {
-        let has_expired = self.capabilities.shows_expired() && self.status(name)["state"] == "expired";
+        let has_expired = self.capabilities.shows_expired && self.status(name)["state"] == "expired";
         has_expired || self.is_free(name)
     }
 }

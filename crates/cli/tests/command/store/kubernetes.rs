@@ -20,6 +20,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     has_queue: false,
     resolution: Duration::from_millis(1),
     reports_remaining: true,
+    shows_expired: true,
     pushes_loss: false,
     thread: None,
     release_calls: ["writev(", "recvfrom("],

@@ -16,6 +16,7 @@ pub(super) const MARIADB: Capabilities = Capabilities {
     has_queue: true,
     resolution: Duration::from_millis(1),
     reports_remaining: true,
+    shows_expired: false,
     pushes_loss: false,
     thread: None,
     release_calls: ["sendto(", "recvfrom("],

@@ -16,6 +16,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
+    shows_expired: false,
     pushes_loss: false,
     thread: None,
     release_calls: ["sendto(", "recvfrom("],

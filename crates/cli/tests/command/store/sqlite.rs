@@ -17,6 +17,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: true,
+    shows_expired: false,
     pushes_loss: false,
     thread: Some("leasehold-sqlit"),
     release_calls: ["pwrite64(", "F_UNLCK"],

@@ -18,6 +18,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     has_queue: true,
     resolution: Duration::ZERO,
     reports_remaining: false,
+    shows_expired: false,
     pushes_loss: true,
     thread: None,
     release_calls: ["sendto(", "recvfrom("],
