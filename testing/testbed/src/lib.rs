@@ -10,6 +10,7 @@
 pub mod faults;
 pub mod servers;
 pub mod signals;
+pub mod wait;
 
 /// The stores' text encoding, for tests that inspect a server directly.
 pub use leasehold_core::encoding;
