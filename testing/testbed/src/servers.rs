@@ -63,7 +63,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use leasehold_core::Clock;
 pub use locate::{find, require};
 use net::Host;
 pub use port::Port;
@@ -71,13 +70,14 @@ pub use raw_client::stdout_of;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::wait;
+
 /// The startup timeout.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
-/// The timeout for elections, failovers and replication, sized for a busy machine.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(10);
-/// The longest pause between two checks of a starting server.
-const MAX_PAUSE: Duration = Duration::from_millis(40);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// The timeout of a request that is repeated, or that goes to a server which may never reply.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a request to a running server, sized for a busy machine.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The reason a server could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -184,19 +184,17 @@ impl Server {
     /// Fails if the server does not respond.
     pub fn restart(&mut self) -> Result<(), StartError> {
         self.respawn()?;
-        let clock = Clock::system();
-        let until = clock.now().after(WAIT_TIMEOUT);
-        let mut pause = Duration::from_millis(4);
-        while !self.recipe.is_ready(self.folder.path(), self.port.number()) {
-            if !self.is_running() || clock.now() >= until {
-                let why = self.log_tail();
-                self.kill();
-                return Err(StartError::Broken { tool: self.recipe.tool(), why });
-            }
-            std::thread::sleep(pause);
-            pause = (pause + pause / 4).min(MAX_PAUSE);
+        let mut is_ready = false;
+        wait::within(START_TIMEOUT, || {
+            is_ready = self.recipe.is_ready(self.folder.path(), self.port.number());
+            is_ready || !self.is_running()
+        });
+        if is_ready {
+            return Ok(());
         }
-        Ok(())
+        let why = self.log_tail();
+        self.kill();
+        Err(StartError::Broken { tool: self.recipe.tool(), why })
     }
 
     /// Restarts the server with the same directory and port, without waiting for it.
@@ -237,7 +235,7 @@ impl Server {
     /// Fails if it is not running or does not exit in time.
     pub fn stop(&mut self, signal: Signal) -> io::Result<()> {
         self.signal(signal)?;
-        until("the server ends", || Ok(!self.is_running()))?;
+        wait::try_until("the server ends", || Ok(!self.is_running()))?;
         self.child = None;
         Ok(())
     }
@@ -275,6 +273,10 @@ impl Server {
     pub fn is_awake(&self) -> bool {
         let pid = self.pid().map_or(0, |pid| pid.as_raw_nonzero().get());
         std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") T "))
+    }
+
+    fn reply_timeout(&self) -> Duration {
+        if self.is_awake() { REPLY_TIMEOUT } else { PROBE_TIMEOUT }
     }
 
     /// Where it listens.
@@ -333,19 +335,6 @@ impl std::fmt::Debug for Server {
             .field("runs", &child.is_some())
             .finish()
     }
-}
-
-/// Polls until `holds` returns true, or fails after a minute.
-pub fn until(what: &str, mut holds: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
-    let clock = Clock::system();
-    let end = clock.now().after(SETTLE_TIMEOUT);
-    while !holds()? {
-        if clock.now() >= end {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting until {what}")));
-        }
-        std::thread::sleep(PAUSE);
-    }
-    Ok(())
 }
 
 /// Returns the comma-separated addresses for a store URL.

@@ -11,7 +11,8 @@ pub use migration::Migration;
 
 use super::net::Host;
 use super::redis::{Redis, bulk_reply, check_reply, ok, password_of, query};
-use super::{Server, StartError, addresses, until};
+use super::{Server, StartError, addresses};
+use crate::wait;
 
 const SLOTS: usize = 16_384;
 /// A manual failover has completed or been aborted after this long.
@@ -117,7 +118,7 @@ impl Cluster {
             let server = &self.servers[node];
             let master = &self.ids[node % masters];
             // This fails until the replica has learned of its master.
-            until("each replica knows its master", || {
+            wait::try_until("each replica knows its master", || {
                 Ok(query(server, &["CLUSTER", "REPLICATE", master])?.starts_with("+OK"))
             })?;
         }
@@ -179,7 +180,7 @@ impl Cluster {
         let words: Vec<&str> = ["CLUSTER", "FAILOVER"].into_iter().chain(how).collect();
         let clock = Clock::system();
         let mut again = clock.now();
-        until("the replica is master", || {
+        wait::try_until("the replica is master", || {
             if view(server)?.iter().any(|entry| entry.has("myself") && entry.has("master")) {
                 return Ok(true);
             }
@@ -202,7 +203,7 @@ impl Cluster {
         // Invalid credentials make its reconnects fail.
         ok(server, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
         check_reply(&query(server, &["CLIENT", "KILL", "TYPE", "master"])?)?;
-        until("the link is down", || {
+        wait::try_until("the link is down", || {
             Ok(bulk_reply(server, &["INFO", "replication"])?.contains("master_link_status:down"))
         })
     }
@@ -224,7 +225,7 @@ impl Cluster {
     ///
     /// Fails if that takes too long.
     pub fn wait_until_stable(&self) -> io::Result<()> {
-        until("the cluster is settled", || Ok(self.is_settled().unwrap_or(false)))
+        wait::try_until("the cluster is settled", || Ok(self.is_settled().unwrap_or(false)))
     }
 
     fn is_settled(&self) -> io::Result<bool> {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::etcd::{self, Etcd, Members};
 use super::net::Host;
 use super::zookeeper::{self, Ensemble, ZooKeeper};
-use super::{Server, StartError, until};
+use super::{Server, StartError};
+use crate::wait;
 
 /// The time for the sessions of killed clients to expire. The longest, for requests without a claim, lasts 32 s.
 pub const SESSION_EXPIRY: Duration = Duration::from_secs(36);
@@ -122,7 +123,7 @@ impl Consensus {
     /// Fails if none is elected in time.
     pub fn leader_after(&self, old: usize) -> io::Result<usize> {
         let mut new = old;
-        until("another member leads", || {
+        wait::try_until("another member leads", || {
             new = self.leader().unwrap_or(old);
             Ok(new != old)
         })?;

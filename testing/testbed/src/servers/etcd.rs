@@ -142,7 +142,7 @@ pub fn query(server: &Server, path: &str, body: &str) -> io::Result<String> {
 /// Fails if the server does not respond.
 pub fn requests(server: &Server) -> io::Result<u64> {
     // HTTP/1.0 avoids chunked encoding, which splits lines.
-    let metrics = raw_client::tcp_request(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
+    let metrics = raw_client::query(server, "GET /metrics HTTP/1.0\r\n\r\n")?;
     let started = metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
     let ours = started.filter(|line| line.contains("etcdserverpb.KV") || line.contains("etcdserverpb.Lease"));
     Ok(ours.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())

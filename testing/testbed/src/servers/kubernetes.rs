@@ -18,7 +18,8 @@ use serde_json::{Value, json};
 pub use self::plugin::LoginPlugin;
 use super::certificates::{Certificates, HOST, authority};
 use super::etcd::Etcd;
-use super::{Recipe, Server, StartError, require, until};
+use super::{Recipe, Server, StartError, require};
+use crate::wait;
 
 /// The namespace that exists from the start.
 pub const NAMESPACE: &str = "jobs";
@@ -82,7 +83,7 @@ impl Kubernetes {
         }
         let token = self.token_of(name, "leasehold")?;
         let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{name}/leases");
-        until("the role applies", || {
+        wait::try_until("the role applies", || {
             Ok(request(self.api.folder(), self.api.address(), &token, "GET", &leases, "").is_ok())
         })?;
         Ok(token)

@@ -5,7 +5,8 @@ use std::marker::PhantomData;
 use std::net::Ipv4Addr;
 
 use super::net::Host;
-use super::{Server, StartError, addresses, start_all, until};
+use super::{Server, StartError, addresses, start_all};
+use crate::wait;
 
 /// How to configure a cluster of one kind of server and find its leader.
 pub trait Kind: Clone + Send + Sized {
@@ -97,7 +98,7 @@ impl<K: Kind> Members<K> {
     ///
     /// Fails if that takes too long.
     pub fn wait_until_stable(&self) -> io::Result<()> {
-        until("all members serve, and one leads", || Ok(K::is_settled(self)))
+        wait::try_until("all members serve, and one leads", || Ok(K::is_settled(self)))
     }
 
     /// Returns the member's host, or `None` if it runs locally.
@@ -124,7 +125,8 @@ mod tests {
         three.wait_until_stable().unwrap();
         let old = three.leader().unwrap();
         three.servers[old].kill();
-        until("another member leads", || Ok(three.leader().is_ok_and(|leader| leader != old))).unwrap();
+        wait::try_until("another member leads", || Ok(three.leader().is_ok_and(|leader| leader != old)))
+            .unwrap();
         three.servers[old].restart().unwrap();
         three.wait_until_stable().unwrap();
         assert_eq!(three.followers().unwrap().len(), 2);
@@ -148,7 +150,8 @@ mod tests {
         let old = three.leader().unwrap();
         let others = net.all_except(&[old]);
         net.cut(&[old], &others).unwrap();
-        until("another member leads", || Ok(others.iter().any(|member| leads(&three, *member)))).unwrap();
+        wait::try_until("another member leads", || Ok(others.iter().any(|member| leads(&three, *member))))
+            .unwrap();
         net.heal().unwrap();
         three.wait_until_stable().unwrap();
     }

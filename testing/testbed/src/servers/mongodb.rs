@@ -16,7 +16,8 @@ pub use mongodb::bson::doc;
 
 pub use self::sharded::Sharded;
 use super::certificates::Certificates;
-use super::{Recipe, Server, StartError, addresses, start_all, until};
+use super::{Recipe, Server, StartError, addresses, start_all};
+use crate::wait;
 
 /// The database of the user `locks`.
 pub const DATABASE: &str = "leasehold";
@@ -115,9 +116,8 @@ impl MongoDb {
     /// Fails if none does.
     pub fn primary(&self) -> io::Result<usize> {
         let mut found = None;
-        until("there is a primary", || {
+        wait::try_until("there is a primary", || {
             found = self.servers.iter().position(is_primary);
-            std::thread::sleep(Duration::from_millis(if found.is_none() { 100 } else { 0 }));
             Ok(found.is_some())
         })?;
         Ok(found.unwrap_or_default())
@@ -204,7 +204,7 @@ fn run(address: SocketAddr, login: &str, database: &str, command: Document) -> i
     let name = command.keys().next().cloned().unwrap_or_default();
     let request = async {
         let url =
-            format!("mongodb://{login}{address}/admin?directConnection=true&serverSelectionTimeoutMS=2000");
+            format!("mongodb://{login}{address}/admin?directConnection=true&serverSelectionTimeoutMS=20000");
         mongodb::Client::with_uri_str(url).await?.database(database).run_command(command).await
     };
     let block = || {

@@ -313,8 +313,9 @@ mod tests {
 
     use super::super::certificates::HOST;
     use super::super::clock::FakeClock;
-    use super::super::{or_skip, until};
+    use super::super::or_skip;
     use super::*;
+    use crate::wait;
 
     /// Runs a statement over TCP as the user `locks`.
     fn as_user(server: &Server, password: &str, sql: &str) -> Command {
@@ -359,7 +360,7 @@ mod tests {
         let mut session =
             as_user(&server, PASSWORD, "SELECT sleep(600)").arg("--skip-reconnect").spawn().unwrap();
         let sleeps = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
-        until("the session sleeps", || Ok(query(&server, sleeps)? == "1")).unwrap();
+        wait::try_until("the session sleeps", || Ok(query(&server, sleeps)? == "1")).unwrap();
         kill_connections(&server).unwrap();
         assert!(!session.wait().unwrap().success());
     }

@@ -323,7 +323,7 @@ mod tests {
         let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'active'";
         let mut session = query_by_url(&server, &url(&server), "SELECT pg_sleep(600)");
         let mut session = session.stderr(Stdio::null()).spawn().unwrap();
-        super::super::until("the session sleeps", || Ok(query(&server, count)? == "1")).unwrap();
+        crate::wait::try_until("the session sleeps", || Ok(query(&server, count)? == "1")).unwrap();
         server.signal(Signal::STOP).unwrap();
         assert!(query(&server, "SELECT 1").is_err());
         server.signal(Signal::CONT).unwrap();

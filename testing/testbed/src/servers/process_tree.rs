@@ -5,7 +5,7 @@ use std::io;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::until;
+use crate::wait;
 
 /// Returns all descendants of `first`. Stop it beforehand so that it cannot fork during the scan.
 pub(super) fn descendants(first: Pid) -> Vec<Pid> {
@@ -38,7 +38,7 @@ pub(super) fn signal(all: &[Pid], signal: Signal) {
 /// Waits until all the processes have exited.
 pub(super) fn wait_for_exit(all: &[Pid]) -> io::Result<()> {
     // Zombies count as exited: they hold no resources and may never be reaped.
-    until("all its processes end", || {
+    wait::try_until("all its processes end", || {
         Ok(all.iter().all(|pid| read_stat(*pid).is_none_or(|(state, _)| state == 'Z')))
     })
 }

@@ -6,15 +6,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::net::Host;
+use super::{PROBE_TIMEOUT, Server};
 
-/// The connect and read timeout.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The read timeout of a request that makes the server work.
 const POST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends `request` from the server's own host and reads until the connection closes.
 pub(super) fn tcp_request(host: Option<&Host>, address: SocketAddr, request: &str) -> io::Result<String> {
-    exchange(host, address, request, WAIT_TIMEOUT)
+    exchange(host, address, request, PROBE_TIMEOUT)
+}
+
+/// Like [`tcp_request`], for a local server that is expected to respond.
+pub(super) fn query(server: &Server, request: &str) -> io::Result<String> {
+    exchange(None, server.address(), request, server.reply_timeout())
 }
 
 fn exchange(
@@ -24,7 +28,7 @@ fn exchange(
     timeout: Duration,
 ) -> io::Result<String> {
     Host::run_inside(host, || {
-        let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
+        let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.write_all(request.as_bytes())?;
         let mut reply = Vec::new();
@@ -40,7 +44,7 @@ pub(super) fn http(
     path: &str,
     body: Option<&str>,
 ) -> io::Result<String> {
-    http_with(host, address, path, "", body, WAIT_TIMEOUT)
+    http_with(host, address, path, "", body, PROBE_TIMEOUT)
 }
 
 /// Like [`http`], with further header lines, and more time for a busy machine.

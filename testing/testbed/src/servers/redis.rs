@@ -143,7 +143,7 @@ fn socket_in(folder: &Path) -> PathBuf {
 ///
 /// Fails if the server does not respond.
 pub fn query(server: &Server, args: &[&str]) -> io::Result<String> {
-    query_socket(&socket(server), password_of(server), args)
+    query_within(server.reply_timeout(), &socket(server), password_of(server), args)
 }
 
 // The name that the frozen tests in `crates/cli/tests/compat` use.
@@ -152,8 +152,17 @@ pub use self::query as ask;
 
 /// Sends a command over a Unix socket and returns the raw reply.
 pub fn query_socket(socket: &Path, password: Option<&str>, args: &[&str]) -> io::Result<String> {
+    query_within(super::PROBE_TIMEOUT, socket, password, args)
+}
+
+fn query_within(
+    timeout: Duration,
+    socket: &Path,
+    password: Option<&str>,
+    args: &[&str],
+) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    stream.set_read_timeout(Some(timeout))?;
     if let Some(password) = password {
         let reply = send(&mut stream, &["AUTH", password])?;
         if !reply.starts_with("+OK") {
@@ -292,9 +301,7 @@ mod tests {
         let before = time();
         step(&server, -3_600_000_000_000).unwrap();
         // Redis caches the time and updates it a few times per second.
-        while time() + 3000 > before {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        crate::wait::until("the server sees the step", || time() + 3000 <= before);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use std::io;
 
 use super::mysql::{Flavor, Mysqld, query};
-use super::{Server, StartError, until};
+use super::{Server, StartError};
+use crate::wait;
 
 /// An asynchronous replica, read-only except for administrators.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl Replica {
                 )
             }
         };
-        until("the replica has caught up", || Ok(query(&self.server, &has)? == "1"))
+        wait::try_until("the replica has caught up", || Ok(query(&self.server, &has)? == "1"))
     }
 
     /// Pauses replication until [`resume_replication`](Self::resume_replication).

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use super::certificates::{Certificates, HOST};
 use super::net::Host;
 use super::redis::{LOGIN, PASSWORD, Redis, password_of, query, query_socket, tls_lines};
-use super::{PAUSE, Recipe, Server, StartError, until};
+use super::{Recipe, Server, StartError};
+use crate::wait;
 
 /// The master's name in Sentinel.
 pub const NAME: &str = "main";
@@ -285,7 +286,7 @@ impl SentinelDeployment {
     ///
     /// Fails if that takes too long.
     pub fn wait_until_stable(&self) -> io::Result<()> {
-        until("all servers and sentinels are up and know each other", || Ok(self.is_settled()))
+        wait::try_until("all servers and sentinels are up and know each other", || Ok(self.is_settled()))
     }
 
     fn is_settled(&self) -> bool {
@@ -320,13 +321,13 @@ impl SentinelDeployment {
         let clock = Clock::system();
         // Sentinel does not retry an aborted manual failover.
         let mut order_at = clock.now();
-        until("the failover completes", || {
+        wait::try_until("the failover completes", || {
             if clock.now() >= order_at {
                 // Skip paused sentinels, which would run the command on resuming.
                 let request_failover = |sentinel| query(sentinel, &["SENTINEL", "FAILOVER", NAME]);
                 let ordered = |reply: io::Result<String>| reply.is_ok_and(|reply| reply.starts_with("+OK"));
                 let ordered = self.awake().any(|one| ordered(request_failover(one)));
-                order_at = clock.now().after(if ordered { FAILOVER_RETRY } else { PAUSE });
+                order_at = clock.now().after(if ordered { FAILOVER_RETRY } else { Duration::ZERO });
             }
             Ok(self.is_master_after(old)?.is_some())
         })?;
@@ -341,7 +342,7 @@ impl SentinelDeployment {
     /// Fails if that takes too long.
     pub fn master_after(&self, old: usize) -> io::Result<usize> {
         let mut new = None;
-        until("another server is the master", || {
+        wait::try_until("another server is the master", || {
             new = self.is_master_after(old)?;
             Ok(new.is_some())
         })?;
@@ -362,7 +363,7 @@ impl SentinelDeployment {
         // Invalid credentials make its reconnects fail.
         self.query(replica, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
         self.query(replica, &["CLIENT", "KILL", "TYPE", "master"])?;
-        until("the link is down", || {
+        wait::try_until("the link is down", || {
             Ok(self.query(replica, &["INFO", "replication"])?.contains("master_link_status:down"))
         })
     }
@@ -402,7 +403,7 @@ impl SentinelDeployment {
             let of = each.filter(|one| field(one, "port").is_some_and(|reply| reply == port));
             of.filter_map(|one| field(one, "slave-priority")).any(|priority| priority == "0")
         };
-        until("all sentinels know the replica's priority", || Ok(self.sentinels.iter().all(knows)))
+        wait::try_until("all sentinels know the replica's priority", || Ok(self.sentinels.iter().all(knows)))
     }
 
     /// Sends a command to a server and returns the raw reply.
@@ -445,11 +446,13 @@ mod tests {
         let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
         assert_eq!((deployment.master().unwrap(), deployment.replicas().unwrap()), (0, vec![1, 2]));
         deployment.query(0, &["SET", "a", "b"]).unwrap();
-        until("both replicas have the key", || Ok(deployment.has_key(1, "a") && deployment.has_key(2, "a")))
-            .unwrap();
+        wait::try_until("both replicas have the key", || {
+            Ok(deployment.has_key(1, "a") && deployment.has_key(2, "a"))
+        })
+        .unwrap();
         deployment.pause_replication(1).unwrap();
         deployment.query(0, &["SET", "c", "d"]).unwrap();
-        until("the other replica has the key", || Ok(deployment.has_key(2, "c"))).unwrap();
+        wait::try_until("the other replica has the key", || Ok(deployment.has_key(2, "c"))).unwrap();
         assert!(!deployment.has_key(1, "c"));
         deployment.resume_replication(1).unwrap();
         deployment.wait_until_stable().unwrap();

@@ -9,7 +9,8 @@ use rustix::process::Signal;
 use super::net::Host;
 use super::postgres::{Postgres, query};
 use super::raw_client::stdout_of;
-use super::{Server, StartError, unprivileged, until};
+use super::{Server, StartError, unprivileged};
+use crate::wait;
 
 /// An asynchronous hot standby.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl Standby {
     pub fn wait_until_caught_up(&self, primary: &Server) -> io::Result<()> {
         let lsn = query(primary, "SELECT pg_current_wal_flush_lsn()")?;
         let has = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
-        until("the standby has caught up", || Ok(query(&self.server, &has)? == "t"))
+        wait::try_until("the standby has caught up", || Ok(query(&self.server, &has)? == "t"))
     }
 
     /// Pauses replication until [`resume_replication`](Self::resume_replication).
@@ -55,7 +56,10 @@ impl Standby {
     /// Fails if the server does not respond or keeps replicating.
     pub fn pause_replication(&self) -> io::Result<()> {
         self.configure("ALTER SYSTEM SET primary_conninfo = ''")?;
-        until("the standby stops receiving", || Ok(query(&self.server, COUNT_WAL_RECEIVERS)? == "0"))
+        wait::try_until(
+            "the standby stops receiving",
+            || Ok(query(&self.server, COUNT_WAL_RECEIVERS)? == "0"),
+        )
     }
 
     /// Resumes replication.
@@ -74,7 +78,9 @@ impl Standby {
     /// Fails if the server does not respond or is not promoted.
     pub fn promote(&self) -> io::Result<()> {
         query(&self.server, "SELECT pg_promote(false)")?;
-        until("the standby is promoted", || Ok(query(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
+        wait::try_until("the standby is promoted", || {
+            Ok(query(&self.server, "SELECT pg_is_in_recovery()")? == "f")
+        })
     }
 
     /// Makes a planned switchover: shuts `primary` down, promotes the standby, and restarts the other as its standby.
@@ -103,7 +109,7 @@ impl Standby {
         query(primary, "SELECT pg_reload_conf()")?;
         let is_quiet = "SELECT current_setting('transaction_read_only') = 'on' AND count(backend_xid) = 0 \
                         FROM pg_stat_activity";
-        until("the primary has stopped writing", || Ok(query(primary, is_quiet)? == "t"))?;
+        wait::try_until("the primary has stopped writing", || Ok(query(primary, is_quiet)? == "t"))?;
         self.wait_until_caught_up(primary)?;
         self.promote()?;
         std::mem::swap(&mut self.server, primary);

@@ -143,7 +143,7 @@ pub async fn client(server: &Server) -> Result<Client, Error> {
 ///
 /// Fails if the server does not respond.
 pub fn query(server: &Server, command: &str) -> io::Result<String> {
-    raw_client::tcp_request(None, server.address(), command)
+    raw_client::query(server, command)
 }
 
 /// Returns all descendants of a path with their data as text.

@@ -8,7 +8,8 @@ use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, Members, put_all, url, url_at};
-use leasehold_testbed::servers::{Server, or_skip, until};
+use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 
 fn open(url: &str) -> EtcdStore {
     EtcdStore::open(&url.parse().unwrap()).unwrap()
@@ -92,7 +93,7 @@ async fn member_without_a_leader_is_left_without_waiting_for_one() {
     let Some(healthy) = or_skip(config.start()) else { return };
     three.servers[1..].iter_mut().for_each(Server::kill);
     let has_no_leader = || Ok(three.query(0, "/v3/maintenance/status", "{}")?["leader"].is_null());
-    until("the member has no leader", has_no_leader).unwrap();
+    wait::try_until("the member has no leader", has_no_leader).unwrap();
 
     let before = stalled_reads(&three.servers[0]);
     let url = format!("etcd://{},{}?timeout=60s", three.servers[0].address(), healthy.address());

@@ -7,9 +7,10 @@ use leasehold_core::{
     Claim, Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Result, State,
     Store as _,
 };
+use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::postgres::{LOGIN, query, url};
 use leasehold_testbed::servers::standby::Standby;
-use leasehold_testbed::servers::{Server, until};
+use leasehold_testbed::wait;
 
 use crate::handoff::{fair, listening, start_keeping};
 use crate::shortcuts::{fresh, open, start};
@@ -18,7 +19,7 @@ use crate::shortcuts::{fresh, open, start};
 fn set(server: &Server, name: &str, value: &str) {
     query(server, &format!("ALTER SYSTEM SET {name} = '{value}'")).unwrap();
     query(server, "SELECT pg_reload_conf()").unwrap();
-    until("the setting applies", || Ok(query(server, &format!("SHOW {name}"))? == value)).unwrap();
+    wait::try_until("the setting applies", || Ok(query(server, &format!("SHOW {name}"))? == value)).unwrap();
 }
 
 /// Makes commits wait for a standby that does not exist.

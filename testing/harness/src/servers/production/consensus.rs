@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use async_trait::async_trait;
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 use tempfile::NamedTempFile;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SaslOptions};
@@ -18,7 +19,7 @@ use crate::BoxError;
 use crate::servers::consensus::Consensus;
 use crate::servers::members::{Kind, Members};
 use crate::servers::net::Net;
-use crate::servers::{StartError, etcd, require, stdout_of, until, zookeeper};
+use crate::servers::{StartError, etcd, require, stdout_of, zookeeper};
 
 /// ZooKeeper's default `maxClientCnxns`.
 const MAX_CONNECTIONS: usize = 60;
@@ -231,7 +232,7 @@ impl Limited for ZooKeeper {
             for _ in 0..MAX_CONNECTIONS {
                 connections.push(TcpStream::connect(server.address())?);
             }
-            until("the server refuses connections", || {
+            wait::try_until("the server refuses connections", || {
                 Ok(!zookeeper::query(server, "srvr").is_ok_and(|reply| !reply.is_empty()))
             })?;
         }

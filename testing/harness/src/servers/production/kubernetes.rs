@@ -4,11 +4,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use leasehold_testbed::wait;
 use serde_json::json;
 
 use super::{Deployment, Exhaustible, PASSWORD};
 use crate::servers::kubernetes::LoginPlugin;
-use crate::servers::{StartError, kubernetes, until};
+use crate::servers::{StartError, kubernetes};
 
 /// An API server. The password is a token, which the clients' kubeconfig names the file of.
 #[derive(Debug)]
@@ -68,14 +69,14 @@ impl Exhaustible for Kubernetes {
         // The server enforces the status, which a controller manager would write.
         let status = json!({"status": {"hard": none, "used": none}});
         self.0.admin("PATCH", &format!("{}/leases/status", quotas()), &status.to_string())?;
-        until("the quota applies", || {
+        wait::try_until("the quota applies", || {
             Ok(self.try_to_create().is_err_and(|error| error.to_string().contains("exceeded quota")))
         })
     }
 
     fn make_room(&mut self) -> io::Result<()> {
         self.0.admin("DELETE", &format!("{}/leases", quotas()), "")?;
-        until("the quota is lifted", || Ok(self.try_to_create().is_ok()))
+        wait::try_until("the quota is lifted", || Ok(self.try_to_create().is_ok()))
     }
 }
 

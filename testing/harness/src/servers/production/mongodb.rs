@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold::config::DEFAULT_TTL;
+use leasehold_testbed::wait;
 
 use super::{
     Deployment, Exhaustible, Failure, PASSWORD, Redundant, Role, Switchable, addresses_of, fail_process,
 };
+use crate::servers::StartError;
 use crate::servers::mongodb::{self, DATABASE, doc};
-use crate::servers::{StartError, until};
 
 /// A replica set with the default timeouts.
 #[derive(Debug)]
@@ -90,7 +91,7 @@ impl Switchable for MongoDb {
     fn switch_over(&mut self) -> io::Result<()> {
         let old = self.0.primary()?;
         self.0.admin("admin", doc! {"replSetStepDown": 60})?;
-        until("another member is the primary", || Ok(self.0.primary()? != old))?;
+        wait::try_until("another member is the primary", || Ok(self.0.primary()? != old))?;
         self.write_to_majority()
     }
 }

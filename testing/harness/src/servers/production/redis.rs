@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use leasehold_testbed::wait;
+
 use super::{
     Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Role, Switchable, addresses_of,
     fail_process, proxies_for,
@@ -17,7 +19,7 @@ use crate::servers::cluster::{self, ClusterConfig};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::{self, bulk_reply, check_reply, ok, query};
 use crate::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
-use crate::servers::{Server, StartError, until};
+use crate::servers::{Server, StartError};
 
 /// When a silent master is replaced. With Sentinel's default of 30 s, there is no master for a whole TTL.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
@@ -154,7 +156,7 @@ impl Deployment for Cluster {
         for (server, proxy) in self.0.servers.iter().zip(&proxies) {
             ok(server, &["CONFIG", "SET", "cluster-announce-port", &proxy.address().port().to_string()])?;
         }
-        until("all nodes announce the proxies", || {
+        wait::try_until("all nodes announce the proxies", || {
             let nodes = self.0.servers.iter().map(|server| bulk_reply(server, &["CLUSTER", "NODES"]));
             let nodes = nodes.collect::<io::Result<Vec<_>>>()?;
             let is_known =
@@ -207,7 +209,7 @@ impl Redundant for Cluster {
         }
         wait_for_replica(&servers[1], &servers[4])?;
         fail_process(&mut servers[1], failure)?;
-        until("the replica has taken over", || {
+        wait::try_until("the replica has taken over", || {
             let mut is_served = bulk_reply(&servers[4], &["INFO", "replication"])?.contains("role:master");
             for server in servers.iter().filter(|server| server.is_awake()) {
                 is_served &= bulk_reply(server, &["CLUSTER", "INFO"])?.contains("cluster_state:ok");
@@ -330,7 +332,7 @@ fn wait_for_replica(master: &Server, replica: &Server) -> io::Result<()> {
         offset.ok_or_else(|| io::Error::other(info))
     };
     let written = offset(master)?;
-    until("the replica has caught up", || Ok(offset(replica)? >= written))
+    wait::try_until("the replica has caught up", || Ok(offset(replica)? >= written))
 }
 
 /// Lowers the limit, because the default of 10,000 connections exceeds the usual limit of open files. Open connections

@@ -3,7 +3,8 @@
 use std::io;
 
 use super::super::redis::{check_reply, ok, password_of, query};
-use super::{Cluster, until};
+use super::Cluster;
+use crate::wait;
 
 /// The timeout for migrating one key.
 const MIGRATE_MILLIS: &str = "1500";
@@ -81,7 +82,7 @@ impl Migration<'_> {
     ///
     /// Fails if either master refuses.
     pub fn move_all(&self) -> io::Result<()> {
-        until("all keys have been moved", || {
+        wait::try_until("all keys have been moved", || {
             let keys = self.keys()?;
             keys.iter().try_for_each(|key| self.move_key(key))?;
             Ok(keys.is_empty())

@@ -9,7 +9,8 @@ use std::process::Command;
 use mongodb::bson::Document;
 
 use super::{ADMINISTRATOR, Config, DATABASE, PASSWORD, create_root, doc, is_primary, run, write_key};
-use crate::servers::{Recipe, Server, StartError, addresses, clock, locate, start_all, until};
+use crate::servers::{Recipe, Server, StartError, addresses, clock, locate, start_all};
+use crate::wait;
 
 /// Running servers. Each router has a [`FakeClock`](clock::FakeClock).
 #[derive(Debug)]
@@ -110,7 +111,7 @@ impl Shard {
             "admin",
             doc! {"replSetInitiate": {"_id": self.set, "members": members.to_vec()}},
         )?;
-        until("the shard has a primary", || Ok(is_primary(&server)))?;
+        wait::try_until("the shard has a primary", || Ok(is_primary(&server)))?;
         Ok(server)
     }
 }
