@@ -18,11 +18,13 @@ mod sql;
 mod verdict;
 
 use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use leasehold::Leasehold;
 use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
+use leasehold_testbed::wait;
 use leasehold_witness::{MemoryRecorder, Worker, Workload};
 
 use adapters::AdapterEnv;
@@ -60,6 +62,18 @@ const LONG_HOLDERS: usize = 2;
 pub const RECOVERY: u32 = 8;
 /// The maximum number of rounds per chaos test.
 const MAX_ROUNDS: u64 = 5;
+/// Between a loss and its report, threads of the client, a proxy and the server wake up to this many times.
+const WAKE_UPS_PER_NOTIFICATION: u32 = 10;
+
+/// How a chaos test applies its deadlines. The safety checks are the same either way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deadlines {
+    /// As stated. The machine must be otherwise idle.
+    Strict,
+    /// For a busy machine. Notifications may be late in proportion to the measured scheduling delay, and recovery must
+    /// only happen at all.
+    Lenient,
+}
 
 /// The reason a chaos test did not pass.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +96,7 @@ impl From<StartError> for ChaosError {
 }
 
 /// Runs rounds of this length under one fault until their summed counts are conclusive, and checks each
-/// round. The first failure is final. The deadlines are tight, so run it on an otherwise idle machine.
+/// round. The first failure is final.
 ///
 /// # Errors
 ///
@@ -91,54 +105,51 @@ pub fn run_chaos_test(
     fault: &'static Fault,
     duration: Duration,
     seed: u64,
+    deadlines: Deadlines,
 ) -> Result<Vec<RoundResult>, ChaosError> {
+    let few = Plan { fault, duration, seed, clients: DEFAULT_CLIENTS, deadlines };
+    let many = Plan { clients: MANY_CLIENTS, ..few };
     match fault.injection {
-        Injection::Nodes => {
-            run_rounds(fault, duration, seed, MANY_CLIENTS, || RedlockEnv::open(MANY_CLIENTS, seed))
+        Injection::Nodes => run_rounds(many, || RedlockEnv::open(MANY_CLIENTS, seed)),
+        Injection::Partition(kind) => run_rounds(many, || PartitionEnv::open(kind, fault.ttl, seed)),
+        Injection::ClusterEnv(turn) => run_rounds(many, || ClusterEnv::open(turn, seed)),
+        Injection::FailOver { behind } => run_rounds(many, || SentinelEnv::open(behind, seed)),
+        Injection::Consensus(kind, failure) => {
+            run_rounds(few, || ConsensusEnv::open(fault, kind, failure, seed))
         }
-        Injection::Partition(kind) => {
-            run_rounds(fault, duration, seed, MANY_CLIENTS, || PartitionEnv::open(kind, fault.ttl, seed))
-        }
-        Injection::ClusterEnv(turn) => {
-            run_rounds(fault, duration, seed, MANY_CLIENTS, || ClusterEnv::open(turn, seed))
-        }
-        Injection::FailOver { behind } => {
-            run_rounds(fault, duration, seed, MANY_CLIENTS, || SentinelEnv::open(behind, seed))
-        }
-        Injection::Consensus(kind, failure) => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || {
-            ConsensusEnv::open(fault, kind, failure, seed)
-        }),
         Injection::Database(database, failure) => {
-            run_rounds(fault, duration, seed, MANY_CLIENTS, || SqlEnv::open(fault, database, failure, seed))
+            run_rounds(many, || SqlEnv::open(fault, database, failure, seed))
         }
-        Injection::Adapter(kind, failure) => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || {
-            AdapterEnv::open(fault, kind, failure, seed)
-        }),
-        _ => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || RedisEnv::open(fault, seed)),
+        Injection::Adapter(kind, failure) => run_rounds(few, || AdapterEnv::open(fault, kind, failure, seed)),
+        _ => run_rounds(few, || RedisEnv::open(fault, seed)),
     }
 }
 
-fn run_rounds<S: Environment>(
+/// The parameters of a round.
+#[derive(Clone, Copy)]
+struct Plan {
     fault: &'static Fault,
     duration: Duration,
     seed: u64,
     clients: usize,
+    deadlines: Deadlines,
+}
+
+fn run_rounds<S: Environment>(
+    plan: Plan,
     open: impl Fn() -> Result<S, StartError>,
 ) -> Result<Vec<RoundResult>, ChaosError> {
     let mut rounds = Vec::new();
     let mut failure = Failure::new("no round was run");
     for round in 0..MAX_ROUNDS {
-        let seed = seed.wrapping_add(round);
-        let env = open();
-        let starvation = Starvation::watch();
-        let (result, injection_check) = run_round(fault, duration, seed, clients, env)?;
-        let starved = starvation.worst().max(result.starved);
-        let from = format!("{} from seed {seed}", fault.name);
+        let seed = plan.seed.wrapping_add(round);
+        let (result, injection_check) = run_round(Plan { seed, ..plan }, open()?)?;
+        let from = format!("{} from seed {seed}", plan.fault.name);
         // A violation is reported before a fault that could not be injected.
         let verdict =
             if result.is_safe() { injection_check.and_then(|()| result.verify()) } else { result.verify() };
         if let Err(failure) = verdict {
-            let context = format!("{from}, while threads woke up to {starved:.0?} late");
+            let context = format!("{from}, while threads woke up to {:.0?} late", result.starved);
             return Err(ChaosError::Broken(failure.during(context)));
         }
         rounds.push(result);
@@ -151,15 +162,10 @@ fn run_rounds<S: Environment>(
 }
 
 /// Runs one round. Also returns whether the fault could be injected: the history is worth checking either way.
-fn run_round(
-    fault: &'static Fault,
-    duration: Duration,
-    seed: u64,
-    clients: usize,
-    env: Result<impl Environment, StartError>,
-) -> Result<(RoundResult, Check), ChaosError> {
+fn run_round(plan: Plan, mut env: impl Environment) -> Result<(RoundResult, Check), ChaosError> {
+    let Plan { fault, duration, seed, clients, deadlines } = plan;
     let to_error = |failure: Failure| ChaosError::Broken(failure);
-    let mut env = env?;
+    let starvation = Starvation::watch();
     let clock = Clock::system();
     let workload = Workload::new(&NAMES, LONG_HOLDERS, fault.ttl);
     let workers: Vec<Arc<Worker>> = (0..clients)
@@ -172,13 +178,23 @@ fn run_round(
             worker
         })
         .collect();
+    let (connecting, all_connected) = channel();
     let running: Vec<_> = workers
         .iter()
         .enumerate()
         .map(|(number, worker)| {
-            spawn_client(worker.clone(), env.url(number), fault.ttl, env.client_host(number))
+            spawn_client(
+                worker.clone(),
+                env.url(number),
+                fault.ttl,
+                env.client_host(number),
+                connecting.clone(),
+            )
         })
         .collect();
+    drop(connecting);
+    // Nothing is sent: this returns when the last client has dropped its sender.
+    all_connected.iter().for_each(|()| {});
     let injected = env.inject(&clock, duration, &workers);
     // The fault is over, so every client must acquire a lock again.
     let healed = clock.now();
@@ -186,23 +202,28 @@ fn run_round(
         worker.hold_briefly();
         worker.set_stalling(false);
     }
-    let deadline = healed.after(fault.ttl * fault.recovery());
-    let recovered = loop {
-        let waits: Vec<Option<_>> = workers.iter().map(|worker| worker.pen.granted_after(healed)).collect();
-        if waits.iter().all(Option::is_some) || clock.now() >= deadline {
-            break waits;
-        }
-        std::thread::sleep(Duration::from_millis(5));
+    let timeout = match deadlines {
+        Deadlines::Strict => fault.ttl * fault.recovery(),
+        Deadlines::Lenient => fault.ttl * fault.recovery() + wait::TIMEOUT,
     };
+    let mut recovered: Vec<Option<Duration>> = Vec::new();
+    wait::within(timeout, || {
+        recovered = workers.iter().map(|worker| worker.pen.granted_after(healed)).collect();
+        recovered.iter().all(Option::is_some)
+    });
     workload.stop.send_replace(true);
     for thread in running {
         // Hold and wait times are bounded, so each thread ends.
         thread.join().unwrap_or_else(|_| Err(Failure::new("a client panicked"))).map_err(to_error)?;
     }
-    let (injected, injection_check) = match injected {
+    let (mut injected, injection_check) = match injected {
         Ok(injected) => (injected, Ok(())),
         Err(failure) => (FaultLog::default(), Err(failure)),
     };
+    injected.starved = injected.starved.max(starvation.worst());
+    if deadlines == Deadlines::Lenient {
+        injected.allowance = injected.starved * WAKE_UPS_PER_NOTIFICATION;
+    }
     let leaked = if injection_check.is_ok() { env.leaked().map_err(to_error)? } else { Vec::new() };
     let history = workers.iter().flat_map(|worker| worker.pen.take()).collect();
     Ok((
@@ -211,19 +232,32 @@ fn run_round(
     ))
 }
 
-/// Runs a client on its own thread and runtime, so that a stalled client does not delay the others.
+/// Runs a client on its own thread and runtime, so that a stalled client does not delay the others. Drops
+/// `connecting` once it has connected or failed.
 fn spawn_client(
     worker: Arc<Worker>,
     url: String,
     ttl: Duration,
     client_host: Option<Host>,
+    connecting: Sender<()>,
 ) -> std::thread::JoinHandle<Check> {
     std::thread::spawn(move || {
         client_host.map_or(Ok(()), |client_host| client_host.enter())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
-            let client = builder.connect(&url).await?;
+            let clock = Clock::system();
+            let end = clock.now().after(wait::TIMEOUT);
+            // All clients log in at once, which can take longer than their short timeout.
+            let client = loop {
+                let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
+                match builder.connect(&url).await {
+                    Err(error) if error.is_retryable() && clock.now() < end => {
+                        tokio::time::sleep(ttl / 10).await;
+                    }
+                    connected => break connected?,
+                }
+            };
+            drop(connecting);
             let result = worker.contend(&client).await;
             // Ignore errors on close: the server may be down.
             drop(client.close().await);

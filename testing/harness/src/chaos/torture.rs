@@ -12,7 +12,7 @@ use leasehold_witness::contention::ContentionTest;
 use leasehold_witness::latency::takeovers;
 
 use crate::BoxError;
-use crate::chaos::runner::{ChaosError, Fault, Tally, run_chaos_test};
+use crate::chaos::runner::{ChaosError, Deadlines, Fault, Tally, run_chaos_test};
 use crate::faults::host::{HostEnv, HostFault};
 use crate::servers::standalone::{Kind, Standalone};
 use crate::workloads::contention::run_until_conclusive;
@@ -59,7 +59,7 @@ impl TestCase {
 
     fn run(self, lasting: Duration, seed: u64) -> Result<Tally, ChaosError> {
         match self {
-            Self::Fault(fault) => run_chaos_test(fault, lasting, seed).map(|rounds| {
+            Self::Fault(fault) => run_chaos_test(fault, lasting, seed, Deadlines::Strict).map(|rounds| {
                 let mut tally = Tally::default();
                 rounds.iter().for_each(|round| tally += Tally::from(round));
                 tally

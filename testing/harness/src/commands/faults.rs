@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, Failure};
 use leasehold_harness::chaos::runner::{
-    CLUSTER, ChaosError, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, RECOVERY, REDIS,
-    SENTINEL, TTL, ZOOKEEPER, run_chaos_test,
+    CLUSTER, ChaosError, Deadlines, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, RECOVERY,
+    REDIS, SENTINEL, TTL, ZOOKEEPER, run_chaos_test,
 };
 
 /// Injects server and network faults, and checks each history.
@@ -88,7 +88,12 @@ pub(crate) fn run(arguments: Arguments) -> Check {
     let mut bad = 0;
     for (number, fault) in chosen.into_iter().enumerate() {
         // The printed seed reruns a single fault.
-        match run_chaos_test(fault, Duration::from_secs(seconds), seed.wrapping_add(number as u64)) {
+        match run_chaos_test(
+            fault,
+            Duration::from_secs(seconds),
+            seed.wrapping_add(number as u64),
+            Deadlines::Strict,
+        ) {
             Ok(rounds) => rounds.iter().for_each(|round| println!("ok   {round}")),
             Err(ChaosError::Missing(tool)) => return Err(Failure::new(format!("missing {tool}"))),
             Err(ChaosError::Broken(failure)) => {

@@ -56,7 +56,9 @@ pub fn redis() -> Result<impl Backend, StartError> {
 ///
 /// Fails if the cluster cannot be started.
 pub fn cluster() -> Result<impl Backend, StartError> {
-    let cluster = Cluster::start(&ClusterConfig { replicas: 0, ..ClusterConfig::default() })?;
+    // Long, so that a stalled node does not take the cluster down.
+    let node_timeout = Duration::from_secs(15);
+    let cluster = Cluster::start(&ClusterConfig { replicas: 0, node_timeout, ..ClusterConfig::default() })?;
     let url = move |seed| Ok((cluster.url(&format!("?prefix=run{seed}:")), ()));
     Ok(ByUrl::new("redis cluster", url, CONCURRENCY))
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use leasehold_harness::chaos::runner::{ChaosError, Fault, run_chaos_test};
+use leasehold_harness::chaos::runner::{ChaosError, Deadlines, Fault, run_chaos_test};
 use leasehold_harness::servers::StartError;
 
 const ROUND: Duration = Duration::from_secs(3);
 
 fn run(name: &str) {
-    match run_chaos_test(Fault::named(name).unwrap(), ROUND, 1) {
+    // The lenient deadline would outlast a lease that this clock step has extended.
+    let deadlines = if name == "clock_back" { Deadlines::Strict } else { Deadlines::Lenient };
+    match run_chaos_test(Fault::named(name).unwrap(), ROUND, 1, deadlines) {
         Ok(rounds) => rounds.iter().for_each(|round| println!("{round}")),
         Err(ChaosError::Missing(tool)) => leasehold_harness::servers::skip(StartError::Missing(tool)),
         Err(ChaosError::Broken(failure)) => panic!("{failure}"),

@@ -10,7 +10,9 @@ use rustix::process::Signal;
 
 use super::DEFAULT_CLIENTS;
 use super::catalog::{AdapterFault, Fault};
-use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
+use super::environment::{
+    Environment, FaultLog, FaultWindow, LEAK_TIMEOUT, left_after, sleep_measured, victims,
+};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::kubernetes::Kubernetes;
 use crate::servers::mongodb::{Config, MongoDb, doc};
@@ -151,14 +153,6 @@ impl Environment for AdapterEnv {
 
     fn leaked(&self) -> Check<Vec<String>> {
         let client = leasehold::blocking::Leasehold::connect(&self.direct_url())?;
-        let clock = Clock::system();
-        let until = clock.now().after(self.fault.ttl * 4);
-        loop {
-            let leaked = client.list("")?;
-            if leaked.is_empty() || clock.now() >= until {
-                return Ok(leaked.iter().map(ToString::to_string).collect());
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
+        left_after(LEAK_TIMEOUT, || Ok(client.list("")?.iter().map(ToString::to_string).collect()))
     }
 }

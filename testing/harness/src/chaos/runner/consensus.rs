@@ -1,16 +1,16 @@
 //! Chaos tests for etcd and ZooKeeper.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_conformance::Check;
-use leasehold_core::{BootTime, Clock};
+use leasehold_core::Clock;
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 use super::DEFAULT_CLIENTS;
 use super::catalog::{ConsensusFault, Fault};
-use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
+use super::environment::{Environment, FaultLog, FaultWindow, left_after, sleep_measured, victims};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::StartError;
 use crate::servers::consensus::{Consensus, ConsensusKind, SESSION_EXPIRY};
@@ -61,7 +61,9 @@ impl ConsensusEnv {
 
     /// Picks the servers that the fault affects.
     fn pick_servers(&mut self) -> Check<Vec<usize>> {
-        let leader = self.servers.leader()?;
+        let mut leader = 0;
+        // A stall can start an election at any time.
+        wait::try_until("a member leads", || Ok(self.servers.leader().map(|found| leader = found).is_ok()))?;
         Ok(match self.failure {
             ConsensusFault::LeaderKilled | ConsensusFault::LeaderStopped => vec![leader],
             ConsensusFault::MemberKilled | ConsensusFault::MemberStopped => {
@@ -170,19 +172,6 @@ impl Environment for ConsensusEnv {
 /// Lists what leaked after all clients exited and all leases expired: queue entries, or else live leases and
 /// sessions.
 pub(super) fn leaked_in_consensus(servers: &Consensus, ttl: Duration) -> Check<Vec<String>> {
-    let clock = Clock::system();
-    let now = clock.now();
-    let poll_until_empty = |until: BootTime, leaked: &dyn Fn() -> io::Result<Vec<String>>| loop {
-        let leaked = leaked()?;
-        if leaked.is_empty() || clock.now() >= until {
-            return Ok(leaked);
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    };
-    let claims = poll_until_empty(now.after(ttl * 4), &|| servers.claims())?;
-    if claims.is_empty() {
-        poll_until_empty(now.after(SESSION_EXPIRY), &|| servers.leaked())
-    } else {
-        Ok(claims)
-    }
+    let claims = left_after(ttl * 8, || Ok(servers.claims()?))?;
+    if claims.is_empty() { left_after(SESSION_EXPIRY, || Ok(servers.leaked()?)) } else { Ok(claims) }
 }

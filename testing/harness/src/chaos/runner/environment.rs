@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use leasehold_conformance::{Check, ensure};
 use leasehold_core::{BootTime, Clock};
+use leasehold_testbed::wait;
+use leasehold_witness::Worker;
 use rustix::process::Signal;
 
 use super::catalog::{Fault, Injection};
@@ -15,10 +17,11 @@ use crate::faults::proxy::{FaultRates, Mode, Proxy};
 use crate::servers::net::Host;
 use crate::servers::redis::{Redis, query, socket, step};
 use crate::servers::{Server, StartError, clock};
-use leasehold_witness::Worker;
 
 /// The request timeout. Two timeouts trigger a reconnect, which fits within one TTL.
 const TIMEOUT: Duration = Duration::from_millis(250);
+/// What is left after this long has leaked. The entry of a waiter whose claims were slow lasts up to 20 s.
+pub(super) const LEAK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval that encloses one injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,8 +38,10 @@ pub(super) struct FaultLog {
     pub(super) resumes: Vec<FaultWindow>,
     /// How often a lease was reported as endangered.
     pub(super) endangered: u64,
-    /// The injector thread's worst wake-up delay.
+    /// The worst wake-up delay.
     pub(super) starved: Duration,
+    /// The time added to each notification deadline.
+    pub(super) allowance: Duration,
 }
 
 /// The environment of a chaos test.
@@ -248,20 +253,25 @@ pub(super) fn victims(rng: &mut fastrand::Rng, clients: usize) -> Vec<usize> {
 
 /// Lists the lock keys that still exist well after the last lease expired.
 pub(super) fn leaked(exists: impl Fn(&str) -> Check<bool>) -> Check<Vec<String>> {
-    let clock = Clock::system();
-    let until = clock.now().after(TTL * 4);
-    loop {
+    left_after(LEAK_TIMEOUT, || {
         let mut leaked = Vec::new();
         for key in NAMES.iter().map(|name| format!("lock:{name}")) {
             if exists(&key)? {
                 leaked.push(key);
             }
         }
-        if leaked.is_empty() || clock.now() >= until {
-            return Ok(leaked);
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        Ok(leaked)
+    })
+}
+
+/// Polls until `list` is empty or fails, and returns its last result.
+pub(super) fn left_after(timeout: Duration, list: impl Fn() -> Check<Vec<String>>) -> Check<Vec<String>> {
+    let mut left = Ok(Vec::new());
+    wait::within(timeout, || {
+        left = list();
+        left.as_ref().map_or(true, Vec::is_empty)
+    });
+    left
 }
 
 /// Sleeps and records the worst wake-up delay.

@@ -134,6 +134,7 @@ impl Environment for SentinelEnv {
             self.fail_over_once(clock, &mut injected)?;
             let quiet_time = TTL.mul_f64(0.5 + 0.9 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);
+            self.deployment.wait_until_stable()?;
             self.record_unplanned_failover(clock, &mut injected)?;
         }
         injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();

@@ -9,7 +9,9 @@ use rustix::process::Signal;
 
 use super::MANY_CLIENTS;
 use super::catalog::{Fault, SqlFault};
-use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
+use super::environment::{
+    Environment, FaultLog, FaultWindow, LEAK_TIMEOUT, left_after, sleep_measured, victims,
+};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::clock::FakeClock;
 use crate::servers::database::{Database, Follower};
@@ -162,14 +164,6 @@ impl Environment for SqlEnv {
     }
 
     fn leaked(&self) -> Check<Vec<String>> {
-        let clock = Clock::system();
-        let until = clock.now().after(self.fault.ttl * 4);
-        loop {
-            let leaked = self.database.leaked(&self.server, self.pooler.is_some())?;
-            if leaked.is_empty() || clock.now() >= until {
-                return Ok(leaked);
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        left_after(LEAK_TIMEOUT, || Ok(self.database.leaked(&self.server, self.pooler.is_some())?))
     }
 }

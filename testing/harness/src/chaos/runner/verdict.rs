@@ -75,20 +75,18 @@ impl RoundResult {
         recovered: Vec<Option<Duration>>,
         leaked: Vec<String>,
     ) -> Self {
-        let FaultLog { windows, resumes, endangered, starved } = injected;
+        let FaultLog { windows, resumes, endangered, starved, allowance } = injected;
+        let slack = SCHEDULING_SLACK + allowance;
+        let deadline = notification_deadline(fault.ttl) + slack;
         let report = check_history(&history);
         let held = leases(&history);
-        let mut notified_late = notified_late_after_expiry(&held);
+        let mut notified_late = notified_late_after_expiry(&held, slack);
         if fault.loses_data {
-            notified_late.extend(notified_late_after_data_loss(
-                &held,
-                &windows,
-                notification_deadline(fault.ttl),
-            ));
+            notified_late.extend(notified_late_after_data_loss(&held, &windows, deadline));
         }
         // A server bug on resuming does not excuse overlaps from before the resume.
         let excused = if fault.revokes() { &resumes } else { &windows };
-        let unexplained = unexplained(&report.violations, &held, excused, fault.ttl);
+        let unexplained = unexplained(&report.violations, &held, excused, fault.ttl, deadline);
         let lost = held.values().filter(|held| held.lost).count() as u64;
         let during_fault = during_fault(&history, &windows);
         Self {
@@ -231,10 +229,13 @@ fn leases(history: &[Record]) -> HashMap<ClaimKey, LeaseSpan> {
 }
 
 /// Finds leases that were neither released by their expiry nor reported lost right after it.
-fn notified_late_after_expiry(held: &HashMap<ClaimKey, LeaseSpan>) -> Vec<(ClaimKey, Duration)> {
+fn notified_late_after_expiry(
+    held: &HashMap<ClaimKey, LeaseSpan>,
+    slack: Duration,
+) -> Vec<(ClaimKey, Duration)> {
     let late = held.iter().filter_map(|(key, lease)| {
         let over = lease.ended.map(|ended| ended.since(lease.until))?;
-        (over > SCHEDULING_SLACK).then_some((*key, over))
+        (over > slack).then_some((*key, over))
     });
     late.collect()
 }
@@ -243,14 +244,14 @@ fn notified_late_after_expiry(held: &HashMap<ClaimKey, LeaseSpan>) -> Vec<(Claim
 fn notified_late_after_data_loss(
     held: &HashMap<ClaimKey, LeaseSpan>,
     windows: &[FaultWindow],
-    history: Duration,
+    deadline: Duration,
 ) -> Vec<(ClaimKey, Duration)> {
     let mut found = Vec::new();
     for (key, lease) in held {
         let end = lease.ended.unwrap_or(lease.until).min(lease.until);
         for FaultWindow { from, to } in windows {
             // A grant during the fault may have come before or after the data loss.
-            if lease.from < *from && end > to.after(history + SCHEDULING_SLACK) {
+            if lease.from < *from && end > to.after(deadline) {
                 found.push((*key, end.since(*to)));
             }
         }
@@ -264,10 +265,11 @@ fn unexplained(
     held: &HashMap<ClaimKey, LeaseSpan>,
     windows: &[FaultWindow],
     ttl: Duration,
+    deadline: Duration,
 ) -> Vec<String> {
     let over = |lease: &LeaseSpan| lease.ended.unwrap_or(lease.until).min(lease.until);
     let explains = |window: &FaultWindow, key: &ClaimKey, others: &[ClaimKey]| {
-        let history = window.to.after(notification_deadline(ttl) + SCHEDULING_SLACK);
+        let history = window.to.after(deadline);
         let within = |lease: &LeaseSpan| (window.from..=history).contains(&lease.from);
         let Some(lease) = held.get(key).filter(|lease| within(lease)) else { return false };
         // The store forgot the lease with the lower token. A stalled caller may have received that one last.
