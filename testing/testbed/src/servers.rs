@@ -337,6 +337,15 @@ impl std::fmt::Debug for Server {
     }
 }
 
+/// Adds a request timeout that outlasts any stall to a store URL, unless the URL sets one.
+#[must_use]
+pub fn patient(url: &str) -> String {
+    if url.contains("?timeout=") || url.contains("&timeout=") {
+        return url.to_owned();
+    }
+    format!("{url}{}timeout=20s", if url.contains('?') { '&' } else { '?' })
+}
+
 /// Returns the comma-separated addresses for a store URL.
 fn addresses(servers: &[Server]) -> String {
     servers.iter().map(|server| server.address().to_string()).collect::<Vec<_>>().join(",")

@@ -157,14 +157,11 @@ fn delayed_pieces_are_in_flight_together() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     proxy.set(Mode::Delay(Duration::from_secs(3600)));
     let mut one = client(&proxy);
-    let clock = leasehold_core::Clock::system();
-    let start = clock.now();
     for sent in 1..=3 {
         one.write_all(b"x").unwrap();
-        while proxy.counts().requests < sent {
-            assert!(clock.now().since(start) < Duration::from_secs(30), "chunk {sent} waits for the first");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        crate::wait::until("the chunk is read without waiting for the first", || {
+            proxy.counts().requests >= sent
+        });
     }
     assert_eq!(proxy.counts().replies, 0);
 }
