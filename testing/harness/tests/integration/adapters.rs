@@ -12,6 +12,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use leasehold::Clock;
+use leasehold_harness::servers::patient;
 use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -71,16 +72,6 @@ impl Host {
     }
 }
 
-#[track_caller]
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::system();
-    let end = Clock::system().now().after(PATIENCE);
-    while !holds() {
-        assert!(clock.now() < end, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// Five processes run the README's line at once, and a sixth later. Then `doctor` finds nothing wrong.
 fn crontab_line_runs_once(url: String) {
     let line = include_str!("../../../../README.md")
@@ -91,8 +82,9 @@ fn crontab_line_runs_once(url: String) {
     let hour = Clock::system().wall_micros() / 3_600_000_000 % 24;
     let line =
         line.replace("--tz local", if (2..22).contains(&hour) { "--tz UTC" } else { "--tz Etc/GMT-12" });
-    let host = Host::new(url);
+    let host = Host::new(patient(&url));
     let line = line.replace("/opt/app/report.sh", "sh -c 'echo $LEASE_TOKEN >> runs'");
+    let line = format!("env LEASEHOLD_TIMEOUT=60s {line}");
     std::thread::scope(|scope| {
         (0..5).for_each(|_| drop(scope.spawn(|| assert_eq!(host.expect(&line, 0, &[]), ""))))
     });

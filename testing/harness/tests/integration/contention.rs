@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use leasehold::Leasehold;
 use leasehold_conformance::direct::{claim, end, granted};
-use leasehold_core::{Claim, Clock, QueuePolicy, Store as _};
-use leasehold_harness::servers::consensus::{Consensus, ConsensusKind, SESSION_EXPIRY};
+use leasehold_core::{Claim, QueuePolicy, Store as _};
+use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::workloads::contention::{run_on, run_until_conclusive};
 use leasehold_postgres::PostgresStore;
+use leasehold_testbed::wait;
 use leasehold_witness::contention::ContentionTest;
 
 /// The duration in TTLs.
@@ -75,7 +76,7 @@ async fn on_sql(database: Database) {
     let client = Leasehold::connect(url.as_str()).await.unwrap();
     client.lock("contended").acquire().await.unwrap().release().await.unwrap();
     client.close().await.unwrap();
-    until_empty(|| database.leaked(&server, false).unwrap()).await;
+    until_empty(|| database.leaked(&server, false).unwrap());
 }
 
 async fn on_consensus(kind: ConsensusKind) {
@@ -85,16 +86,11 @@ async fn on_consensus(kind: ConsensusKind) {
     contend(Some(server.url()), 32, Duration::from_millis(20), ttl, ttl * 3).await;
     assert_eq!(server.claims().unwrap(), [""; 0], "a queue entry leaked");
     // A session expires one timeout after its client is gone.
-    until_empty(|| server.leaked().unwrap()).await;
+    until_empty(|| server.leaked().unwrap());
 }
 
-async fn until_empty(leaked: impl Fn() -> Vec<String>) {
-    let clock = Clock::system();
-    let end = clock.now().after(SESSION_EXPIRY);
-    while !leaked().is_empty() {
-        assert!(clock.now() < end, "left behind: {:?}", leaked());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+fn until_empty(leaked: impl Fn() -> Vec<String>) {
+    assert!(wait::within(wait::TIMEOUT, || leaked().is_empty()), "left behind: {:?}", leaked());
 }
 
 fn plan(is_remote: bool, processes: u32, hold: Duration, ttl: Duration, calm: Duration) -> ContentionTest {

@@ -5,16 +5,18 @@
 use std::any::Any;
 use std::time::Duration;
 
-use leasehold::{Clock, Error, LeaseTicket, Leasehold, OnceOutcome, Queueing};
+use leasehold::{Error, LeaseTicket, Leasehold, OnceOutcome, Queueing};
 use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_harness::servers::etcd::{Etcd, url as etcd_url};
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, socket_url};
+use leasehold_testbed::wait;
 
-const TTL: Duration = Duration::from_secs(3);
+/// Renewed after a third, so a lease survives a stall of 3 s.
+const TTL: Duration = Duration::from_secs(5);
 /// Longer than the TTL: a lease that is still held after this was renewed.
-const BEYOND_TTL: Duration = Duration::from_secs(4);
+const BEYOND_TTL: Duration = Duration::from_secs(6);
 
 /// A store URL, and a guard that keeps the store running.
 struct Fixture {
@@ -50,8 +52,12 @@ fn etcd() -> Option<Fixture> {
 
 /// The lock names in these tests span several slots.
 fn cluster() -> Option<Fixture> {
-    or_skip(Cluster::start(&ClusterConfig { replicas: 0, ..ClusterConfig::default() }))
-        .map(|cluster| Fixture { url: cluster.url(""), _guard: Box::new(cluster) })
+    or_skip(Cluster::start(&ClusterConfig {
+        replicas: 0,
+        node_timeout: wait::TIMEOUT,
+        ..ClusterConfig::default()
+    }))
+    .map(|cluster| Fixture { url: cluster.url(""), _guard: Box::new(cluster) })
 }
 
 fn quorum() -> Option<Fixture> {
@@ -59,18 +65,8 @@ fn quorum() -> Option<Fixture> {
         .map(|nodes| Fixture { url: nodes.url("?restart_delay=0s&node_timeout=1s"), _guard: Box::new(nodes) })
 }
 
-/// Polls until `condition` returns true, for at most 20 TTLs.
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let clock = Clock::system();
-    let deadline = clock.now().after(TTL * 20);
-    while !condition().await {
-        assert!(clock.now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
-
 async fn wait_for_waiter(client: &Leasehold, name: &str) {
-    until("it is queued", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
+    wait::until_async("it is queued", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
 }
 
 async fn lock_set_is_all_or_nothing(fixture: Fixture) {
@@ -93,7 +89,7 @@ async fn leaders_succeed_each_other_and_watchers_see_it(fixture: Fixture) {
     let (one, two) = fixture.two().await;
     let term = one.election("leader").ttl(TTL).campaign().await.unwrap();
     let mut watch = fixture.client().await.election("leader").watch();
-    until("the watcher sees the leader", async || {
+    wait::until_async("the watcher sees the leader", async || {
         watch.latest().is_some_and(|leader| leader.token == term.token())
     })
     .await;
@@ -136,12 +132,14 @@ async fn upgrade_waits_for_readers(fixture: Fixture) {
     assert!(writer.try_upgrade().await.unwrap().is_none(), "a reader holds the lock: {}", fixture.url);
     let old = writer.token();
     let upgrade = tokio::spawn(async move { (writer.upgrade().await, writer) });
-    until("new readers are blocked", async || match two.rwlock("book").read().try_acquire().await.unwrap() {
-        Some(reader) => {
-            reader.release().await.unwrap();
-            false
+    wait::until_async("new readers are blocked", async || {
+        match two.rwlock("book").read().try_acquire().await.unwrap() {
+            Some(reader) => {
+                reader.release().await.unwrap();
+                false
+            }
+            None => true,
         }
-        None => true,
     })
     .await;
     reader.release().await.unwrap();

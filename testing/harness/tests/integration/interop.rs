@@ -14,6 +14,7 @@ use leasehold_harness::interop::deployment::Deployment;
 use leasehold_harness::interop::journal::{JournalWriter, Verdict};
 use leasehold_harness::interop::{RunConfig, RunResult, Testbed};
 use leasehold_harness::servers;
+use leasehold_testbed::wait;
 
 const ROUND: Duration = Duration::from_secs(3);
 /// How often each contender must hold the lock, over all rounds.
@@ -197,9 +198,7 @@ async fn redis_py_gets_turns_among_four_clients_that_always_wait() {
     let counts = [const { Cell::new(0) }; 4];
     let done = Cell::new(false);
     let third_party = async {
-        while counts.iter().any(|turns| turns.get() == 0) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait::until_async("all have had a turn", async || counts.iter().all(|turns| turns.get() > 0)).await;
         let deadline = Clock::system().now().after(TIMEOUT);
         let mut turns = 0;
         while turns < MIN_GRANTS {

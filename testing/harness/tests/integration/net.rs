@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use leasehold::Clock;
 use leasehold_harness::servers::net::{Host, Net};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::redis::{Redis, query};
+use leasehold_testbed::wait;
 
 /// The timeout after which a host counts as unreachable.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -100,11 +100,7 @@ fn nothing_is_left_when_the_test_is_killed() {
     test.wait().unwrap();
     let pid = pid.expect("the child must start a server");
     let process = Path::new("/proc").join(pid);
-    let clock = Clock::system();
-    let end = clock.now().after(WAIT_TIMEOUT);
     // Check for open files, not existence: a zombie has none and may be reaped late.
-    while std::fs::read_dir(process.join("fd")).is_ok_and(|mut files| files.next().is_some()) {
-        assert!(clock.now() < end, "the server is still running");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let has_files = || std::fs::read_dir(process.join("fd")).is_ok_and(|mut files| files.next().is_some());
+    assert!(wait::within(WAIT_TIMEOUT, || !has_files()), "the server is still running");
 }

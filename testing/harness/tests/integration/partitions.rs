@@ -9,18 +9,7 @@ mod redlock;
 
 use std::time::Duration;
 
-use leasehold_core::Clock;
 use leasehold_harness::servers::or_skip;
 
 /// The timeout for any expected event.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Polls until `holds` returns true.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::system();
-    let end = clock.now().after(WAIT_TIMEOUT);
-    while !holds() {
-        assert!(clock.now() < end, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}

@@ -4,22 +4,21 @@ use std::time::Duration;
 
 use leasehold::{Code, Error, Leasehold};
 use leasehold_harness::servers::{etcd, mysql, or_skip, postgres, redis};
+use leasehold_testbed::wait;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const TTL: Duration = Duration::from_secs(600);
 
 /// Waits for the `expected` error. Requests on connections that were just closed may fail first.
 async fn fails(client: &Leasehold, expected: impl Fn(&Error) -> bool) {
-    let limit = client.clock().now().after(TIMEOUT * 3);
-    loop {
+    wait::until_async("a request fails as expected", async || {
         // Unlike `inspect`, this request is not retried until the timeout.
         let error = client.end_cooldown("job", client.owner()).await.err();
+        println!("{error:?}");
         assert!(!format!("{error:?}").contains("hunter"), "{error:?}");
-        if error.as_ref().is_some_and(&expected) {
-            return;
-        }
-        assert!(client.clock().now() < limit, "{error:?}");
-    }
+        error.as_ref().is_some_and(&expected)
+    })
+    .await;
 }
 
 /// `url` has the user `locks` and no options. `rotate` sets that user's password and ends its sessions.
@@ -46,12 +45,14 @@ async fn survives_rotation(url: &str, rotate: impl Fn(&str)) {
     std::fs::write(&file, "hunter-wrong\n").unwrap();
     fails(&by_file, |error| error.code() == Code::DENIED).await;
     std::fs::write(&file, "hunter2\n").unwrap();
-    let limit = by_file.clock().now().after(TIMEOUT * 3);
     for (client, lease) in [(&by_file, first), (&by_callback, second)] {
         // A connection attempt that began before the file was written may still be refused.
-        while let Err(error) = client.inspect("job").await {
-            assert!(error.code() == Code::DENIED && client.clock().now() < limit, "{error:?}");
-        }
+        wait::until_async("the new password is used", async || {
+            let Err(error) = client.inspect("job").await else { return true };
+            assert_eq!(error.code(), Code::DENIED, "{error:?}");
+            false
+        })
+        .await;
         assert!(lease.check().is_ok());
         lease.release().await.unwrap();
     }

@@ -9,6 +9,7 @@ use leasehold_harness::programs;
 use leasehold_harness::servers::nodes::{Nodes, url};
 use leasehold_harness::servers::redis::{Redis, query};
 use leasehold_harness::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 const TTL: Duration = Duration::from_secs(2);
@@ -35,16 +36,6 @@ async fn token(client: &Leasehold, name: &str) -> Token {
     let token = lease.token();
     lease.release().await.unwrap();
     token
-}
-
-/// Polls until `holds` returns true.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::system();
-    let end = clock.now().after(WAIT_TIMEOUT);
-    while !holds() {
-        assert!(clock.now() < end, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 #[tokio::test]
@@ -133,7 +124,7 @@ async fn three_dead_nodes_are_reported_within_the_deadline() {
         assert!(message.contains(&server.address().to_string()), "{message}");
     }
     // The partial grants on the live nodes are released.
-    until("no entry is left", || nodes.count_with_key("lock:x") == 0).await;
+    wait::until_async("no entry is left", async || nodes.count_with_key("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -256,7 +247,8 @@ async fn command_dies_in_time_when_three_nodes_fail() {
     command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
     command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     let run = command.spawn().unwrap();
-    until("the command runs", || beat.exists() && nodes.count_with_key("lock:x") == 5).await;
+    wait::until_async("the command runs", async || beat.exists() && nodes.count_with_key("lock:x") == 5)
+        .await;
     let clock = Clock::system();
     let start = clock.now();
     nodes.servers[..2].iter_mut().for_each(Server::kill);
@@ -312,12 +304,7 @@ async fn client_with_a_replaced_node_list_is_refused() {
         }
         Err(error) => error.to_string().contains("epoch 2 has"),
     };
-    let clock = Clock::system();
-    let end = clock.now().after(WAIT_TIMEOUT);
-    while !refused(&old).await {
-        assert!(clock.now() < end, "the client still uses the old node list");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait::until_async("the client stops using the old node list", async || refused(&old).await).await;
     // Current clients work regardless of node order, or of one node that disagrees.
     let mut reversed = addresses.clone();
     reversed.reverse();
@@ -358,7 +345,7 @@ async fn late_responses_grant_no_lease() {
     assert!(error.to_string().contains("0 of 5 nodes answered"), "{error}");
     // Grants that executed late are released, so they do not block the next client for a TTL.
     client.lock("x").ttl(TTL).or_wait().await.release().await.unwrap();
-    until("no entry is left", || nodes.count_with_key("lock:x") == 0).await;
+    wait::until_async("no entry is left", async || nodes.count_with_key("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -389,18 +376,18 @@ async fn rolling_data_loss_keeps_the_lease() {
         // The value starts with the claim ID. The rest differs between nodes.
         message.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
     };
-    until("every node has the lock", || nodes.count_with_key("lock:x") == 3).await;
+    wait::until_async("every node has the lock", async || nodes.count_with_key("lock:x") == 3).await;
     let value = on(&nodes, 0);
     let each_has_it = |nodes: &Nodes| (0..3).all(|node| on(nodes, node) == value);
     for node in [2, 1, 0, 2] {
-        until("every node has the lock", || each_has_it(&nodes)).await;
+        wait::until_async("every node has the lock", async || each_has_it(&nodes)).await;
         nodes.servers[node].restart().unwrap();
         match two.lock("x").ttl(TTL).try_acquire().await {
             Ok(None) | Err(Error::Store(_)) => {}
             other => panic!("expected a held lock: {other:?}"),
         }
     }
-    until("every node has the lock", || each_has_it(&nodes)).await;
+    wait::until_async("every node has the lock", async || each_has_it(&nodes)).await;
     lease.check().expect("the lease must survive");
     lease.release().await.unwrap();
 }
@@ -412,7 +399,7 @@ async fn key_of_another_type_is_reported_and_left_unchanged() {
     for count in [3, 5] {
         for server in &nodes.servers[..count] {
             // Retry, since nodes that granted the lock release it in the background.
-            until("the key is a hash", || {
+            wait::until_async("the key is a hash", async || {
                 drop(query(server, &["HSET", "lock:data", "field", "user-data"]));
                 query(server, &["HGET", "lock:data", "field"]).is_ok_and(|reply| reply.contains("user-data"))
             })

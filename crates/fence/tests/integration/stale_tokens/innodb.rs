@@ -5,9 +5,8 @@ use std::time::Duration;
 use leasehold_fence::mysql::{HIGHEST_TOKEN, SHOW_TOKEN, TABLE};
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
-
-use super::wait_until;
 
 /// Runs each `async fn(Flavor)` as two tests, `mariadb::NAME` and `mysql::NAME`.
 macro_rules! on_both_servers {
@@ -96,7 +95,10 @@ async fn race(server: &Server, name: &str, tokens: [i64; 2], end: &'static str) 
     });
     // `innodb_trx` is unusable here: its cache never refreshes if it is polled more than ten times a second.
     let waiting = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
-    wait_until("the second transaction blocks", || query(server, waiting).unwrap().ends_with("\t1")).await;
+    wait::until_async("the second transaction blocks", async || {
+        query(server, waiting).unwrap().ends_with("\t1")
+    })
+    .await;
     execute(&mut one, end).await;
     tokio::time::timeout(Duration::from_secs(30), blocked).await.unwrap().unwrap()
 }

@@ -5,10 +5,9 @@ use std::time::Duration;
 use leasehold_fence::postgres::{SHOW_TOKEN, TABLE};
 use leasehold_testbed::servers::postgres::{Postgres, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, NoTls};
-
-use super::wait_until;
 
 /// Starts a server with the fence table and an account table.
 async fn start() -> Option<(Server, Client)> {
@@ -57,7 +56,7 @@ async fn race(server: &Server, level: &str, name: &str, tokens: [i64; 2], end: &
     assert!(is_admitted(&one, name, tokens[0]).await.unwrap());
     let name = name.to_owned();
     let blocked = tokio::spawn(async move { is_admitted(&other, &name, tokens[1]).await });
-    wait_until("the second transaction blocks", || {
+    wait::until_async("the second transaction blocks", async || {
         query(server, "SELECT count(*) FROM pg_locks WHERE NOT granted").unwrap() == "1"
     })
     .await;

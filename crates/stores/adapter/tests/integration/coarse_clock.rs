@@ -18,7 +18,7 @@ async fn is_busy_for_a_new_client(database: &Flawed) -> bool {
     is_busy
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_client_takes_a_lease_after_its_ttl_and_the_margin() {
     for timing in [Timing::CoarseClock, Timing::Observed] {
         let database = Flawed::new(timing);
@@ -30,7 +30,7 @@ async fn a_new_client_takes_a_lease_after_its_ttl_and_the_margin() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sweep_removes_a_dead_holders_lock() {
     let database = Flawed::new(Timing::CoarseClock);
     granted(&database.client(), &claim()).await;
@@ -40,7 +40,7 @@ async fn a_sweep_removes_a_dead_holders_lock() {
     granted(&client, &claim()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_frozen_stamp_ends_no_lease() {
     let database = Flawed::new(Timing::CoarseClock);
     let held = claim();
@@ -54,7 +54,7 @@ async fn a_frozen_stamp_ends_no_lease() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_holders_wrong_time_of_renewal_ends_no_lease() {
     let database = Flawed::new(Timing::CoarseClock);
     granted(&database.client(), &claim()).await;
@@ -67,7 +67,7 @@ async fn a_holders_wrong_time_of_renewal_ends_no_lease() {
     assert!(!is_busy_for_a_new_client(&database).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_clock_that_is_ahead_ends_no_lease() {
     let database = Flawed::new(Timing::CoarseClock);
     granted(&database.client(), &claim()).await;

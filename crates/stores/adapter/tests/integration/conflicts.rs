@@ -48,7 +48,7 @@ async fn the_first_waiter_repeats_its_grant_without_a_pause() {
     assert_eq!(start.elapsed(), Duration::ZERO);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_few_waiters_of_a_long_queue_rewrite_it_for_a_longer_entry() {
     let database = Flawed::new(Timing::StoreClock);
     let client = database.client();

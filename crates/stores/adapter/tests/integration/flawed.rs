@@ -157,7 +157,7 @@ impl Connection for Flawed {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn doctor_fails_a_database_that_ignores_conditions() {
     for (ignores_conditions, health) in [(false, Health::Ok), (true, Health::Failed)] {
         let database = Flawed::new(Timing::StoreClock);

@@ -69,7 +69,7 @@ async fn sweep(client: &impl Sweeper) -> u64 {
     client.sweep("", false).await.unwrap().removed
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_holder_is_watched_for_a_whole_ttl_whatever_the_wall_clock_says() {
     let map = database(Timing::Observed);
     let first = granted(&client(&map), &claim()).await;
@@ -85,7 +85,7 @@ async fn a_dead_holder_is_watched_for_a_whole_ttl_whatever_the_wall_clock_says()
     assert!(granted(&late, &claim()).await.token > first.token);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_renewal_restarts_the_watch() {
     let map = database(Timing::Observed);
     let held = claim();
@@ -102,7 +102,7 @@ async fn a_renewal_restarts_the_watch() {
     assert!(matches!(state(&watcher).await, State::Waiting { .. }));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_repeat_by_a_client_that_has_not_watched_renews_the_lease() {
     let map = database(Timing::Observed);
     let held = claim();
@@ -115,7 +115,7 @@ async fn a_repeat_by_a_client_that_has_not_watched_renews_the_lease() {
     assert!(!matches!(state(&watcher).await, State::Granted(_)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn another_programs_holder_ends_ours_and_is_watched() {
     let map = database(Timing::Observed);
     let held = claim();
@@ -140,7 +140,7 @@ async fn another_programs_holder_ends_ours_and_is_watched() {
     assert!(matches!(holder.renew(&[Renew::first(&held, token)]).await[..], [Ok(Renewal::Lost)]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_has_seen_the_holder_of_a_deleted_lock_waits_for_a_ttl() {
     let map = database(Timing::Observed);
     let held = claim();
@@ -162,7 +162,7 @@ async fn a_client_that_has_seen_the_holder_of_a_deleted_lock_waits_for_a_ttl() {
     assert!(granted(&standby, &claim()).await.token > token);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lock_that_was_swept_since_a_client_saw_its_holder_is_free() {
     let map = database(Timing::Observed);
     let held = claim();
@@ -176,7 +176,7 @@ async fn a_lock_that_was_swept_since_a_client_saw_its_holder_is_free() {
     granted(&other, &claim()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lock_in_use_costs_two_writes_and_its_tombstones_are_bounded() {
     for timing in [Timing::StoreClock, Timing::Observed] {
         let map = database(timing);
@@ -192,7 +192,7 @@ async fn a_lock_in_use_costs_two_writes_and_its_tombstones_are_bounded() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waiters_keep_their_places_without_rewriting_the_lock() {
     let map = database(Timing::StoreClock);
     let held = claim();
@@ -223,7 +223,7 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
     assert!(map.data.lock().unwrap().documents.values().all(|lock| lock.refreshed.is_empty()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
     let map = database(Timing::StoreClock);
     let client = client(&map);
@@ -242,7 +242,7 @@ async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
     granted(&client, &waiter).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_clock_step_before_a_renewal_shortens_the_reported_lease() {
     let map = database(Timing::StoreClock);
     let held = claim();
@@ -256,7 +256,7 @@ async fn a_clock_step_before_a_renewal_shortens_the_reported_lease() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_clock_step_back_does_not_prolong_a_dead_holder() {
     let map = database(Timing::StoreClock);
     granted(&client(&map), &claim()).await;
@@ -266,7 +266,7 @@ async fn a_clock_step_back_does_not_prolong_a_dead_holder() {
     granted(&client(&map), &claim()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tokens_rise_across_a_sweep_of_an_idle_lock() {
     for (timing, minutes) in [(Timing::StoreClock, 25 * 60), (Timing::Observed, 10)] {
         let map = database(timing);
@@ -283,7 +283,7 @@ async fn tokens_rise_across_a_sweep_of_an_idle_lock() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn oversized_markers_are_refused_and_history_stays_within_its_limit() {
     let map = database(Timing::Observed);
     let client = client(&map);

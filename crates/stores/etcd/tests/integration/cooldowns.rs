@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::direct::{claim, granted, soon};
+use leasehold_conformance::direct::{claim, granted};
 use leasehold_core::{Clock, Note, ReleaseMode, Store as _};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, url};
 use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::wait;
 
 #[tokio::test]
 async fn the_writer_ends_its_cooldown_when_it_is_over() {
@@ -23,10 +24,8 @@ async fn the_writer_ends_its_cooldown_when_it_is_over() {
         store.release(&claim.name, claim.id, mode).await.unwrap();
     }
     clock.advance(Duration::from_secs(120));
-    soon("the shorter cooldown ends", async {
-        while store.inspect(&short.name).await.unwrap().closed.is_some() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    wait::until_async("the shorter cooldown ends", async || {
+        store.inspect(&short.name).await.unwrap().closed.is_none()
     })
     .await;
     assert!(store.inspect(&long.name).await.unwrap().closed.is_some());

@@ -11,14 +11,14 @@ use leasehold_core::{
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, encode_base64, query, url, url_at};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
 
 fn start(etcd: Etcd) -> Option<Server> {
     or_skip(etcd.start())
 }
 
 fn open(url: &str) -> EtcdStore {
-    EtcdStore::open(&url.parse().unwrap()).unwrap()
+    EtcdStore::open(&patient(url).parse().unwrap()).unwrap()
 }
 
 /// Returns the IDs of all etcd leases.

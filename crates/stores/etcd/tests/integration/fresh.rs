@@ -11,7 +11,7 @@ use leasehold_core::{
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, encode_base64, keys_from, query, url, url_at};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
 
 fn open(url: &str) -> EtcdStore {
     EtcdStore::open(&format!("{url}?timeout=20s").parse().unwrap()).unwrap()
@@ -134,7 +134,7 @@ async fn renewal_and_persist_move_a_key_to_the_lease_that_names_it() {
 #[tokio::test]
 async fn revoked_shared_lease_is_replaced() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
     token(fresh_one(&store, &claim("job")).await);
     revoke(&server, lease_of(&server, "job"));
     cycle(&store, 2).await;
@@ -144,7 +144,7 @@ async fn revoked_shared_lease_is_replaced() {
 async fn old_shared_lease_takes_no_new_key() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
     for name in ["first", "second", "third"] {
         token(fresh_one(&store, &claim(name)).await);
         clock.advance(Duration::from_millis(500));
@@ -244,7 +244,7 @@ async fn lost_reply_is_an_unknown_outcome_that_persist_and_release_resolve() {
 #[tokio::test]
 async fn full_cluster_rejects_a_batch_and_renews_no_shared_lease() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
     let held = claim("job");
     let token = token(fresh_one(&store, &held).await);
     query(&server, "/v3/maintenance/alarm", r#"{"action":"ACTIVATE","memberID":"1","alarm":"NOSPACE"}"#)

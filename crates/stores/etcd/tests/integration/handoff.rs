@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, encode_base64, keys, query, url};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
 
 use crate::fresh::{fresh_one, lease_of, revoke, settle, token};
 
@@ -155,7 +155,7 @@ async fn woken_waiter_that_has_left_is_not_granted_the_lock() {
     let queue = Queue::new(&server).await;
     end(&queue.store, &queue.holder).await;
     let left = queue.woken(0).await;
-    end(&EtcdStore::open(&url(&server).parse().unwrap()).unwrap(), left).await;
+    end(&EtcdStore::open(&patient(&url(&server)).parse().unwrap()).unwrap(), left).await;
     assert_eq!(queue.store.claim_when_woken(left).await.unwrap().state, State::Spent);
     granted(&queue.store, queue.woken(1).await).await;
 }

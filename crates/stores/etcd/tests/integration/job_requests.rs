@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_conformance::direct::{claim, end, granted, soon, waits};
+use leasehold_conformance::direct::{claim, end, granted, waits};
 use leasehold_core::{
     Claim, Clock, Ledger as _, LockName, Marker, MarkerKind, MarkerOutcome, QueuePolicy, Record, RecordId,
     RecordKind, Store as _,
@@ -10,6 +10,7 @@ use leasehold_core::{
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, query, requests, url, url_at};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -56,12 +57,7 @@ impl<'a> Gated<'a> {
 }
 
 async fn received(server: &Server, count: u64) {
-    soon("the requests arrive", async {
-        while requests(server).unwrap() < count {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    wait::until_async("the requests arrive", async || requests(server).unwrap() >= count).await;
 }
 
 fn open(url: &str) -> EtcdStore {

@@ -8,7 +8,7 @@ use leasehold_core::{Doctor as _, Health, LockName, Store as _};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, Members, put_all, url, url_at};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
 use leasehold_testbed::wait;
 
 fn open(url: &str) -> EtcdStore {
@@ -53,7 +53,7 @@ async fn watch_replaces_an_expired_token() {
     let cursor = store.inspect(&name).await.unwrap().cursor;
     // The server checks once a second for unused tokens, and shows nothing of that.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    granted(&open(&url(&server)), &claim("job")).await;
+    granted(&open(&patient(&url(&server))), &claim("job")).await;
     soon("the change is seen", store.changed(&name, &cursor)).await.unwrap();
 }
 

@@ -7,7 +7,7 @@ use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, s
 use leasehold_core::{Clock, LockMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, keys_from, requests, url};
-use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::{or_skip, patient};
 
 use crate::fresh::{cycle, fresh_one, settle, token};
 use crate::renewals::{assert_kept, hold, raft_writes};
@@ -16,7 +16,8 @@ const WAITERS: usize = 32;
 
 async fn assert_two_claims_per_waiter(mode: LockMode) {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let stores: Vec<_> = (0..2).map(|_| EtcdStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
+    let stores: Vec<_> =
+        (0..2).map(|_| EtcdStore::open(&patient(&url(&server)).parse().unwrap()).unwrap()).collect();
     let started = Clock::system().now();
     let count = count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
     println!("{count} claims for {WAITERS} grants of {mode}");
@@ -38,7 +39,7 @@ async fn semaphore_waiter_claims_twice() {
 #[tokio::test]
 async fn batch_of_free_locks_takes_one_transaction_each_way() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
     cycle(&store, 1).await;
     for size in [1, 64, 1, 64, 64, 1] {
         let before = requests(&server).unwrap();
@@ -52,7 +53,7 @@ async fn batch_of_free_locks_takes_one_transaction_each_way() {
 async fn handoff_takes_three_writes_on_shared_leases() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_handoff = async || {
         let held = claim("job");
         let waiter = claim("job");
@@ -78,11 +79,11 @@ async fn handoff_takes_three_writes_on_shared_leases() {
 async fn queued_grant_is_one_request_unless_the_position_is_old() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
     let requests_for_grant_after = async |waited| {
         let held = claim("job");
         let waiter = claim("job");
-        let holder = EtcdStore::open(&url(&server).parse().unwrap()).unwrap();
+        let holder = EtcdStore::open(&patient(&url(&server)).parse().unwrap()).unwrap();
         granted(&holder, &held).await;
         let cursor = waits(&store, &waiter).await;
         clock.advance(waited);
@@ -111,7 +112,7 @@ async fn queued_grant_is_one_request_unless_the_position_is_old() {
 async fn woken_claim_takes_one_request_or_two_after_a_long_wait() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
     let requests_after = async |waited: Duration, refreshes: bool| {
         let held = claim("job");
         let waiter = claim("job");

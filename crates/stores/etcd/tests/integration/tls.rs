@@ -10,6 +10,7 @@ use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::certificates::{CertificateKind, Certificates, HOST, authority};
 use leasehold_testbed::servers::etcd::{Etcd, query};
 use leasehold_testbed::servers::{Port, or_skip, require};
+use leasehold_testbed::wait;
 
 use crate::fresh::{cycle, fresh_one};
 use crate::watches::series;
@@ -85,12 +86,8 @@ impl Drop for TlsServer {
 }
 
 async fn wait_until_usable(url: &str) {
-    let clock = Clock::system();
-    let limit = clock.now().after(TIMEOUT);
-    while let Err(error) = inspect_lock(url).await {
-        assert!(clock.now() < limit, "{error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let is_usable = async || inspect_lock(url).await.inspect_err(|error| println!("{error}")).is_ok();
+    wait::until_async("the server is usable", is_usable).await;
 }
 
 #[tokio::test]

@@ -2,14 +2,14 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_conformance::direct::{TIMEOUT, claim, end, soon};
 use leasehold_core::{Claim, Clock, Cursor, State, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, put_all, remove, url};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
+use leasehold_testbed::wait;
 use tokio::task::JoinHandle;
 
 const HOLDER: &str = "lock/job/1";
@@ -28,12 +28,7 @@ fn metric(server: &Server, name: &str) -> u64 {
 }
 
 async fn until_watchers(server: &Server, count: u64) {
-    let opened = async {
-        while metric(server, "watcher_total") != count {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    soon("the watches open", opened).await;
+    wait::until_async("the watches open", async || metric(server, "watcher_total") == count).await;
 }
 
 /// A client with one waiter. Its entry does not expire, and its wait ends only by a notification.
@@ -45,7 +40,7 @@ struct Waiter {
 
 impl Waiter {
     async fn join(server: &Server) -> Self {
-        let store = EtcdStore::open_with(&url(server).parse().unwrap(), Clock::frozen()).unwrap();
+        let store = EtcdStore::open_with(&patient(&url(server)).parse().unwrap(), Clock::frozen()).unwrap();
         let claim = claim("job");
         let status = store.claim_with_allowance(&claim, 3 * TIMEOUT).await.unwrap();
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");

@@ -1,12 +1,13 @@
 //! Servers and URLs as people have them: unusual settings, other drivers' options and ordinary privileges.
 
-use leasehold_conformance::direct::{claim, end, granted, soon, waits};
+use leasehold_conformance::direct::{claim, end, granted, waits};
 use leasehold_core::{Claim, Doctor as _, Health, Note, Release, Store as _};
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::certificates::{Certificates, HOST};
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::replica::Replica;
+use leasehold_testbed::wait;
 
 fn open(url: &str) -> MySqlStore {
     MySqlStore::open(&url.parse().unwrap()).unwrap()
@@ -80,12 +81,7 @@ async fn doctor_does_not_overlook_a_replica(flavor: Flavor) {
         );
         query(&primary, "GRANT PROCESS ON *.* TO locks@'127.0.0.1'").unwrap();
     }
-    soon("the replica is reported", async {
-        while failover().await.health != Health::Warning {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    wait::until_async("the replica is reported", async || failover().await.health == Health::Warning).await;
 }
 
 on_both_servers!(

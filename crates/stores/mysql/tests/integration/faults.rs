@@ -13,6 +13,7 @@ use leasehold_sql::{Connection as _, Database, Statement};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, kill_connections, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 fn start(server: Mysqld) -> Option<Server> {
@@ -30,11 +31,8 @@ fn open_with_long_timeout(server: &Server) -> MySqlStore {
 
 /// Waits until the query returns `expected`.
 async fn wait_for_result(server: &Server, sql: &str, expected: &str) {
-    let limit = Clock::system().now().after(TIMEOUT);
-    while query(server, sql).unwrap() != expected {
-        assert!(Clock::system().now() < limit, "{sql} returns {}", query(server, sql).unwrap());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let what = format!("{sql} returns {expected}");
+    wait::until_async(&what, async || query(server, sql).unwrap() == expected).await;
 }
 
 async fn hostile_names_stay_literal_and_distinct(flavor: Flavor) {

@@ -8,6 +8,7 @@ use leasehold_fence::mysql::KEEP_LEASE;
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 
 async fn connect(server: &Server) -> MySqlConnection {
@@ -31,10 +32,8 @@ async fn execute(db: &mut MySqlConnection, sql: &str) {
 async fn wait_until_blocked(server: &Server) {
     // `innodb_trx` is unusable here: its cache never refreshes if it is polled more than ten times a second.
     let waiting = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'";
-    soon("a transaction blocks on a row lock", async {
-        while query(server, waiting).unwrap().ends_with("\t0") {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    wait::until_async("a transaction blocks on a row lock", async || {
+        !query(server, waiting).unwrap().ends_with("\t0")
     })
     .await;
 }
@@ -45,7 +44,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
     let other = open(&server);
     let mut db = connect(&server).await;
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
-        let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
+        let held = Claim { ttl: Duration::from_secs(3), ..claim("job") };
         let token = granted(&store, &held).await;
         execute(&mut db, &format!("SET TRANSACTION ISOLATION LEVEL {level}; START TRANSACTION")).await;
         assert!(keeps_lease(&mut db, "job", token).await);
@@ -67,12 +66,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
         });
         let unexpired = "SELECT count(*) FROM leasehold_claim WHERE token IS NOT NULL
                     AND until_at > TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-        soon("the lease expires", async {
-            while query(&server, unexpired).unwrap() != "0" {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
-        .await;
+        wait::until_async("the lease expires", async || query(&server, unexpired).unwrap() == "0").await;
         wait_until_blocked(&server).await;
         assert!(!acquiring.is_finished());
         execute(&mut db, "COMMIT").await;
@@ -148,9 +142,10 @@ async fn pinned_leases_cost_no_other_renewal(flavor: Flavor) {
         retries.spawn(async move { store.renew(&alone).await.remove(0) });
     }
     wait_until_blocked(&server).await;
-    while store.inspect(&reader().name).await.unwrap().holders.len() == 3 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait::until_async("the short lease expires", async || {
+        store.inspect(&reader().name).await.unwrap().holders.len() != 3
+    })
+    .await;
     for batch in [&free[..20], &free[..1], &free[20..]] {
         let results = store.renew(batch).await;
         assert!(results.iter().all(is_kept), "{results:?}");

@@ -1,7 +1,5 @@
 //! Session locks: the holder is notified when its session ends, and a transaction-mode pooler is detected.
 
-use std::time::Duration;
-
 use leasehold_conformance::direct::soon;
 use leasehold_core::{LockName, StoreUrl};
 use leasehold_postgres::advisory::SessionLock;
@@ -9,6 +7,7 @@ use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
 use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, terminate_backends, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 
 fn job() -> LockName {
     LockName::parse("job").unwrap()
@@ -25,12 +24,7 @@ async fn wait_for_locks(server: &Server, held: &str, waited_for: &str) {
     let counts = "SELECT count(*) FILTER (WHERE granted), count(*) FILTER (WHERE NOT granted)
                   FROM pg_locks WHERE locktype = 'advisory'";
     let wanted = format!("{held}|{waited_for}");
-    soon(&wanted, async {
-        while query(server, counts).unwrap() != wanted {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    wait::until_async(&wanted, async || query(server, counts).unwrap() == wanted).await;
 }
 
 #[tokio::test]

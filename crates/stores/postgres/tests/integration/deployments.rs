@@ -14,6 +14,7 @@ use leasehold_testbed::servers::pgbouncer::PgBouncer;
 use leasehold_testbed::servers::postgres::{LOGIN, PASSWORD, Postgres, query, url};
 use leasehold_testbed::servers::standby::Standby;
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 
 fn open(url: &str) -> PostgresStore {
     PostgresStore::open(&url.parse().unwrap()).unwrap()
@@ -121,12 +122,7 @@ async fn doctor_does_not_guess_whether_a_standby_is_synchronous() {
     let store = open(&format!("{}?timeout=20s", url(&primary)));
     let failover = async || store.checkup().await.into_iter().find(|check| check.name == "failover").unwrap();
     let becomes = async |health| {
-        soon("the check changes", async {
-            while failover().await.health != health {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        })
-        .await;
+        wait::until_async("the check changes", async || failover().await.health == health).await;
     };
     becomes(Health::Warning).await;
     query(&primary, "ALTER SYSTEM SET synchronous_standby_names = '*'").unwrap();

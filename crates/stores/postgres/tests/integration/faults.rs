@@ -15,6 +15,7 @@ use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
 use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, restart, terminate_backends, url};
 use leasehold_testbed::servers::standby::Standby;
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 
 const HOUR: i64 = 3_600_000_000_000;
 const SHORT: Duration = Duration::from_secs(2);
@@ -285,9 +286,10 @@ async fn waiter_refresh_needs_no_row_lock() {
     let taken = "BEGIN; SELECT 1 FROM leasehold_name WHERE name = 'job' FOR UPDATE; SELECT pg_sleep(600)";
     let taken = tokio::task::spawn_blocking(move || query(&other, taken).unwrap_err());
     let sleeps = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    while query(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() == "0" {
-        tokio::task::yield_now().await;
-    }
+    wait::until_async("the row is locked", async || {
+        query(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() != "0"
+    })
+    .await;
     let result = store.claim(&waiting).await;
     assert_eq!(query(&server, sleeps).unwrap(), "1");
     taken.await.unwrap();

@@ -10,6 +10,7 @@ use leasehold_postgres::Postgres;
 use leasehold_sql::{Database, Dialect, ListenCallback, Result, SqlStore};
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::postgres::{self, query, url};
+use leasehold_testbed::wait;
 
 /// A back end with only the required items, so it has no [`Database::FIND_LAYOUT_TABLE`].
 #[derive(Debug)]
@@ -76,9 +77,10 @@ async fn second_connection_tells_which_of_several_clients_creates_the_tables() {
     let stores = [(); 3].map(|()| SqlStore::<Minimal>::open(&url).unwrap());
     let unlock = async {
         let waiting = "SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
-        while db.query(waiting, &[]).await.unwrap().len() < stores.len() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait::until_async("all stores wait", async || {
+            db.query(waiting, &[]).await.unwrap().len() >= stores.len()
+        })
+        .await;
         db.batch_execute("COMMIT").await.unwrap();
     };
     let lists = join_all(stores.iter().map(|store| store.list("", None)));

@@ -4,16 +4,16 @@ use leasehold_conformance::direct::count_queue_requests;
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::{Connection as _, Database as _};
-use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
 use leasehold_testbed::servers::postgres::{Postgres, url};
+use leasehold_testbed::servers::{or_skip, patient};
 
 const WAITERS: usize = 32;
 
 async fn assert_two_claims_each(mode: LockMode) {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     let stores: Vec<_> =
-        (0..2).map(|_| PostgresStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
+        (0..2).map(|_| PostgresStore::open(&patient(&url(&server)).parse().unwrap()).unwrap()).collect();
     let began = Clock::system().now();
     let requests =
         count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
@@ -38,7 +38,7 @@ async fn semaphore_waiter_claims_twice() {
 
 /// Runs one statement repeatedly and returns the session's peak number of prepared statements.
 async fn peak_prepared(url: &str) -> i64 {
-    let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
+    let database = leasehold_postgres::Postgres::from_url(&patient(url).parse().unwrap()).unwrap();
     let mut link = database.connect().await.unwrap();
     let mut peak = 0;
     for _ in 0..50 {

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::sync::Mutex;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
@@ -14,6 +13,7 @@ use leasehold_testbed::faults::proxy::{Fault, Proxy};
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
 use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use tokio_postgres::{Client, NoTls};
 
 /// Records each statement that changes a claim.
@@ -124,9 +124,10 @@ async fn race<T>(
     let request = request.inspect(|_| is_done.set(true));
     let other = async {
         let stopped = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
-        while !is_done.get() && db.query_opt(stopped, &[]).await.unwrap().is_none() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait::until_async("the request stops or ends", async || {
+            is_done.get() || db.query_opt(stopped, &[]).await.unwrap().is_some()
+        })
+        .await;
         meanwhile.await;
         db.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
     };

@@ -9,6 +9,7 @@ use leasehold_fence::postgres::KEEP_LEASE;
 use leasehold_postgres::{PostgresStore, advisory};
 use leasehold_testbed::servers::postgres::{Postgres, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use tokio_postgres::{Client, NoTls};
 
 async fn connect(server: &Server) -> Client {
@@ -32,12 +33,8 @@ async fn execute(db: &Client, sql: &str) {
 /// Waits until a transaction is blocked on a lock.
 async fn wait_until_blocked(server: &Server) {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
-    soon("a transaction blocks on a row lock", async {
-        while query(server, waiting).unwrap() == "0" {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    wait::until_async("a transaction blocks on a row lock", async || query(server, waiting).unwrap() != "0")
+        .await;
 }
 
 #[tokio::test]
@@ -47,7 +44,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
     let other = open(&server);
     let db = connect(&server).await;
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
-        let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
+        let held = Claim { ttl: Duration::from_secs(3), ..claim("job") };
         let token = granted(&store, &held).await;
         execute(&db, &format!("BEGIN ISOLATION LEVEL {level}")).await;
         assert!(keeps_lease(&db, "job", token).await);
@@ -164,9 +161,10 @@ async fn pinned_leases_cost_no_other_renewal() {
         retries.spawn(async move { store.renew(&alone).await.remove(0) });
     }
     wait_until_blocked(&server).await;
-    while store.inspect(&reader().name).await.unwrap().holders.len() == 3 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait::until_async("the short lease expires", async || {
+        store.inspect(&reader().name).await.unwrap().holders.len() != 3
+    })
+    .await;
     for batch in [&free[..20], &free[..1], &free[20..]] {
         let results = store.renew(batch).await;
         assert!(results.iter().all(is_kept), "{results:?}");

@@ -8,11 +8,10 @@ use leasehold_core::{
 };
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
-use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::query;
+use leasehold_testbed::servers::{or_skip, patient};
+use leasehold_testbed::wait;
 use rustix::process::Signal;
-
-use crate::support::wait_until;
 
 /// Starts a cluster of this shape, or prints the reason and skips the test.
 macro_rules! cluster {
@@ -30,9 +29,9 @@ mod nodes;
 mod permissions;
 mod waiters;
 
-/// Returns the shape that most tests use: three masters without replicas.
+/// Returns the shape that most tests use: three masters without replicas, which no stall marks as failed.
 fn masters_only() -> ClusterConfig {
-    ClusterConfig { replicas: 0, ..ClusterConfig::default() }
+    ClusterConfig { replicas: 0, node_timeout: Duration::from_secs(600), ..ClusterConfig::default() }
 }
 
 fn start_cluster(config: &ClusterConfig) -> Option<Cluster> {
@@ -40,12 +39,12 @@ fn start_cluster(config: &ClusterConfig) -> Option<Cluster> {
 }
 
 fn store(cluster: &Cluster, options: &str) -> RedisStore {
-    RedisStore::open(&cluster.url(options).parse().unwrap()).unwrap()
+    RedisStore::open(&patient(&cluster.url(options)).parse().unwrap()).unwrap()
 }
 
 /// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
 fn non_polling_store(url: &str) -> RedisStore {
-    RedisStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap()
+    RedisStore::open_with(&patient(url).parse().unwrap(), Clock::frozen()).unwrap()
 }
 
 async fn notified(store: &RedisStore, claim: &Claim, cursor: &Cursor) {

@@ -2,11 +2,13 @@
 
 use leasehold_core::{Clock, Doctor, LockName};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::patient;
+use leasehold_testbed::wait;
 
 use crate::support::server::{Server, skip_reason};
 
 fn store(server: &Server) -> RedisStore {
-    RedisStore::open(&server.url().parse().unwrap()).unwrap()
+    RedisStore::open(&patient(&server.url()).parse().unwrap()).unwrap()
 }
 
 #[tokio::test]
@@ -46,10 +48,6 @@ async fn ping_returns_the_server_time() {
         time.saturating_sub(clock.wall_micros()) / 1_000_000
     };
     // Some servers cache the time and refresh it only periodically.
-    let deadline = clock.now().after(std::time::Duration::from_secs(20));
-    while ahead().await < 3500 {
-        assert!(clock.now() < deadline, "the clock step was not seen");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    wait::until_async("the server sees the step", async || ahead().await >= 3500).await;
     assert!(ahead().await <= 3600);
 }

@@ -7,6 +7,8 @@ use leasehold_core::{
     Claim, LockMode, LockName, Marker, MarkerKind, Owner, QueuePolicy, Release, Renewal, Token,
 };
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::patient;
+use leasehold_testbed::wait;
 
 /// Starts a server, or prints the reason and skips the test.
 macro_rules! server {
@@ -56,7 +58,7 @@ use crate::support::take_calls;
 const LONG_TTL: Duration = Duration::from_secs(30);
 
 fn store(server: &Server, options: &str) -> RedisStore {
-    RedisStore::open(&format!("{}{options}", server.url()).parse().unwrap()).unwrap()
+    RedisStore::open(&patient(&format!("{}{options}", server.url())).parse().unwrap()).unwrap()
 }
 
 fn name(text: &str) -> LockName {
@@ -111,15 +113,4 @@ fn command<T: redis::FromRedisValue>(server: &Server, args: &[&str]) -> T {
 
 fn info(server: &Server, section: &str) -> String {
     command(server, &["INFO", section])
-}
-
-/// Waits until `done` returns true.
-async fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..2000 {
-        if done() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("not within ten seconds: {what}");
 }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Clock, Cursor, QueuePolicy, ReleaseMode, State, Store};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::patient;
+use leasehold_testbed::wait;
 
 use crate::support::server::{Server, skip_reason};
 
@@ -18,12 +20,12 @@ fn start(options: &[&str]) -> Option<Server> {
 }
 
 fn store(server: &Server) -> RedisStore {
-    RedisStore::open(&server.url().parse().unwrap()).unwrap()
+    RedisStore::open(&patient(&server.url()).parse().unwrap()).unwrap()
 }
 
 /// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
 fn non_polling_store(server: &Server) -> RedisStore {
-    RedisStore::open_with(&server.url().parse().unwrap(), Clock::frozen()).unwrap()
+    RedisStore::open_with(&patient(&server.url()).parse().unwrap(), Clock::frozen()).unwrap()
 }
 
 fn claim(text: &str) -> Claim {
@@ -137,10 +139,5 @@ async fn only_the_first_waiter_subscribes() {
     let _: i64 = command(&mut other, &["DEL", "lock:job"]);
     stores[0].changed(&claims[0].name, &cursors[0]).await.unwrap();
     assert!(matches!(stores[0].claim(&claims[0]).await.unwrap().state, State::Granted(_)));
-    let clock = Clock::system();
-    let deadline = clock.now().after(Duration::from_secs(20));
-    while listeners(&mut other) != 0 {
-        assert!(clock.now() < deadline, "still listening");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait::until_async("the holder unsubscribes", async || listeners(&mut other) == 0).await;
 }

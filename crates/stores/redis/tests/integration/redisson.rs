@@ -10,9 +10,9 @@ use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::{self as servers, Redis};
+use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::wait;
 use redis::FromRedisValue;
-
-use crate::support::wait_until;
 
 mod batches;
 mod data;
@@ -38,7 +38,8 @@ impl Deployment {
     }
 
     fn cluster() -> Option<Self> {
-        or_skip(Cluster::start(&ClusterConfig { replicas: 0, ..ClusterConfig::default() })).map(Self::Cluster)
+        let config = ClusterConfig { replicas: 0, node_timeout: MINUTE, ..ClusterConfig::default() };
+        or_skip(Cluster::start(&config)).map(Self::Cluster)
     }
 
     fn both() -> impl Iterator<Item = Self> {
@@ -104,4 +105,9 @@ async fn blocked(store: &RedisStore, claim: &Claim) -> Cursor {
 async fn cool_down(store: &RedisStore, claim: &Claim, lasting: Duration) {
     let mode = ReleaseMode::Closed { lasting, note: Note::NONE };
     assert_eq!(store.release(&claim.name, claim.id, mode).await.unwrap(), Release::Released);
+}
+
+/// Starts sentinels that do not take a stall for a failure.
+fn sentinels() -> Option<SentinelDeployment> {
+    or_skip(SentinelDeployment::start(&SentinelConfig { down_after: MINUTE, ..SentinelConfig::default() }))
 }

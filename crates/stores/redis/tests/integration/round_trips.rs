@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State, Store};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::patient;
 
 use crate::support::claims::{claim, fresh, fresh_grants, settle};
 use crate::support::server::{Server, skip_reason};
@@ -53,10 +54,11 @@ async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
         leasehold_testbed::servers::skip(reason);
         return None;
     }
-    let server = Server::start(&[]).unwrap();
+    let server = Server::with_clock(&[]).map_err(leasehold_testbed::servers::skip).ok()?;
     // Freeze the clock so that no waiter counts as long-waiting.
     let clock = Clock::frozen();
-    let open = || Arc::new(RedisStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap());
+    let open =
+        || Arc::new(RedisStore::open_with(&patient(&server.url()).parse().unwrap(), clock.clone()).unwrap());
     let stores: Vec<_> = (0..clients).map(|_| open()).collect();
     for store in &stores {
         let holder = claim("warm", QueuePolicy::Any);
@@ -198,6 +200,8 @@ async fn contended_fresh_claim_costs_one_script() {
 /// Passes one lock through a queue of `waiters` clients.
 async fn handoffs(waiters: usize) {
     let Some((server, stores)) = warm(waiters).await else { return };
+    // Stop the server's clock, so that no queue entry expires.
+    server.set_time(Clock::system().wall_micros());
     let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", QueuePolicy::Fifo)).collect();
     let mut cursors = Vec::new();
     for (store, claim) in stores.iter().zip(&claims) {

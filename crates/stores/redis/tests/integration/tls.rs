@@ -5,7 +5,9 @@ use std::time::Duration;
 use leasehold_core::{Code, Error, LockName, Store};
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::certificates::{CertificateKind, Certificates, HOST, authority};
+use leasehold_testbed::servers::patient;
 use leasehold_testbed::servers::redis::{self as servers, LOGIN, Redis};
+use leasehold_testbed::wait;
 
 use crate::support::server::{Server, skip_reason};
 
@@ -20,7 +22,7 @@ fn server(line: Option<&str>) -> Option<Server> {
 }
 
 async fn inspect(url: &str) -> Result<(), Error> {
-    let store = RedisStore::open(&url.parse()?)?;
+    let store = RedisStore::open(&patient(url).parse()?)?;
     store.inspect(&LockName::parse("secret")?).await.map(|_| ())
 }
 
@@ -174,14 +176,11 @@ async fn connections_with_and_without_tls_use_tcp_keepalive() {
     for (server, url) in
         [(&secure, servers::tls_url(secure.running())), (&plain, servers::url(plain.running()))]
     {
-        let store = RedisStore::open(&url.parse().unwrap()).unwrap();
+        let store = RedisStore::open(&patient(&url).parse().unwrap()).unwrap();
         store.inspect(&LockName::parse("idle").unwrap()).await.unwrap();
-        let enabled = async {
-            // The kernel shows another timer while data is unacknowledged.
-            while !keepalive_timers(server.running().address().port()).iter().any(|timer| *timer <= 3000) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(10), enabled).await.expect(&url);
+        // The kernel shows another timer while data is unacknowledged.
+        let port = server.running().address().port();
+        let is_enabled = async || keepalive_timers(port).iter().any(|timer| *timer <= 3000);
+        wait::until_async(&format!("{url} has a keep-alive timer"), is_enabled).await;
     }
 }

@@ -146,7 +146,7 @@ async fn run_role() {
             hog.execute_batch("BEGIN IMMEDIATE").unwrap();
             send_to_parent("writing");
             recv_from_parent();
-            std::thread::sleep(Duration::from_secs(3));
+            std::thread::sleep(Duration::from_secs(2));
             hog.execute_batch("COMMIT").unwrap();
             let again = recv_from_parent();
             send_to_parent("ended");

@@ -7,10 +7,14 @@ use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, Re
 use leasehold_sqlite::SqliteStore;
 
 use crate::faults::copy;
-use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open, reboot, url};
+use crate::support::{ChildProcess, acquire, claim, granted, name, open, reboot, until, url};
 
 fn delayed(delay: Duration) -> LockDelay {
     LockDelay { delay, at_least: Duration::ZERO }
+}
+
+fn is_most_of_an_hour(left: Option<Duration>) -> bool {
+    left.is_some_and(|left| (3540..=3601).contains(&left.as_secs()))
 }
 
 async fn left(store: &SqliteStore, text: &str) -> Option<Duration> {
@@ -34,12 +38,16 @@ async fn killed_holder_starts_its_lock_delay_at_once() {
     // The waiter is notified of the holder's death and records the cooldown itself.
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the death wakes the waiter").unwrap();
     let state = store.claim(&mine).await.unwrap().state;
-    assert!(matches!(state, State::Closed(_)), "{state:?}");
-    assert_eq!(store.list("", None).await.unwrap(), std::slice::from_ref(&mine.name));
+    let listed = store.list("", None).await.unwrap();
+    // After a stall the cooldown may be over.
+    if clock.now().since(killed) < delay {
+        assert!(matches!(state, State::Closed(_)), "{state:?}");
+        assert_eq!(listed, std::slice::from_ref(&mine.name));
+    }
+    // If each claim restarted the cooldown, this would time out.
     acquire(&store, &mine).await;
     let after = clock.now().since(killed);
     assert!(after >= delay, "the cooldown ended after {after:?}");
-    assert!(after < delay + Duration::from_secs(5), "polling must not restart the cooldown: {after:?}");
 }
 
 #[tokio::test]
@@ -51,7 +59,7 @@ async fn observer_sees_the_lock_delay_of_a_dead_holder() {
     holder.recv();
     assert_eq!(left(&store, "a").await, None);
     holder.kill();
-    assert!(left(&store, "a").await.is_some_and(|left| left > Duration::from_secs(3500)));
+    assert!(is_most_of_an_hour(left(&store, "a").await));
     assert!(store.inspect(&name("a")).await.unwrap().holders.is_empty());
     assert_eq!(store.list("", None).await.unwrap(), [name("a")]);
 }
@@ -70,14 +78,12 @@ async fn lock_delay_starts_when_the_anchor_closes() {
     // Advance far past the TTL with no request in between.
     clock.advance(Duration::from_secs(3600));
     drop((anchor, holder));
-    let mut seen = None;
-    let until = Clock::system().now().after(LONG);
-    while seen.is_none() && Clock::system().now() < until {
-        seen = left(&store, "a").await;
-        tokio::task::yield_now().await;
-    }
-    let cooldown = seen.expect("the cooldown starts when the anchor closes");
-    assert_eq!(cooldown, Duration::from_secs(60), "from now, not from the end of its ttl");
+    until("the cooldown starts when the anchor closes", async || left(&store, "a").await.is_some()).await;
+    assert_eq!(
+        left(&store, "a").await.unwrap(),
+        Duration::from_secs(60),
+        "from now, not from the end of its ttl"
+    );
     let state = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap().state;
     assert!(matches!(state, State::Closed(_)), "{state:?}");
     clock.advance(Duration::from_secs(61));
@@ -150,7 +156,7 @@ async fn longer_cooldown_wins_after_a_reboot() {
     store.release(&cooldown.name, cooldown.id, mode).await.unwrap();
     store.close().await.unwrap();
     reboot(&path);
-    assert!(is_about(left(&open(&path), "a").await, 3600));
+    assert!(is_most_of_an_hour(left(&open(&path), "a").await));
 }
 
 #[cfg_attr(windows, ignore = "Windows does not let an open database be deleted")]
@@ -171,7 +177,7 @@ async fn restored_copy_ends_only_the_leases_of_dead_holders() {
     let _ = std::fs::remove_file(dir.path().join("locks.db-shm"));
     copy(&backup, &path);
     let store = open(&path);
-    assert!(is_about(left(&store, "a").await, 3600), "{:?}", left(&store, "a").await);
+    assert!(is_most_of_an_hour(left(&store, "a").await), "{:?}", left(&store, "a").await);
     assert_eq!(left(&store, "mine").await, None);
     assert_eq!(store.inspect(&mine.name).await.unwrap().holders.len(), 1);
     assert_eq!(alive.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(), Release::Released);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold_core::{Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
-#[cfg(unix)]
-use crate::support::connection;
 use crate::support::{ChildProcess, claim, granted, name, open};
+#[cfg(unix)]
+use crate::support::{connection, until};
 
 #[tokio::test]
 async fn killed_holder_frees_its_lease_at_once() {
@@ -94,9 +94,7 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     granted(&store.claim(&mine).await.unwrap());
     let mut other = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     let clock = Clock::system();
-    while store.inspect(&mine.name).await.unwrap().waiters.is_empty() {
-        tokio::task::yield_now().await;
-    }
+    until("the child is queued", async || !store.inspect(&mine.name).await.unwrap().waiters.is_empty()).await;
     // A process that stopped in the middle of a write would lock the file, so keep it from writing until it has stopped.
     let writer = connection(&path);
     writer.execute_batch("BEGIN IMMEDIATE").unwrap();

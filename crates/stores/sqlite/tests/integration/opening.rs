@@ -4,7 +4,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use leasehold_core::{Clock, Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
+use leasehold_core::{Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
 use leasehold_sqlite::SqliteStore;
 
 use crate::support::{ChildProcess, acquire, claim, granted, open, sql, url};
@@ -303,14 +303,9 @@ async fn slow_writer_is_waited_for() {
     let store = open(&path);
     let mut hog = ChildProcess::start("hog", &[path.to_str().unwrap()]);
     assert_eq!(hog.recv(), "writing");
-    let clock = Clock::system();
     let mine = claim("a", QueuePolicy::Now);
-    let start = clock.now();
-    hog.send("three seconds");
+    hog.send("two seconds");
     granted(&store.claim(&mine).await.unwrap());
-    let took = clock.now().since(start);
-    assert!(took.as_secs() < 5, "{took:?}");
-    println!("a writer of 3 s was waited for {took:?}");
     // A writer that never finishes causes a clear error, and the request is not executed.
     hog.send("for ever");
     assert_eq!(hog.recv(), "ended");

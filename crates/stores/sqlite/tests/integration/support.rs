@@ -54,6 +54,16 @@ pub(crate) async fn acquire(store: &SqliteStore, claim: &Claim) -> Grant {
     tokio::time::timeout(LONG, done).await.expect("the lock becomes free")
 }
 
+/// Polls until the condition holds. The test bed's helper is not available on every platform that runs these tests.
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    direct::soon(what, async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
+}
+
 /// Runs SQL against the file in a separate process, as a real third-party program would.
 pub(crate) fn sql(path: &Path, text: &str) {
     let mut other = ChildProcess::start("sql", &[path.to_str().unwrap(), &text.replace('\n', "\t")]);

@@ -57,7 +57,7 @@ async fn detached_lease_is_woken_for_its_upgrade() {
     let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
     assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
     other.send("go");
-    tokio::time::timeout(Duration::from_secs(5), wait).await.expect("the upgrade is woken").unwrap();
+    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the upgrade is woken").unwrap();
     granted(&store.claim(&writer(&mine)).await.unwrap());
 }
 

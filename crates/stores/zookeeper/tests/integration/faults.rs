@@ -19,17 +19,20 @@ use leasehold_core::{
 };
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{self, Ensemble, ZooKeeper, url};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
+use leasehold_testbed::wait;
 use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
 use zookeeper_client::{Acls, Client, CreateMode};
+
+use crate::support::with_default_timeout;
 
 fn server_config() -> ZooKeeper {
     ZooKeeper::default().line("maxSessionTimeout=60000")
 }
 
 fn open(url: &str) -> ZooKeeperStore {
-    ZooKeeperStore::open(&url.parse().unwrap()).unwrap()
+    with_default_timeout(&patient(url))
 }
 
 /// Lists a lock's queue nodes, as another client sees them.
@@ -61,7 +64,7 @@ async fn lease_is_lost_when_its_node_is_deleted() {
 async fn node_is_adopted_after_a_lost_response() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&zookeeper::url_at(&server, proxy.address()));
+    let store = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     // Create the session and the directory first.
     let first = claim("job");
     granted(&store, &first).await;
@@ -94,7 +97,7 @@ async fn node_is_adopted_after_a_lost_response() {
 async fn release_after_a_lost_response_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&zookeeper::url_at(&server, proxy.address()));
+    let store = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
@@ -150,7 +153,7 @@ async fn claim_after_its_release_is_never_granted() {
 async fn partitioned_session_warns_and_then_loses_all_its_leases() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&zookeeper::url_at(&server, proxy.address()));
+    let store = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     let other = open(&url(&server));
     let clock = Clock::system();
     let held = ["a", "b"].map(|name| Claim { ttl: Duration::from_secs(2), ..claim(name) });
@@ -186,10 +189,8 @@ async fn partitioned_session_warns_and_then_loses_all_its_leases() {
     tokio::join!(warned, futures_util::future::join_all(waiters_granted));
     proxy.set(Mode::Pass);
     for (claim, token) in held.iter().zip(tokens) {
-        soon("the lease is lost", async {
-            while !matches!(renewed(&store, claim, token).await, Ok(Renewal::Lost)) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+        wait::until_async("the lease is lost", async || {
+            matches!(renewed(&store, claim, token).await, Ok(Renewal::Lost))
         })
         .await;
         assert_eq!(store.claim(claim).await.unwrap().state, State::Spent);
@@ -219,16 +220,14 @@ async fn abandoned_claims_expire_in_a_live_session() {
 async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let clock = Clock::frozen();
-    let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
+    let store = ZooKeeperStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
     let held = claim("job");
     granted(&store, &held).await;
     clock.advance(held.ttl);
     assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
     let client = zookeeper::client(&server).await.unwrap();
-    soon("the node is deleted although its session is alive", async {
-        while !nodes(&client, "job").await.is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    wait::until_async("the node is deleted although its session is alive", async || {
+        nodes(&client, "job").await.is_empty()
     })
     .await;
 }
@@ -237,7 +236,7 @@ async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
 async fn reconnects_are_rate_limited() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&zookeeper::url_at(&server, proxy.address()));
+    let store = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     let held = Claim { ttl: Duration::from_secs(2), ..claim("job") };
     granted(&store, &held).await;
     // The proxy closes each connection on its first request.
@@ -303,7 +302,7 @@ impl IsolatableFollower {
 #[tokio::test]
 async fn isolated_member_does_not_renew() {
     let Some(cluster) = IsolatableFollower::start() else { return };
-    let store = open(&cluster.url());
+    let store = with_default_timeout(&cluster.url());
     let held = claim("job");
     let token = granted(&store, &held).await;
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));

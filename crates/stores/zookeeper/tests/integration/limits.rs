@@ -1,12 +1,11 @@
 //! Many names, foreign nodes that are too large to read, and the removal of empty directories.
 
-use std::time::Duration;
-
-use leasehold_conformance::direct::{claim, soon};
+use leasehold_conformance::direct::claim;
 use leasehold_core::StoreErrorKind::Protocol;
 use leasehold_core::{Ledger as _, LockName, MarkerKind, RecordId, Store as _};
 use leasehold_testbed::servers::zookeeper::{self, ZooKeeper, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::wait;
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};
 
@@ -111,10 +110,8 @@ async fn empty_directories_are_removed() {
     store.unmark(MarkerKind::Once, &name("job"), "day").await.unwrap();
     client.delete("/leasehold/%lh/record/job/r-0000000000", None).await.unwrap();
     let is_empty = async |path| client.list_children(path).await.unwrap().is_empty();
-    soon("the server removes the containers", async {
-        while !(is_empty("/leasehold/%lh/record").await && is_empty("/leasehold/%lh/mark/once").await) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    wait::until_async("the server removes the containers", async || {
+        is_empty("/leasehold/%lh/record").await && is_empty("/leasehold/%lh/mark/once").await
     })
     .await;
     // Version 0.1.0 created persistent directories.

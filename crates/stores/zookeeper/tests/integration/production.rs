@@ -10,11 +10,10 @@ use leasehold_core::{Claim, Renewal, State, Store as _};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url, url_at};
 use leasehold_testbed::servers::{Port, Server, or_skip};
-use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
-use crate::support::{assert_error, name, open, use_lock};
+use crate::support::{assert_error, name, open, use_lock, with_default_timeout};
 
 /// Returns the number of connections, besides the one that asks.
 fn connections(server: &Server) -> usize {
@@ -24,10 +23,6 @@ fn connections(server: &Server) -> usize {
 
 fn with_ttl(millis: u64) -> Claim {
     Claim { ttl: Duration::from_millis(millis), ..claim(&format!("job-{millis}")) }
-}
-
-fn with_default_timeout(url: &str) -> ZooKeeperStore {
-    ZooKeeperStore::open(&url.parse().unwrap()).unwrap()
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 use leasehold_conformance::direct::{RequestCounts, count_queue_requests};
 use leasehold_core::{Clock, LockMode, WAITER_TTL};
 use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url};
-use leasehold_testbed::servers::{Server, or_skip};
+use leasehold_testbed::servers::{Server, or_skip, patient};
 use leasehold_zookeeper::ZooKeeperStore;
 
 const WAITERS: usize = 32;
@@ -23,7 +23,7 @@ const MAX_REQUESTS_PER_REFRESH: usize = 8;
 async fn assert_two_claims_per_waiter(mode: LockMode, no_herd: bool) {
     let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=60000").start()) else { return };
     let stores: Vec<_> =
-        (0..2).map(|_| ZooKeeperStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
+        (0..2).map(|_| ZooKeeperStore::open(&patient(&url(&server)).parse().unwrap()).unwrap()).collect();
     let mut before = 0;
     let started = Clock::system().now();
     let on_start = || before = received(&server);

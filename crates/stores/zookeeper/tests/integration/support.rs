@@ -20,6 +20,11 @@ pub(crate) fn open(url: &str, options: &str) -> ZooKeeperStore {
     ZooKeeperStore::open(&format!("{url}?timeout=30s{separator}{options}").parse().unwrap()).unwrap()
 }
 
+/// Opens a store for a test in which requests must time out.
+pub(crate) fn with_default_timeout(url: &str) -> ZooKeeperStore {
+    ZooKeeperStore::open(&url.parse().unwrap()).unwrap()
+}
+
 pub(crate) fn name(text: &str) -> LockName {
     LockName::parse(text).unwrap()
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use leasehold::{Code, JobRun, Leasehold, OnceOutcome};
 use leasehold_harness::servers::kubernetes::{Kubernetes, NAMESPACE};
 use leasehold_harness::servers::{or_skip, redis};
+use leasehold_testbed::wait;
 use serde_json::json;
 
-use super::{Host, until};
+use super::Host;
 
 /// Adds markers to those of the job `mail`, until their document is within 100 bytes of its limit.
 fn fill_markers(cluster: &Kubernetes) {
@@ -35,7 +36,7 @@ fn exhaust_quota(cluster: &Kubernetes) {
     cluster.admin("POST", &quotas, &quota.to_string()).unwrap();
     let status = json!({"status": {"hard": limit, "used": limit}});
     cluster.admin("PATCH", &format!("{quotas}/leases/status"), &status.to_string()).unwrap();
-    until("the quota applies", || {
+    wait::until("the quota applies", || {
         let created = cluster.leases("POST", "?dryRun=All", r#"{"metadata": {"name": "more"}}"#);
         created.is_err_and(|error| error.to_string().contains("exceeded quota"))
     });
@@ -68,10 +69,10 @@ async fn kubernetes_refuses_a_job_whose_marker_would_not_fit() {
 
     let _server = host.start("leasehold serve --listen unix:socket");
     let curl = "curl -si --unix-socket socket http://localhost";
-    until("the server listens", || host.run(curl).0 == 0);
+    wait::until("the server listens", || host.run(curl).0 == 0);
     let acquire = format!(r#"{curl}/v1/locks/mail -d '{{"job":true,"once_key":"fourth"}}'"#);
     host.expect(&acquire, 0, &["HTTP/1.1 5", "LH0124"]);
-    until("the lock is free", || host.run("leasehold status mail").0 == 1);
+    wait::until("the lock is free", || host.run("leasehold status mail").0 == 1);
 }
 
 #[tokio::test]

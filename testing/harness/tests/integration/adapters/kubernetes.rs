@@ -10,9 +10,10 @@ use std::time::Duration;
 use leasehold::{Clock, Code, Leasehold};
 use leasehold_harness::servers::kubernetes::{ADMIN, Kubernetes, NAMESPACE};
 use leasehold_harness::servers::{or_skip, require};
+use leasehold_testbed::wait;
 use serde_json::{Value, json};
 
-use super::{Host, Running, until};
+use super::{Host, Running};
 
 fn holder(cluster: &Kubernetes, name: &str) -> String {
     let lease = cluster.leases("GET", &format!("/{name}"), "").unwrap_or_default();
@@ -134,7 +135,7 @@ fn client_go_and_lead_alternate_through_kills() {
     };
     let mut leader = start(false);
     let mut is_ours = false;
-    until("client-go leads", || leads(false));
+    wait::until("client-go leads", || leads(false));
     for _ in 0..6 {
         let standby = start(!is_ours);
         let identity = holder(&cluster, "shared");
@@ -142,7 +143,7 @@ fn client_go_and_lead_alternate_through_kills() {
         assert!(!leads(!is_ours) && holder(&cluster, "shared") == identity, "a live leader was replaced");
         drop(std::mem::replace(&mut leader, standby));
         let killed = clock.now();
-        until("the standby leads", || leads(!is_ours));
+        wait::until("the standby leads", || leads(!is_ours));
         // Leasehold's guard ends the command and releases the lease. client-go renewed at most a second or two ago.
         assert!(is_ours || clock.now().since(killed) >= DURATION / 2, "client-go's lease was cut short");
         is_ours = !is_ours;
@@ -152,7 +153,7 @@ fn client_go_and_lead_alternate_through_kills() {
     host.expect("leasehold acquire shared --ttl 6s --wait 1m", 0, &[]);
     let acquired = clock.now();
     let _standby = start(false);
-    until("client-go leads", || leads(false));
+    wait::until("client-go leads", || leads(false));
     assert!(clock.now().since(acquired) >= DURATION - Duration::from_millis(500));
     host.expect("leasehold status shared", 0, &["a third-party client"]);
 }
@@ -222,7 +223,7 @@ async fn errors_name_their_fix_and_a_token_can_be_rotated() {
     cluster.admin("DELETE", &format!("{accounts}/leasehold"), "").unwrap();
     cluster.admin("POST", &accounts, r#"{"metadata": {"name": "leasehold"}}"#).unwrap();
     std::fs::write(&file, cluster.token_of(NAMESPACE, "leasehold").unwrap()).unwrap();
-    until("the old token is refused", || old.run("leasehold status a").0 == 77);
+    wait::until("the old token is refused", || old.run("leasehold status a").0 == 77);
     client.lock("b").acquire().await.unwrap().release().await.unwrap();
     lease.release().await.unwrap();
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use leasehold::{Error, Leasehold, StoreErrorKind};
 use leasehold_harness::servers::kubernetes::{ADMIN, Kubernetes, LoginPlugin, NAMESPACE};
 use leasehold_harness::servers::or_skip;
+use leasehold_testbed::wait;
 use serde_json::{Value, json};
 
-use super::{Host, until};
+use super::Host;
 
 const RUN: &str = "leasehold run a -- echo ran";
 
@@ -33,7 +34,7 @@ fn revoke(cluster: &Kubernetes, token: &Value) {
     cluster.admin("DELETE", &format!("{accounts}/leasehold"), "").unwrap();
     cluster.admin("POST", &accounts, r#"{"metadata": {"name": "leasehold"}}"#).unwrap();
     let host = Host::new(url_as(cluster, token));
-    until("the old token is refused", || host.run("leasehold status a").0 == 77);
+    wait::until("the old token is refused", || host.run("leasehold status a").0 == 77);
 }
 
 #[test]
@@ -101,13 +102,13 @@ async fn a_credential_is_renewed_before_it_expires() {
     let client = Leasehold::connect(&url_as(&cluster, &plugin.user())).await.unwrap();
     assert!(client.lock("a").try_acquire().await.is_err());
     plugin.issue(Duration::ZERO, &expiring(cluster.certificate_of("leasehold").unwrap(), 50)).unwrap();
-    until("the idle client renews its credential", || plugin.runs().len() == 2);
+    wait::until("the idle client renews its credential", || plugin.runs().len() == 2);
 
     // The third run outlasts the TTL, and ends before the second credential does.
     plugin.issue(Duration::from_secs(8), &token(&cluster)).unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     let lease = client.lock("a").ttl(Duration::from_secs(6)).acquire().await.unwrap();
-    until("the credential is renewed again", || plugin.runs().len() == 3);
+    wait::until("the credential is renewed again", || plugin.runs().len() == 3);
     assert!(tokio::time::timeout(Duration::from_secs(15), lease.lost()).await.is_err(), "the lease was lost");
     lease.release().await.unwrap();
     assert_eq!(plugin.runs().len(), 3);
@@ -178,7 +179,7 @@ fn a_refusal_that_no_role_would_lift_names_its_cause() {
     cluster.admin("DELETE", "/api/v1/namespaces/leaving", "").unwrap();
     let trial = r#"{"metadata": {"name": "trial"}}"#;
     let leases = "/apis/coordination.k8s.io/v1/namespaces/leaving/leases?dryRun=All";
-    until("the namespace takes no Leases", || cluster.admin("POST", leases, trial).is_err());
+    wait::until("the namespace takes no Leases", || cluster.admin("POST", leases, trial).is_err());
     let leaving = Host::new(cluster.url_as("leaving", cluster.api.address(), &user));
     is_refused(&leaving, RUN, &["the namespace leaving is being deleted"]);
 
@@ -198,6 +199,6 @@ fn a_refusal_that_no_role_would_lift_names_its_cause() {
             .admin("POST", &format!("/apis/admissionregistration.k8s.io/v1/{kind}"), &object.to_string())
             .unwrap();
     }
-    until("the policy applies", || cluster.leases("POST", "?dryRun=All", trial).is_err());
+    wait::until("the policy applies", || cluster.leases("POST", "?dryRun=All", trial).is_err());
     is_refused(&Host::new(cluster.url()), RUN, &["no Leases here", "admission policies"]);
 }

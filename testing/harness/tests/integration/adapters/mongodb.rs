@@ -3,6 +3,7 @@
 use leasehold::Leasehold;
 use leasehold_harness::servers::mongodb::{Config, DATABASE, MongoDb, doc};
 use leasehold_harness::servers::or_skip;
+use leasehold_testbed::wait;
 
 use super::Host;
 
@@ -103,12 +104,9 @@ async fn a_listing_has_every_page_and_waiters_use_a_change_stream() {
     let waiter = tokio::spawn(async move { other.lock("order:448").acquire().await });
     let streams =
         doc! {"currentOp": 1, "cursor.originatingCommand.pipeline.0.$changeStream": {"$exists": true}};
-    let is_watched = || !set.admin("admin", streams.clone()).unwrap().get_array("inprog").unwrap().is_empty();
-    let end = client.clock().now().after(super::PATIENCE);
-    while !is_watched() {
-        assert!(client.clock().now() < end, "no change stream was opened");
-        tokio::task::yield_now().await;
-    }
+    let is_watched =
+        async || !set.admin("admin", streams.clone()).unwrap().get_array("inprog").unwrap().is_empty();
+    wait::until_async("a change stream is open", is_watched).await;
     leases.pop().unwrap().release().await.unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();
 }

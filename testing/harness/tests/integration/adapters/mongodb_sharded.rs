@@ -5,7 +5,8 @@ use std::time::Duration;
 use leasehold::Leasehold;
 use leasehold_harness::servers::clock::FakeClock;
 use leasehold_harness::servers::mongodb::{DATABASE, Sharded, doc};
-use leasehold_harness::servers::or_skip;
+use leasehold_harness::servers::{or_skip, patient};
+use leasehold_testbed::wait;
 
 use super::Host;
 
@@ -15,15 +16,23 @@ const SKEW: i64 = 40_000_000_000;
 #[tokio::test]
 async fn the_shards_clock_decides_whatever_a_routers_shows() {
     let Some(cluster) = or_skip(Sharded::start()) else { return };
-    let [right, wrong] = [0, 1].map(|index| Sharded::url_at(cluster.routers[index].address()));
+    let [right, wrong] = [0, 1].map(|index| patient(&Sharded::url_at(cluster.routers[index].address())));
     let clock = FakeClock::of(&cluster.routers[1]).unwrap();
     for (skew, direction) in [(SKEW, "ahead of"), (-SKEW, "behind")] {
         clock.step(skew).unwrap();
         for (index, (holder, rival)) in [(&right, &wrong), (&wrong, &right)].into_iter().enumerate() {
             // The first time, neither the database nor the collection exists. The lock never does.
             let collection = format!("&collection=c{index}{}", skew.signum());
-            let holder = Leasehold::connect(&format!("{holder}{collection}")).await.unwrap();
-            let rival = Leasehold::connect(&format!("{rival}{collection}")).await.unwrap();
+            let holder = Leasehold::builder()
+                .timeout(wait::TIMEOUT)
+                .connect(&format!("{holder}{collection}"))
+                .await
+                .unwrap();
+            let rival = Leasehold::builder()
+                .timeout(wait::TIMEOUT)
+                .connect(&format!("{rival}{collection}"))
+                .await
+                .unwrap();
             let lease = holder.lock("job").acquire().await.unwrap();
             assert!(rival.lock("job").try_acquire().await.unwrap().is_none(), "{direction}: two holders");
             assert_eq!(rival.list("").await.unwrap().len(), 1, "{direction}");
@@ -31,9 +40,11 @@ async fn the_shards_clock_decides_whatever_a_routers_shows() {
             assert!(left > Duration::ZERO && lease.check().is_ok(), "{direction}");
 
             let waiter = tokio::spawn(async move { rival.lock("job").acquire().await });
-            while holder.inspect("job").await.unwrap().waiters.is_empty() {
+            wait::until_async("the waiter is queued", async || {
                 assert!(!waiter.is_finished(), "{direction}: the wait has ended");
-            }
+                !holder.inspect("job").await.unwrap().waiters.is_empty()
+            })
+            .await;
             lease.release().await.unwrap();
             waiter.await.unwrap().unwrap().release().await.unwrap();
         }

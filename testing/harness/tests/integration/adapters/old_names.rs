@@ -9,9 +9,10 @@ use leasehold_harness::faults::proxy::Proxy;
 use leasehold_harness::servers::kubernetes::{Kubernetes, NAMESPACE};
 use leasehold_harness::servers::mongodb::{DATABASE, MongoDb, doc};
 use leasehold_harness::servers::or_skip;
+use leasehold_testbed::wait;
 use serde_json::json;
 
-use super::{Host, Running, until};
+use super::{Host, Running};
 
 const MONGODB_NAMES: i64 = 20_000;
 const KUBERNETES_NAMES: usize = 1200;
@@ -33,7 +34,7 @@ fn commands_work(host: &Host) {
     let events = std::fs::File::create(host.path("events")).unwrap();
     let mut watch = host.shell("leasehold --json watch 'new:*'");
     let _watch = Running(watch.stdout(events).stderr(Stdio::null()).spawn().unwrap());
-    until("the failure is reported", || {
+    wait::until("the failure is reported", || {
         host.expect("leasehold run new:1 -- sh -c 'exit 3'", 3, &[]);
         std::fs::read_to_string(host.path("events")).unwrap().contains("exit")
     });
@@ -60,7 +61,7 @@ fn seed(set: &MongoDb) {
     ];
     set.admin(DATABASE, doc! {"aggregate": "leasehold", "pipeline": pipeline.to_vec(), "cursor": {}})
         .unwrap();
-    until("the records are in the past", || {
+    wait::until("the records are in the past", || {
         Clock::system().wall_micros().cast_signed() / 1000 > start + MONGODB_NAMES / 3
     });
 }
@@ -104,7 +105,7 @@ async fn mongodb_reads_few_documents_and_needs_no_index() {
     let host = Host::new(set.url());
     std::fs::write(host.path("rule.toml"), RULE).unwrap();
     host.expect("leasehold list", 0, &[]);
-    until("the index is built", || documents_read(&set, &host, "leasehold list --all 'x*'") < 2000);
+    wait::until("the index is built", || documents_read(&set, &host, "leasehold list --all 'x*'") < 2000);
     finds_the_newest(&host).await;
     for (line, limit) in [
         ("leasehold jobs --check", 100),
@@ -151,15 +152,8 @@ async fn kubernetes_lists_the_history_once_and_jobs_never() {
     assert_eq!(newest_records(&reader, "", after, 1000).await.unwrap(), []);
     assert_eq!(proxy.counts().requests, before, "a poll without news has made a request");
     let id = writer.with_ledger(Append("order:7".to_owned())).await.unwrap();
-    let found = tokio::time::timeout(super::PATIENCE, async {
-        loop {
-            if let Some((id, _)) = newest_records(&reader, "", after, 1000).await.unwrap().pop() {
-                return id;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    });
-    assert_eq!(found.await.unwrap(), id);
+    let newest = async || newest_records(&reader, "", after, 1000).await.unwrap().pop().map(|(id, _)| id);
+    wait::until_async("the new record is found", async || newest().await == Some(id)).await;
     let requests = proxy.counts().requests - before;
     assert!(requests < 8, "one new record has taken {requests} requests");
 
@@ -169,10 +163,10 @@ async fn kubernetes_lists_the_history_once_and_jobs_never() {
         cluster.admin("PATCH", &role, &rules.to_string()).unwrap();
     };
     allow(&["get", "create", "update", "delete"]);
-    until("listing is refused", || host.run("leasehold list").0 == 77);
+    wait::until("listing is refused", || host.run("leasehold list").0 == 77);
     host.expect("leasehold jobs --check", 0, &[]);
     allow(&["get", "list", "create", "update", "delete"]);
-    until("listing is allowed", || host.run("leasehold list").0 == 0);
+    wait::until("listing is allowed", || host.run("leasehold list").0 == 0);
     host.expect("leasehold list --all 'back*'", 0, &["backup:db"]);
 }
 

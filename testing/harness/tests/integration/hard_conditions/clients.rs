@@ -10,6 +10,7 @@ use futures_util::future::{join_all, select_all};
 use leasehold::config::DEFAULT_TTL;
 use leasehold::{Lease, Leasehold, Queueing};
 use leasehold_harness::servers::production::{Deployment, PASSWORD};
+use leasehold_testbed::wait;
 use tempfile::{NamedTempFile, TempPath};
 use tokio::task::JoinHandle;
 
@@ -191,12 +192,9 @@ impl Fleet {
             assert!(client.lock(&name).try_acquire().await.unwrap().is_none());
             let lock = client.lock(&name);
             *waiter = Some(tokio::spawn(async move { lock.acquire().await }));
-            let limit = client.clock().now().after(PATIENCE);
-            while client.capabilities().queueing != Queueing::Never
-                && bystander.inspect(&name).await.unwrap().waiters.is_empty()
-            {
-                assert!(client.clock().now() < limit, "the waiter is not queued");
-                tokio::time::sleep(Duration::from_millis(20)).await;
+            if client.capabilities().queueing != Queueing::Never {
+                let is_queued = async || !bystander.inspect(&name).await.unwrap().waiters.is_empty();
+                wait::until_async("the waiter is queued", is_queued).await;
             }
         }
         self

@@ -6,8 +6,7 @@ use std::process::{Child, Stdio};
 use leasehold::{BootTime, Token};
 use leasehold_harness::programs;
 use leasehold_harness::servers::net::Host;
-
-use super::until;
+use leasehold_testbed::wait;
 
 /// The ttl of each run.
 pub(crate) const TTL: &str = "3s";
@@ -46,7 +45,7 @@ impl Run {
 
     /// Waits for the first heartbeat and returns it.
     pub(crate) fn wait_started(&self) -> (BootTime, Token) {
-        until(&format!("{} runs", self.stderr.display()), || !self.heartbeats().is_empty());
+        wait::until(&format!("{} runs", self.stderr.display()), || !self.heartbeats().is_empty());
         self.heartbeats()[0]
     }
 
@@ -58,7 +57,7 @@ impl Run {
     /// Waits for the run to exit, and returns its exit code and stderr.
     pub(crate) fn wait_exit(&mut self) -> (Option<i32>, String) {
         let mut status = None;
-        until("the run ends", || {
+        wait::until("the run ends", || {
             status = self.child.try_wait().unwrap();
             status.is_some()
         });

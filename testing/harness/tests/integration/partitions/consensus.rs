@@ -7,10 +7,11 @@ use leasehold_core::Clock;
 use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::net::Net;
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 use super::command::Run;
-use super::{or_skip, until};
+use super::or_skip;
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 3;
@@ -42,7 +43,7 @@ impl Fixture {
         let first = self.run(FIRST_HOST, "first");
         first.wait_started();
         let second = self.run(SECOND_HOST, "second");
-        until("the second is queued", || self.members.queue_len("x").is_ok_and(|count| count == 2));
+        wait::until("the second is queued", || self.members.queue_len("x").is_ok_and(|count| count == 2));
         (first, second)
     }
 
@@ -102,7 +103,7 @@ impl Fixture {
     }
 
     fn is_empty(&self) {
-        until("no entry is left", || self.members.queue_len("x").is_ok_and(|count| count == 0));
+        wait::until("no entry is left", || self.members.queue_len("x").is_ok_and(|count| count == 0));
     }
 }
 

@@ -7,9 +7,10 @@ use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_harness::servers::net::Net;
 use leasehold_harness::servers::redis::query;
+use leasehold_testbed::wait;
 
 use super::command::Run;
-use super::{or_skip, until};
+use super::or_skip;
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 6;
@@ -45,7 +46,7 @@ impl Fixture {
 
     /// Waits until the second client is queued, then isolates the master with the first client.
     fn partition(&self) {
-        until("the second is queued", || self.request(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
+        wait::until("the second is queued", || self.request(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
         let alone = [self.master, FIRST_HOST];
         self.net.cut(&alone, &self.net.all_except(&alone)).unwrap();
     }
@@ -91,5 +92,5 @@ fn without_min_replicas_tokens_still_increase() {
     fixture.net.heal().unwrap();
     fixture.cluster.wait_until_stable().unwrap();
     let healed = second.last();
-    until("the second command keeps running", || second.last() > healed);
+    wait::until("the second command keeps running", || second.last() > healed);
 }

@@ -4,9 +4,10 @@
 use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::net::Net;
 use leasehold_harness::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::wait;
 
 use super::command::Run;
-use super::{or_skip, until};
+use super::or_skip;
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 3;
@@ -36,7 +37,7 @@ impl Fixture {
     /// Waits until the second client is queued, isolates the master with the first client, and waits for the
     /// failover.
     fn partition(&self) {
-        until("the second is queued", || self.deployment.has_key(0, "lh:{lock:x}:p"));
+        wait::until("the second is queued", || self.deployment.has_key(0, "lh:{lock:x}:p"));
         self.net.cut(&[0, FIRST_HOST], &[1, 2, SECOND_HOST]).unwrap();
         self.deployment.master_after(0).unwrap();
     }
@@ -75,10 +76,10 @@ fn without_min_replicas_commands_overlap_but_tokens_increase() {
     let (entered, high) = second.wait_started();
     assert!(low < high, "{low:?}, {high:?}");
     // This is why exclusion is not guaranteed: the old master keeps renewing the first lease.
-    until("the first command keeps running", || first.last() > entered);
+    wait::until("the first command keeps running", || first.last() > entered);
     fixture.net.heal().unwrap();
     // Once the old master is demoted, the first client learns of its loss.
     first.assert_lost();
     let dead = first.last();
-    until("the second command keeps running", || second.last() > dead);
+    wait::until("the second command keeps running", || second.last() > dead);
 }

@@ -7,10 +7,11 @@ use leasehold_harness::servers::StartError;
 use leasehold_harness::servers::net::Net;
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::Redis;
+use leasehold_testbed::wait;
 
 use super::command::Run;
 use super::holder::{Holder, acquire_once};
-use super::{or_skip, until};
+use super::or_skip;
 
 /// The hosts of the two clients.
 const FIRST_HOST: usize = 5;
@@ -71,7 +72,9 @@ fn minority_command_dies_before_the_majority_grants() {
     assert!(times.contains("2 of 5 nodes answered, 3 are needed"), "{times}");
     // The majority side keeps working: the lease is renewed beyond its TTL, and other locks are granted.
     let (since, _) = second.wait_started();
-    until("the majority keeps the lease renewed", || second.last().since(since) > Duration::from_secs(4));
+    wait::until("the majority keeps the lease renewed", || {
+        second.last().since(since) > Duration::from_secs(4)
+    });
     acquire_once(&fixture.net.hosts[SECOND_HOST], &fixture.url, "y").unwrap();
     fixture.net.heal().unwrap();
     second.stop();
@@ -79,7 +82,7 @@ fn minority_command_dies_before_the_majority_grants() {
     let (_, highest) = third.wait_started();
     assert!(high < highest, "{high:?}, {highest:?}");
     third.stop();
-    until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
+    wait::until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
 }
 
 #[test]
@@ -113,5 +116,5 @@ fn isolated_command_dies_before_the_next_starts() {
     drop(first);
     fixture.net.heal().unwrap();
     second.stop();
-    until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
+    wait::until("no entry is left", || fixture.nodes.count_with_key("lock:x") == 0);
 }

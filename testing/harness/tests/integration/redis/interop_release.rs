@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::{Clock, Leasehold};
-use leasehold_harness::servers::or_skip;
+use leasehold::Leasehold;
 use leasehold_harness::servers::redis::{Redis, query, socket_url};
+use leasehold_harness::servers::{or_skip, patient};
+use leasehold_testbed::wait;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -12,17 +13,19 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn release_is_noticed(events: &str) {
     let redis = Redis::default().line(format!("notify-keyspace-events \"{events}\""));
     let Some(server) = or_skip(redis.start()) else { return };
-    let client = Leasehold::connect(&socket_url(&server)).await.unwrap();
+    let client = Leasehold::builder().timeout(TIMEOUT).connect(&patient(&socket_url(&server))).await.unwrap();
     query(&server, &["SET", "lock:job", "their-secret"]).unwrap();
     let lock = client.lock("job");
     let waiter = tokio::spawn(async move { lock.acquire_within(TIMEOUT).await });
-    let clock = Clock::system();
-    let deadline = clock.now().after(TIMEOUT);
     let subscribed = || query(&server, &["PUBSUB", "CHANNELS"]).unwrap().contains("__keyspace@0__:lock:job");
-    while client.inspect("job").await.unwrap().waiters.is_empty() || !(events.is_empty() || subscribed()) {
-        assert!(clock.now() < deadline, "the waiter did not queue, or did not subscribe to the key's events");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait::until_async("the waiter is queued", async || {
+        !client.inspect("job").await.unwrap().waiters.is_empty()
+    })
+    .await;
+    wait::until_async("the waiter subscribes to the key's events", async || {
+        events.is_empty() || subscribed()
+    })
+    .await;
     assert!(!waiter.is_finished(), "the foreign lock was ignored");
     query(&server, &["DEL", "lock:job"]).unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();

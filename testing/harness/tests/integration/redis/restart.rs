@@ -4,14 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::{Event, Lease, LeaseState, Leasehold, LostReason, Observer};
-use leasehold_core::Clock;
 use leasehold_harness::servers::redis::{Redis, query};
-use leasehold_harness::servers::{Server, or_skip};
+use leasehold_harness::servers::{Server, or_skip, patient};
+use leasehold_testbed::wait;
 
 /// Long enough that no renewal, due after a third of it, falls within a test.
 const TTL: Duration = Duration::from_secs(600);
-/// The timeout for events that must not wait for a scheduled renewal.
-const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 struct Log(Mutex<Vec<&'static str>>);
@@ -30,26 +28,21 @@ impl Observer for Log {
 
 impl Log {
     async fn until(&self, name: &str) -> Vec<&'static str> {
-        let clock = Clock::system();
-        let end = clock.now().after(EVENT_TIMEOUT);
-        loop {
-            let mut events = self.0.lock().unwrap().clone();
-            // Suspected data loss during a renewal triggers another renewal, so events may repeat.
-            events.dedup();
-            if events.contains(&name) {
-                return events;
-            }
-            assert!(clock.now() < end, "{name} is not among {events:?}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let events = || self.0.lock().unwrap().clone();
+        wait::until_async(&format!("the lease is {name}"), async || events().contains(&name)).await;
+        let mut events = events();
+        // Suspected data loss during a renewal triggers another renewal, so events may repeat.
+        events.dedup();
+        events
     }
 }
 
 async fn held(redis: Redis) -> Option<(Server, Arc<Log>, Lease)> {
     let server = or_skip(redis.start())?;
     let log = Arc::new(Log::default());
-    let url = format!("redis://{}{}", server.login(), server.address());
-    let client = Leasehold::builder().observer(log.clone()).connect(&url).await.unwrap();
+    let url = patient(&format!("redis://{}{}", server.login(), server.address()));
+    let client =
+        Leasehold::builder().timeout(wait::TIMEOUT).observer(log.clone()).connect(&url).await.unwrap();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     Some((server, log, lease))
 }
@@ -59,7 +52,7 @@ async fn restart_without_data_loses_the_lease_at_once() {
     let Some((mut server, log, lease)) = held(Redis::default()).await else { return };
     server.kill();
     server.restart().unwrap();
-    let lost = tokio::time::timeout(EVENT_TIMEOUT, lease.lost()).await.unwrap();
+    let lost = tokio::time::timeout(wait::TIMEOUT, lease.lost()).await.unwrap();
     assert_eq!(lost.reason, LostReason::StoreForgot);
     assert_eq!(log.until("lost").await, ["endangered", "lost"]);
 }

@@ -11,6 +11,7 @@ use leasehold_harness::servers::redis::{Redis, query};
 use leasehold_harness::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
 use leasehold_harness::servers::{Server, or_skip};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
 
@@ -61,23 +62,13 @@ impl Seen {
     async fn ends_with(&self, last: &str) {
         let seen = || self.0.lock().unwrap().clone();
         let known = async {
-            until("the lease is endangered and then resolved", || {
+            wait::until_async("the lease is endangered and then resolved", async || {
                 let seen = seen();
                 seen.contains(&"endangered") && seen.last() == Some(&last)
             })
             .await;
         };
         tokio::time::timeout(WAIT_TIMEOUT / 2, known).await.unwrap_or_else(|_| panic!("{:?}", seen()));
-    }
-}
-
-/// Polls until `holds` returns true.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::system();
-    let end = clock.now().after(WAIT_TIMEOUT);
-    while !holds() {
-        assert!(clock.now() < end, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -98,7 +89,7 @@ async fn replicated_lease_survives_a_failover() {
     let (other, _) = Seen::client(&deployment, "").await;
     let (holder, seen) = Seen::client(&deployment, "").await;
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || {
+    wait::until_async("both replicas have the lock", async || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
     })
     .await;
@@ -125,14 +116,14 @@ async fn manual_failover_keeps_leases_and_waiters() {
     let waiting = tokio::spawn(async move { token(&waiter, "x").await });
     let listens =
         |server| deployment.query(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
-    until("the waiter subscribes", || listens(0)).await;
-    until("both replicas have the lock", || {
+    wait::until_async("the waiter subscribes", async || listens(0)).await;
+    wait::until_async("both replicas have the lock", async || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
     })
     .await;
     let new = deployment.fail_over(0).unwrap();
     seen.ends_with("renewed").await;
-    until("the waiter subscribes on the new master", || listens(new)).await;
+    wait::until_async("the waiter subscribes on the new master", async || listens(new)).await;
     assert_eq!(lease.state(), LeaseState::Held);
     lease.release().await.unwrap();
     assert!(waiting.await.unwrap() > held);
@@ -177,7 +168,7 @@ async fn promoted_master_is_used_before_replicas_follow() {
     deployment.pause_replication(1).unwrap();
     deployment.pause_replication(2).unwrap();
     let lease = acquire(&holder, "x").await;
-    until("a replica is promoted", || {
+    wait::until_async("a replica is promoted", async || {
         // Repeat the command in case the failover is aborted.
         let _ = query(&deployment.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
         [1, 2].iter().any(|replica| deployment.query(*replica, &["ROLE"]).unwrap().contains("master"))
@@ -268,7 +259,7 @@ async fn master_that_became_a_replica_is_not_queried() {
     let outsider = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
     let holder = connect(&deployment, "").await;
     let _lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || {
+    wait::until_async("both replicas have the lock", async || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
     })
     .await;
@@ -278,7 +269,10 @@ async fn master_that_became_a_replica_is_not_queried() {
     deployment.pause_replication(2).unwrap();
     let port = outsider.address().port().to_string();
     deployment.query(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
-    until("the master has copied the other server's data", || !deployment.has_key(0, "lock:x")).await;
+    wait::until_async("the master has copied the other server's data", async || {
+        !deployment.has_key(0, "lock:x")
+    })
+    .await;
     let clock = Clock::system();
     let end = clock.now().after(WAIT_TIMEOUT);
     let snapshot = loop {
@@ -363,7 +357,7 @@ impl Run {
         command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
         command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().unwrap();
-        until("the command runs", || beat.exists()).await;
+        wait::until_async("the command runs", async || beat.exists()).await;
         Self { child, folder }
     }
 
@@ -377,13 +371,14 @@ impl Run {
 async fn command_survives_a_failover_unless_its_lease_is_lost() {
     let Some(deployment) = deployment() else { return };
     let mut run = Run::start(&deployment).await;
-    until("both replicas have the lock", || {
+    wait::until_async("both replicas have the lock", async || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
     })
     .await;
     let second = deployment.fail_over(0).unwrap();
     deployment.wait_until_stable().unwrap();
-    until("the command writes a heartbeat", || run.silent() < Duration::from_millis(100)).await;
+    wait::until_async("the command writes a heartbeat", async || run.silent() < Duration::from_millis(100))
+        .await;
     assert!(run.child.try_wait().unwrap().is_none());
     // Now fail over to a replica that lacks the lease.
     for replica in deployment.replicas().unwrap() {
@@ -464,7 +459,7 @@ async fn tls_works_before_and_after_a_failover() {
     let (other, _) = Seen::client(&deployment, "").await;
     let (holder, seen) = Seen::client(&deployment, "").await;
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || {
+    wait::until_async("both replicas have the lock", async || {
         deployment.has_key(1, "lock:x") && deployment.has_key(2, "lock:x")
     })
     .await;

@@ -69,7 +69,7 @@ async fn each_node_gets_one_pipeline_and_faults_stay_with_their_requests() {
     let finish = async {
         let is_asked =
             async || command(&cluster, importer, &["INFO", "commandstats"]).contains("cmdstat_asking");
-        wait_until("the release has followed ASK", is_asked).await;
+        wait::until_async("the release has followed ASK", is_asked).await;
         migration.finish().unwrap();
     };
     command(&cluster, importer, &["CONFIG", "RESETSTAT"]);
@@ -93,7 +93,8 @@ async fn a_hung_node_delays_only_its_own_claims() {
         answered.lock().unwrap().push(nodes[at]);
     };
     let resume = async {
-        wait_until("the other nodes' grants", async || answered.lock().unwrap().len() == elsewhere).await;
+        wait::until_async("the other nodes' grants", async || answered.lock().unwrap().len() == elsewhere)
+            .await;
         cluster.servers[hung].signal(Signal::CONT).unwrap();
     };
     tokio::join!(store.claim_fresh(&claims, &on_result), resume);
@@ -112,7 +113,7 @@ async fn tls_replicas_restart_delay_and_redissons_layout_work_together() {
     let url = cluster.url(&format!("?{options}&ca={}", files.ca.display())).replace("redis+", "rediss+");
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
     let mut round = 0..;
-    wait_until("the end of the restart delay", async || {
+    wait::until_async("the end of the restart delay", async || {
         fresh(&store, &numbered(&format!("warm{:?}", round.next()), 30)).await.iter().all(Result::is_ok)
     })
     .await;

@@ -7,8 +7,6 @@ use crate::cluster::*;
 
 /// Longer than any operation here takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// A node timeout so long that no node is marked as failed during a test.
-const NEVER: Duration = Duration::from_secs(600);
 
 /// Returns one lock name for each of the three nodes.
 fn name_per_node(cluster: &Cluster) -> [String; 3] {
@@ -25,7 +23,7 @@ fn name_per_node(cluster: &Cluster) -> [String; 3] {
 
 #[tokio::test]
 async fn frozen_node_does_not_block_other_renewals() {
-    let cluster = cluster!(ClusterConfig { node_timeout: NEVER, ..masters_only() });
+    let cluster = cluster!(masters_only());
     let store = store(&cluster, "?timeout=60s");
     let mut batch = Vec::new();
     for text in name_per_node(&cluster) {
@@ -41,7 +39,7 @@ async fn frozen_node_does_not_block_other_renewals() {
     assert!(matches!(results[2], Ok(Renewal::Kept { .. })), "{results:?}");
     assert!(results[1].as_ref().is_err_and(Error::outcome_unknown), "{results:?}");
     cluster.servers[1].signal(Signal::CONT).unwrap();
-    wait_until("the node responds again", async || is_answered(&store, &batch[1]).await).await;
+    wait::until_async("the node responds again", async || is_answered(&store, &batch[1]).await).await;
 }
 
 /// Returns whether the renewal gets a response.
@@ -51,7 +49,7 @@ async fn is_answered(store: &RedisStore, renew: &Renew) -> bool {
 
 #[tokio::test]
 async fn unknown_outcome_is_not_resent() {
-    let cluster = cluster!(ClusterConfig { node_timeout: NEVER, ..masters_only() });
+    let cluster = cluster!(masters_only());
     let store = store(&cluster, "?timeout=2s");
     let (_, node, _) = locate(&cluster, "once");
     // Load all scripts first, so that each later request is a single call.
@@ -74,16 +72,16 @@ async fn unknown_outcome_is_not_resent() {
     assert!(error.outcome_unknown(), "a release with an unknown outcome must not be resent: {error:?}");
     assert!(error.to_string().contains(&cluster.servers[node].address().to_string()), "{error}");
     cluster.servers[node].signal(Signal::CONT).unwrap();
-    wait_until("the node has executed the release", async || calls() > before).await;
+    wait::until_async("the node has executed the release", async || calls() > before).await;
     // A resent request would have arrived by the time this later one succeeds.
-    wait_until("the node responds again", async || store.inspect(&claim.name).await.is_ok()).await;
+    wait::until_async("the node responds again", async || store.inspect(&claim.name).await.is_ok()).await;
     // One release and one inspect.
     assert_eq!(calls(), before + 2, "a release with an unknown outcome must not be resent");
 }
 
 #[tokio::test]
 async fn cluster_down_is_reported_and_recovers() {
-    let mut cluster = cluster!(masters_only());
+    let mut cluster = cluster!(ClusterConfig { replicas: 0, ..ClusterConfig::default() });
     let store = store(&cluster, "?timeout=2s");
     let [first, second, _] = name_per_node(&cluster);
     let claim = claim(&first);
@@ -104,7 +102,7 @@ async fn cluster_down_is_reported_and_recovers() {
     let error = store.claim(&crate::cluster::claim(&second)).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
     cluster.servers[node].restart().unwrap();
-    wait_until("the cluster is up again", async || {
+    wait::until_async("the cluster is up again", async || {
         store.claim(&crate::cluster::claim(&second)).await.is_ok()
     })
     .await;
@@ -145,7 +143,7 @@ async fn failover_reports_suspected_loss_and_keeps_the_lease() {
     assert_eq!(cluster.master_of(cluster.slot_of(&format!("lock:{text}")).unwrap()).unwrap(), replica);
     // The old master rejoins as a replica of the new one.
     cluster.servers[1].restart().unwrap();
-    wait_until("the renewal is replicated", async || {
+    wait::until_async("the renewal is replicated", async || {
         matches!(store.renew(std::slice::from_ref(&renew)).await.pop().unwrap(), Ok(Renewal::Kept { .. }))
     })
     .await;
@@ -257,7 +255,7 @@ async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     let two = non_polling_store(&url);
     let holder = claim("tls");
     let waiter = claim("tls");
-    wait_until("the cluster is up", async || one.claim(&holder).await.is_ok()).await;
+    wait::until_async("the cluster is up", async || one.claim(&holder).await.is_ok()).await;
     let status = two.claim(&waiter).await.unwrap();
     release(&one, &holder).await;
     notified(&two, &waiter, &status.cursor).await;

@@ -138,7 +138,7 @@ async fn full_server_persists_and_releases_but_does_not_grant() {
 #[tokio::test]
 async fn timeout_gives_each_request_an_unknown_outcome() {
     let server = server!();
-    let store = store(&server, "");
+    let store = store(&server, "?timeout=3s");
     let held = ["a", "b"].map(claim);
     let new = ["c", "d"].map(claim);
     fresh_grants(&store, &held).await;

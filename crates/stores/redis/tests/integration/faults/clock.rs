@@ -1,7 +1,5 @@
 //! Steps of the server's clock.
 
-use std::time::Duration;
-
 use crate::faults::*;
 
 /// Steps the server's clock and waits until it takes effect, since some servers cache the time.
@@ -9,9 +7,7 @@ async fn step(server: &Server, seconds: i64) {
     let time = || command::<Vec<i64>>(server, &["TIME"])[0];
     let before = time();
     server.step(seconds);
-    while (time() - before).abs() < 60 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait::until_async("the server sees the step", async || (time() - before).abs() >= 60).await;
 }
 
 #[tokio::test]
@@ -27,7 +23,7 @@ async fn backward_step_does_not_extend_leases() {
     let plain = claim("back");
     let reader = shared("back:read");
     let tokens = [granted(&store, &plain).await, granted(&store, &reader).await];
-    let _: String = command(&server, &["SET", "lock:theirs", "x", "PX", "10000"]);
+    let _: String = command(&server, &["SET", "lock:theirs", "x", "PX", "600000"]);
     step(&server, -3600).await;
     waits(&store, &non_blocking(claim("back"))).await;
     waits(&store, &non_blocking(claim("back:read"))).await;

@@ -10,7 +10,7 @@ async fn ends_only_the_owners_cooldown_and_wakes_the_waiter() {
     let server = server!();
     let one = store(&server, "");
     // The waiter's clock is frozen, so no timer ends its wait.
-    let two = RedisStore::open_with(&server.url().parse().unwrap(), Clock::frozen()).unwrap();
+    let two = RedisStore::open_with(&patient(&server.url()).parse().unwrap(), Clock::frozen()).unwrap();
     let holder = claim("job");
     let waiter = claim("job");
     granted(&one, &holder).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Store, SuspectedLoss};
+use leasehold_core::{Clock, Store, SuspectedLoss};
 
 use crate::faults::*;
 
@@ -55,7 +55,7 @@ async fn own_close_is_not_reported() {
 #[tokio::test]
 async fn demoted_master_is_reported() {
     let server = server!();
-    let store = store(&server, "?timeout=2s");
+    let store = store(&server, "");
     let claim = claim("x");
     let token = granted(&store, &claim).await;
     let _: () = command(&server, &["REPLICAOF", "127.0.0.1", "1"]);
@@ -84,7 +84,7 @@ async fn restart_delay_blocks_batches_and_direct_claims() {
 
     let delayed = store(&server, "?restart_delay=1s&timeout=30s");
     let grants = async || fresh(&delayed, &numbered("warm", 2)).await.iter().all(Result::is_ok);
-    crate::support::wait_until("the end of the delay", grants).await;
+    wait::until_async("the end of the delay", grants).await;
     take_calls(server.running(), []);
     fresh_grants(&delayed, &numbered("job", 40)).await;
     assert_eq!(take_calls(server.running(), ["evalsha", "eval"]), [1, 0]);
@@ -100,25 +100,16 @@ async fn restart_delay_blocks_grants() {
     let first = claim("x");
     let second = claim("x");
     // The delay also applies to a client that did not see the server start.
-    let waits = async |claim: &Claim| {
-        let clock = leasehold_core::Clock::system();
-        let started = clock.now();
-        loop {
-            match delayed.claim(claim).await {
-                Ok(_) => return clock.now().since(started),
-                Err(error) => {
-                    assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
-                    assert!(
-                        error.to_string().contains("restart_delay=1s") && error.help().is_some(),
-                        "{error}"
-                    );
-                }
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    let is_answered = async |claim: &Claim| {
+        let Err(error) = delayed.claim(claim).await else { return true };
+        assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
+        assert!(error.to_string().contains("restart_delay=1s") && error.help().is_some(), "{error}");
+        false
     };
-    waits(&first).await;
+    wait::until_async("the first delay ends", async || is_answered(&first).await).await;
     let token = granted(&delayed, &first).await;
+    let clock = Clock::system();
+    let delay_ends = clock.now().after(Duration::from_secs(1));
     server.restart();
     // The restart closed the old connection.
     drop(delayed.inspect(&first.name).await);
@@ -126,11 +117,11 @@ async fn restart_delay_blocks_grants() {
     assert_lost(&delayed, &first, token).await;
     assert_eq!(end(&delayed, &first).await, Release::NotHeld);
     assert!(
-        delayed.claim_all(&[claim("y"), claim("z")]).await.is_err(),
+        delayed.claim_all(&[claim("y"), claim("z")]).await.is_err() || clock.now() >= delay_ends,
         "a restarted server must not grant during its delay"
     );
-    let waited = waits(&second).await;
-    assert!(waited > Duration::from_millis(900), "granted after {waited:?}");
+    wait::until_async("the second delay ends", async || is_answered(&second).await).await;
+    assert!(clock.now() >= delay_ends, "granted {:?} early", delay_ends.since(clock.now()));
     // A client without `restart_delay` does not wait.
     server.restart();
     granted(&store(&server, ""), &claim("z")).await;

@@ -25,7 +25,7 @@ async fn opens_late_with_the_same_login_and_closes_with_the_store() {
         for _ in 0..5 {
             assert!(!cycle(&store).await);
         }
-        wait_until("a short program has one connection", || connections(&server) == 1).await;
+        wait::until_async("a short program has one connection", async || connections(&server) == 1).await;
         open_socket(&store).await;
         let clients: String = command(&server, &["CLIENT", "LIST"]);
         let is_ours =
@@ -45,7 +45,7 @@ async fn opens_late_with_the_same_login_and_closes_with_the_store() {
         end(&store, &second).await;
 
         store.close().await.unwrap();
-        wait_until("both connections are closed", || connections(&server) == 0).await;
+        wait::until_async("both connections are closed", async || connections(&server) == 0).await;
     }
 }
 
@@ -79,7 +79,7 @@ async fn timeout_has_an_unknown_outcome_and_discards_the_socket() {
     assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
     assert_eq!(direct_grant(&store, &claim("next")), None);
     end(&store, &late).await;
-    wait_until("the server has finished with the socket", || connections(&server) == 1).await;
+    wait::until_async("the server has finished with the socket", async || connections(&server) == 1).await;
     granted(&store, &non_blocking(claim("job"))).await;
 }
 

@@ -46,7 +46,7 @@ async fn newcomer_overtakes_the_waiter_of_a_freed_lock_only_if_that_is_gone() {
         if is_gone {
             other.close().await.unwrap();
             let subscribers = || command::<String>(&server, &["CLIENT", "LIST", "TYPE", "pubsub"]);
-            wait_until("the waiter has unsubscribed", || subscribers().is_empty()).await;
+            wait::until_async("the waiter has unsubscribed", async || subscribers().is_empty()).await;
             granted(&store, &newcomer).await;
         } else {
             waits(&store, &newcomer).await;

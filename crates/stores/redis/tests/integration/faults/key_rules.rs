@@ -12,7 +12,7 @@ use crate::faults::*;
 use crate::support::setup::Setup;
 
 fn open(url: &str) -> RedisStore {
-    RedisStore::open(&url.parse().unwrap()).unwrap()
+    RedisStore::open(&patient(url).parse().unwrap()).unwrap()
 }
 
 /// Starts servers whose clocks stand still, and a proxy in front of them.

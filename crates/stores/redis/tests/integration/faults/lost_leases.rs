@@ -12,7 +12,7 @@ use crate::faults::*;
 #[tokio::test]
 async fn deleted_lease_is_lost_and_tokens_rise() {
     let mut server = server!();
-    let store = store(&server, "?timeout=2s");
+    let store = store(&server, "");
     let mut last = None;
     for fault in ["FLUSHALL", "DEL", "restart", "SWAPDB"] {
         let plain = claim("plain");
@@ -55,7 +55,7 @@ async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
     assert_renewed(&renewer, &reader, token).await;
     proxy.fail_at_request(1, Fault::Freeze);
     let downgrade = async {
-        wait_until("the second request is held back", || !proxy.has_pending_fault()).await;
+        wait::until_async("the second request is held back", async || !proxy.has_pending_fault()).await;
         granted(&store, &reader).await;
         proxy.set(Mode::Pass);
     };

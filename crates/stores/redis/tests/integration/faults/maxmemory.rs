@@ -1,7 +1,5 @@
 //! A server at `maxmemory` renews and releases existing leases but grants no new ones.
 
-use std::time::Duration;
-
 use leasehold_core::{Claim, Code, LockMode, Note, Release, Renew, Renewal, Store, Tenure};
 
 use crate::faults::*;
@@ -41,13 +39,17 @@ async fn renews_and_releases_but_does_not_grant() {
 
 #[tokio::test]
 async fn renewal_extends_a_shared_lease() {
-    let server = server!("--maxmemory-policy", "noeviction");
+    let server = match Server::with_clock(&["--maxmemory-policy", "noeviction"]) {
+        Ok(server) => server,
+        Err(reason) => return leasehold_testbed::servers::skip(reason),
+    };
     let store = store(&server, "");
-    let reader = Claim { ttl: Duration::from_millis(1500), ..shared("full") };
+    let reader = shared("full");
     let token = granted(&store, &reader).await;
     let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "1"]);
-    for _ in 0..6 {
-        tokio::time::sleep(Duration::from_millis(400)).await;
+    // Two TTLs pass.
+    for step in 1..=6 {
+        server.step(step * 10);
         assert_renewed(&store, &reader, token).await;
     }
     let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "0"]);

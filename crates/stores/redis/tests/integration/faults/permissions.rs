@@ -82,7 +82,7 @@ async fn release_works_without_publish() {
     let server = server!();
     let _: () = command(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
     let url = format!("redis://mute:pw@{}", server.running().address());
-    let mute = RedisStore::open(&url.parse().unwrap()).unwrap();
+    let mute = RedisStore::open(&patient(&url).parse().unwrap()).unwrap();
     let other = store(&server, "");
     let fair = |text| Claim { turn: QueuePolicy::Fifo, ..claim(text) };
     // Each pair takes another path through the release script.
@@ -101,7 +101,8 @@ async fn wrong_login_or_database_is_denied() {
         [("", 0, "password"), ("", 3, "password"), (":wrong@", 0, "password"), (":pw@", 99, "no database")]
     {
         let url = format!("redis://{login}{}/{database}", server.running().address());
-        let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
+        let error =
+            RedisStore::open(&patient(&url).parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
         assert_eq!(error.code(), Code::DENIED, "{error}");
         assert!(error.to_string().contains(cause), "{error}");
         assert!(!error.help().unwrap().contains("host and port"), "{error:?}");

@@ -52,7 +52,7 @@ async fn with_replica() -> Option<(Server, Server)> {
     let master = Server::start(&["--repl-diskless-sync-delay", "0"]).unwrap();
     let port = master.running().address().port().to_string();
     let replica = Server::start(&["--replicaof", "127.0.0.1", &port]).unwrap();
-    wait_until("the replica has caught up", || has_caught_up(&master)).await;
+    wait::until_async("the replica has caught up", async || has_caught_up(&master)).await;
     Some((master, replica))
 }
 
@@ -112,7 +112,7 @@ async fn writes_need_replica_confirmation() {
     assert!(error.help().unwrap().contains("INFO replication"), "{error}");
     assert_eq!(command::<i64>(&master, &["EXISTS", "lock:new"]), 0, "the grant must be released");
     replica.signal(Signal::CONT);
-    wait_until("the replica has caught up", || has_caught_up(&master)).await;
+    wait::until_async("the replica has caught up", async || has_caught_up(&master)).await;
     assert_renewed(&store, &held, token).await;
     granted(&store, &non_blocking(claim("new"))).await;
     assert_eq!(end(&store, &held).await, Release::Released);
@@ -178,7 +178,7 @@ async fn markers_wait_for_replicas() {
         assert!(error.outcome_unknown(), "{error}");
     }
     replica.signal(Signal::CONT);
-    wait_until("the replica has caught up", || has_caught_up(&primary)).await;
+    wait::until_async("the replica has caught up", async || has_caught_up(&primary)).await;
     let outcome = store(&primary, "?min_replicas=1&timeout=20s").mark(&marker("today")).await.unwrap();
     assert!(matches!(outcome, MarkerOutcome::Already(_)), "{outcome:?}");
 }

@@ -24,16 +24,20 @@ async fn assert_all_fail(server: &Server, held: (&RedisStore, &Claim, Token), re
 
 #[tokio::test]
 async fn loading_server() {
-    // Each key loads slowly, and the server handles requests between keys.
-    let server = server!("--key-load-delay", "20000", "--loading-process-events-interval-bytes", "1024");
-    let mut server = server;
+    // Each key loads slowly, and the server handles requests between keys. Loading all would take a minute.
+    let mut server = server!(
+        "--key-load-delay",
+        "20000",
+        "--rdbcompression",
+        "no",
+        "--loading-process-events-interval-bytes",
+        "1024"
+    );
     let store = store(&server, "");
     let claim = claim("loading");
     let token = granted(&store, &claim).await;
-    let filler = "x".repeat(2000);
-    for number in 0..100 {
-        let _: () = command(&server, &["SET", &format!("ballast{number}"), &filler]);
-    }
+    let fill = "for at = 1, 3000 do redis.call('SET', 'ballast' .. at, string.rep('x', 2000)) end";
+    let _: () = command(&server, &["EVAL", fill, "0"]);
     let _: () = command(&server, &["SAVE"]);
     server.restart();
     // The restart closed the old connection.
@@ -43,8 +47,11 @@ async fn loading_server() {
         "still loading its data",
         "when loading has finished",
     );
-    wait_until("the server has loaded its data", || info(&server, "persistence").contains("\nloading:0"))
-        .await;
+    let _: () = command(&server, &["CONFIG", "SET", "key-load-delay", "0"]);
+    wait::until_async("the server has loaded its data", async || {
+        info(&server, "persistence").contains("\nloading:0")
+    })
+    .await;
     assert_renewed(&store, &claim, token).await;
 }
 
@@ -57,8 +64,8 @@ async fn busy_server() {
     let mut other = server.connect();
     let script =
         std::thread::spawn(move || redis::cmd("EVAL").arg("while true do end").arg(0).exec(&mut other));
-    let busy = || redis::cmd("PING").exec(&mut server.connect()).is_err();
-    wait_until("the server reports BUSY", busy).await;
+    let busy = async || redis::cmd("PING").exec(&mut server.connect()).is_err();
+    wait::until_async("the server reports BUSY", busy).await;
     assert_all_fail(&server, (&store, &claim, token), "busy running a script", "SCRIPT KILL").await;
     let _: () = command(&server, &["SCRIPT", "KILL"]);
     assert!(script.join().unwrap().is_err());
@@ -77,7 +84,7 @@ async fn server_that_cannot_save() {
     let saved =
         |status: &str| info(&server, "persistence").contains(&format!("rdb_last_bgsave_status:{status}"));
     let _: String = command(&server, &["BGSAVE"]);
-    wait_until("saving fails", || saved("err")).await;
+    wait::until_async("saving fails", async || saved("err")).await;
     assert_error(&renew(&store, &claim, token).await.unwrap_err(), "cannot save its data", "BGSAVE");
     let error = store.claim(&non_blocking(crate::faults::claim("new"))).await.unwrap_err();
     assert_error(&error, "cannot save its data", "BGSAVE");
@@ -85,14 +92,14 @@ async fn server_that_cannot_save() {
     assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1);
     std::fs::remove_dir(&obstacle).unwrap();
     let _: String = command(&server, &["BGSAVE"]);
-    wait_until("saving succeeds", || saved("ok")).await;
+    wait::until_async("saving succeeds", async || saved("ok")).await;
     assert_renewed(&store, &claim, token).await;
 }
 
 #[tokio::test]
 async fn replica_without_its_master() {
     let server = server!("--replica-serve-stale-data", "no");
-    let store = store(&server, "?timeout=2s");
+    let store = store(&server, "");
     let claim = claim("orphan");
     let token = granted(&store, &claim).await;
     let _: () = command(&server, &["REPLICAOF", "127.0.0.1", "1"]);

@@ -105,7 +105,7 @@ async fn huge_message_ends_only_the_subscription() {
     waits(&store, &waiter).await;
     let channels = || command::<Vec<String>>(&server, &["PUBSUB", "CHANNELS"]);
     let _: () = command(&server, &["PUBLISH", &channels()[0], &"x".repeat(100_000)]);
-    wait_until("the client hangs up", || channels().is_empty()).await;
+    wait::until_async("the client hangs up", async || channels().is_empty()).await;
     assert_eq!(end(&store, &holder).await, Release::Released);
     granted(&store, &waiter).await;
 }

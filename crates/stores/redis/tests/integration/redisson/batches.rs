@@ -2,7 +2,6 @@
 
 use leasehold_testbed::servers::redis::query;
 use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
-use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::permissions::store_with;
 use super::*;
@@ -148,7 +147,7 @@ async fn batches_pass_through_proxies() {
 
 #[tokio::test]
 async fn batches_and_direct_requests_are_confirmed_behind_sentinels() {
-    let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+    let Some(deployment) = sentinels() else { return };
     let url = deployment.url("?timeout=30s&min_replicas=1&layout=redisson");
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
     let claims = numbered("job", 10);

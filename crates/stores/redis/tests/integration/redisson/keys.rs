@@ -3,7 +3,6 @@
 use leasehold_core::{BatchResult, Code, LockMode, StoreUrl};
 use leasehold_redis::RedisNodes;
 use leasehold_testbed::servers::redis::query;
-use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::*;
 
@@ -33,8 +32,10 @@ async fn the_key_is_absent_or_a_hash_with_a_ttl_in_every_state() {
 
         let aftermath = LockDelay { delay: Duration::ZERO, at_least: MINUTE };
         granted(&store, &Claim { ttl: Duration::from_millis(100), aftermath, ..claim(key) }).await;
-        wait_until("the lock delay", async || store.inspect(&name(key)).await.unwrap().closed.is_some())
-            .await;
+        wait::until_async("the lock delay", async || {
+            store.inspect(&name(key)).await.unwrap().closed.is_some()
+        })
+        .await;
         assert_hash_with_ttl(&deployment, key, "in its lock delay");
 
         let batch = [claim("{orders}:1"), claim("{orders}:2")];
@@ -106,7 +107,7 @@ async fn a_lease_is_renewed_while_its_slot_migrates() {
 async fn a_grant_that_does_not_count_leaves_no_key() {
     let Some(deployment) = Deployment::single() else { return };
     for (option, cause) in [("min_replicas=1", "replicas"), ("restart_delay=1h", "restart_delay")] {
-        let url = deployment.url(&format!("redisson&{option}")).replace("timeout=10s", "timeout=2s");
+        let url = deployment.url(&format!("redisson&{option}")).replace("timeout=10s", "timeout=5s");
         let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("a")).await.unwrap_err();
         assert!(format!("{error:?}").contains(cause), "{error:?}");
         assert!(!deployment.on::<bool>("EXISTS", "a", ""), "{option}");
@@ -115,7 +116,7 @@ async fn a_grant_that_does_not_count_leaves_no_key() {
 
 #[tokio::test]
 async fn a_sentinel_url_locks_the_same_key() {
-    let Some(sentinels) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+    let Some(sentinels) = sentinels() else { return };
     let store = RedisStore::open(&sentinels.url("?timeout=10s&layout=redisson").parse().unwrap()).unwrap();
     granted(&store, &claim("order:17")).await;
     assert!(query(&sentinels.servers[0], &["TYPE", "order:17"]).unwrap().contains("hash"));

@@ -2,7 +2,6 @@
 
 use leasehold_core::{Check, Doctor as _, Health};
 use leasehold_testbed::servers::redis::query;
-use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
 
 use super::*;
 use crate::support::setup::{CLUSTER_PERMISSIONS, REDISSON_PERMISSIONS};
@@ -64,7 +63,7 @@ async fn without_the_channel_waiters_poll() {
 
 #[tokio::test]
 async fn doctor_compares_the_confirmation_on_replicas_with_redissons() {
-    let Some(deployment) = or_skip(SentinelDeployment::start(&SentinelConfig::default())) else { return };
+    let Some(deployment) = sentinels() else { return };
     let store = RedisStore::open(&deployment.url("?timeout=10s&layout=redisson").parse().unwrap()).unwrap();
     let check = store.checkup().await.into_iter().find(|check| check.name == "failover").unwrap();
     assert_eq!(check.health, Health::Warning, "{check:?}");

@@ -99,7 +99,7 @@ async fn redissons_message_wakes_a_waiter() {
                 let store = deployment.store("redisson");
                 let waiter = claim(key);
                 let cursor = blocked(&store, &waiter).await;
-                let publish = wait_until("the wake-up", async || {
+                let publish = wait::until_async("the wake-up", async || {
                     let () = deployment.send(key, &format!("{kind}PUBLISH {channel} 0"));
                     false
                 });
@@ -125,7 +125,7 @@ async fn a_waiter_notices_an_expiry_and_a_deletion_without_a_message() {
         let remove = async {
             let has_read =
                 async || deployment.send::<String>(key, "INFO commandstats").contains("cmdstat_hkeys");
-            wait_until("the waiter's first read", has_read).await;
+            wait::until_async("the waiter's first read", has_read).await;
             let () = deployment.on(command, key, rest);
         };
         let (woken, ()) =
@@ -144,7 +144,7 @@ async fn a_waiter_wakes_when_its_subscription_is_cut() {
     let cursor = blocked(&store, &waiter).await;
     // The second wait needs a new subscription.
     for _ in 0..2 {
-        let cut = wait_until("the wake-up", async || {
+        let cut = wait::until_async("the wake-up", async || {
             if deployment.send::<String>("", "CLIENT LIST TYPE pubsub").contains("sub=1") {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 let () = deployment.send("", "CLIENT KILL TYPE pubsub");

@@ -9,6 +9,7 @@ use leasehold_testbed::servers as harness;
 use leasehold_testbed::servers::clock::{self, FakeClock};
 use leasehold_testbed::servers::redis::{self as servers, Redis};
 use leasehold_testbed::servers::sentinel::{SentinelConfig, SentinelDeployment};
+use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 /// A server that stops on drop.
@@ -113,10 +114,10 @@ impl Server {
     /// loading data.
     pub(crate) fn restart(&mut self) {
         self.running.respawn().unwrap();
-        while UnixStream::connect(self.socket()).is_err() {
+        wait::until("the server listens", || {
             assert!(self.running.is_running(), "{}", self.running.log());
-            std::thread::sleep(Duration::from_millis(5));
-        }
+            UnixStream::connect(self.socket()).is_ok()
+        });
     }
 }
 

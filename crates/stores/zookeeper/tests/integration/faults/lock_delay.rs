@@ -9,6 +9,7 @@ use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{TIMEOUT, claim, end, granted, nodes, open, or_skip, renewed, server_config, soon};
+use crate::support::with_default_timeout;
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -65,7 +66,7 @@ async fn unreleased_lease_starts_its_cooldown() {
         [(Duration::ZERO, long, long), (second, Duration::ZERO, TTL + second), (second, long, long)]
     {
         let proxy = Proxy::start(server.address(), 1).unwrap();
-        let proxied = open(&zookeeper::url_at(&server, proxy.address()));
+        let proxied = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
         let store = open(&url(&server));
         let dying = claim_with_delay(delay, at_least);
         // Connect first, so that this client sees the lease while it is held.

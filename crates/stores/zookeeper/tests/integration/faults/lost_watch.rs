@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, Release, Store};
 use leasehold_testbed::servers::zookeeper::{self, query, url};
+use leasehold_testbed::wait;
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -71,19 +72,12 @@ async fn waiter_polls_when_its_watch_event_is_lost() {
     let cursor = waits(&proxied, &waiter).await;
     let turn = proxied.changed(&waiter.name, &cursor);
     let release_unnoticed = async {
-        soon("the watch is set", async {
-            while !query(&server, "wchs").unwrap().contains("Total watches:1") {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+        wait::until_async("the watch is set", async || {
+            query(&server, "wchs").unwrap().contains("Total watches:1")
         })
         .await;
         assert_eq!(end(&store, &held).await, Release::Released);
-        soon("the watch event is dropped", async {
-            while lost.load(Ordering::SeqCst) == 0 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
-        .await;
+        wait::until_async("the watch event is dropped", async || lost.load(Ordering::SeqCst) != 0).await;
         // The reply that set the watch has arrived, but its request times out with the clock unless it has been read.
         // That takes one turn of this runtime each for the socket, the session's task and the waiter.
         for _ in 0..3 {

@@ -13,6 +13,7 @@ use leasehold_core::{
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::zookeeper::{self, url};
+use leasehold_testbed::wait;
 use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -66,15 +67,6 @@ async fn log_requests(target: SocketAddr, old: bool) -> (SocketAddr, Log) {
         }
     });
     (address, log)
-}
-
-async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    soon(what, async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
 }
 
 /// Repeats a request until the connection is back.
@@ -141,7 +133,7 @@ impl Setup {
         let cursor = waits(&self.store, waiter).await;
         let before = self.count(EXISTS);
         let release = async {
-            until("the watch is set", async || self.count(EXISTS) > before).await;
+            wait::until_async("the watch is set", async || self.count(EXISTS) > before).await;
             end(&self.other, &held).await
         };
         let (changed, _) = tokio::join!(soon("the turn", self.store.changed(&waiter.name, &cursor)), release);
@@ -163,7 +155,7 @@ impl Setup {
 async fn short_hold_takes_two_writes_and_three_reads() {
     let Some(setup) = Setup::start(false).await else { return };
     // The first multi-read is the probe.
-    until("reads are combined", async || {
+    wait::until_async("reads are combined", async || {
         setup.hold_briefly().await;
         setup.count(MULTI_READ) > 1
     })
@@ -232,7 +224,7 @@ async fn interrupted_woken_claim_can_be_retried_or_released() {
 #[tokio::test]
 async fn server_without_multi_reads_disturbs_no_session() {
     let Some(setup) = Setup::start(true).await else { return };
-    until("two probes", async || {
+    wait::until_async("two probes", async || {
         setup.hold_briefly().await;
         setup.count(MULTI_READ) > 1
     })
@@ -337,7 +329,7 @@ async fn interrupted_move_can_be_retried_released_or_abandoned() {
             }
             if then == "abandon" {
                 setup.clock.advance(SHORT_GRANT);
-                until("the grant expires", async || setup.queue_length().await == 0).await;
+                wait::until_async("the grant expires", async || setup.queue_length().await == 0).await;
             } else {
                 assert_eq!(end(store, &waiter).await, Release::Released, "{mode:?} {then}");
             }

@@ -9,13 +9,14 @@ use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
+use crate::support::with_default_timeout;
 
 #[tokio::test]
 async fn dead_waiter_does_not_block_for_its_ttl() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url(&server));
-    let proxied = open(&zookeeper::url_at(&server, proxy.address()));
+    let proxied = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     let held = claim("job");
     let dying = claim("job");
     let next = claim("job");
@@ -124,7 +125,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let store = open(&url(&server));
-    let proxied = open(&zookeeper::url_at(&server, proxy.address()));
+    let proxied = with_default_timeout(&zookeeper::url_at(&server, proxy.address()));
     let client = zookeeper::client(&server).await.unwrap();
     // After the first round, the sessions and the directory already exist.
     for abandons in [false, true, false, true] {

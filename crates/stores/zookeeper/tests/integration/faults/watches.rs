@@ -1,21 +1,18 @@
 //! Watches across a lost connection, and their removal. The clock is frozen, so no waiter polls.
 
-use std::time::Duration;
-
 use leasehold_core::{Clock, Store};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::zookeeper::{self, query, url};
+use leasehold_testbed::wait;
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{claim, end, granted, or_skip, server_config, soon, waits};
 use crate::support::open;
 
 async fn until_watches(server: &Server, count: usize) {
-    soon("the server has the expected watches", async {
-        while !query(server, "wchs").unwrap().contains(&format!("Total watches:{count}")) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    wait::until_async("the server has the expected watches", async || {
+        query(server, "wchs").unwrap().contains(&format!("Total watches:{count}"))
     })
     .await;
 }
