@@ -11,6 +11,8 @@ from support import TIMEOUT, until
 # Longer than any test, so that no lease or wait ends by itself.
 LONG = "10m"
 LONG_MS = 600_000
+# A time that a test waits out, and that a stall of a busy machine does not reach.
+SHORT = "5s"
 
 
 def path(name, suffix=""):

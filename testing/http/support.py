@@ -12,15 +12,23 @@ from urllib.parse import urlsplit
 
 # The limit of every wait. Only a failing test reaches it.
 TIMEOUT = 60
+# A server pauses for 80 times as long as its last sample of the locks took, stalls included, and at most 5 minutes.
+SAMPLE_TIMEOUT = 300 + TIMEOUT
 
 
-def until(condition):
-    """Returns the first true result of `condition`."""
-    deadline = time.monotonic() + TIMEOUT
+def until(condition, timeout=TIMEOUT):
+    """Returns the first true result of `condition`. The longer it waits, the less often it polls."""
+    started = time.monotonic()
     while not (value := condition()):
-        assert time.monotonic() < deadline, "the condition never became true"
-        time.sleep(0.02)
+        waited = time.monotonic() - started
+        assert waited < timeout, "the condition never became true"
+        time.sleep(min(0.005 + waited / 10, 0.1))
     return value
+
+
+def until_sampled(condition):
+    """Like `until`, for a condition that needs the server's next sample of the locks."""
+    return until(condition, SAMPLE_TIMEOUT)
 
 
 class Response:
@@ -55,7 +63,7 @@ class Call(contextlib.AbstractContextManager):
             return Response(self.head)
 
     def lines(self):
-        deadline = time.monotonic() + TIMEOUT
+        deadline = time.monotonic() + SAMPLE_TIMEOUT
         while line := self.head.readline():
             assert time.monotonic() < deadline, "the stream never sent what was expected"
             yield line.decode().rstrip("\r\n")

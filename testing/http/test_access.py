@@ -10,7 +10,7 @@ import uuid
 
 import pytest
 from api import acquire, expect, next_event, path, post, problem, refused, release, renew, status
-from support import TIMEOUT, until
+from support import TIMEOUT, until, until_sampled
 
 RIGHTS = {
     "viewer": 'read = ["*"]',
@@ -103,7 +103,7 @@ def test_lists_and_events_show_only_readable_names(serve, auth_file):
         return server.request("GET", target, None, bearer(user)).text
 
     for target in ["/v1/locks?all=true", "/v1/overview/locks", "/v1/overview"]:
-        until(lambda target=target: all(name in read(target, "viewer") for name in ["payroll", "deploy:web"]))
+        until_sampled(lambda target=target: all(name in read(target, "viewer") for name in ["payroll", "deploy:web"]))
         assert "deploy:web" in read(target, "ci") and "payroll" not in read(target, "ci")
 
 
@@ -197,7 +197,7 @@ def test_an_event_does_not_name_an_unreadable_lock_that_a_run_waits_for(serve, p
     def overview(user):
         return server.request("GET", "/v1/overview", None, bearer(user)).text
 
-    until(lambda: "waiting for payroll" in overview("viewer"))
+    until_sampled(lambda: "waiting for payroll" in overview("viewer"))
     assert "waiting for another lock" in overview("ci") and "payroll" not in overview("ci")
 
 

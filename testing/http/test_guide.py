@@ -139,7 +139,7 @@ def test_client_renews_and_stops_when_the_lease_is_broken(serve, client):
 
 def test_client_stops_at_its_deadline_without_the_server(serve, client):
     server = serve()
-    with client(server, ttl=1, work=LONG) as process:
+    with client(server, ttl=5, work=LONG) as process:
         process.stdout.readline()
         server.stop(signal.SIGKILL)
         assert_lost(process)

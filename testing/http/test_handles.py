@@ -5,7 +5,7 @@ import json
 import uuid
 
 from api import LONG, LONG_MS, acquire, expect, next_event, path, post, problem, refused, release, renew, status
-from support import until
+from support import until_sampled
 
 
 def decode(text):
@@ -63,7 +63,7 @@ def test_no_handle_secret_or_key_is_listed_or_logged(serve, cli, tmp_path):
     answers += [renew(server, leases[1] | {"lease": leases[1]["lease"] + "x"}, auth)]
     answers += [post(server, "keyed", auth | {"Idempotency-Key": key + "x"})]
     answers += [post(server, "keyed", {"Authorization": f"Bearer {bearer}x"})]
-    until(lambda: '"hold"' in server.request("GET", "/v1/overview/locks", None, auth).text)
+    until_sampled(lambda: '"hold"' in server.request("GET", "/v1/overview/locks", None, auth).text)
     targets = ["/v1/locks?all=true", "/v1/overview", "/v1/overview/locks", "/metrics"]
     for name in [lease["name"] for lease in leases]:
         targets += [path(name), path(name, "/history"), f"/v1/overview/locks/{name}"]

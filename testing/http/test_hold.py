@@ -4,7 +4,21 @@ import signal
 import uuid
 
 import pytest
-from api import LONG, acquire, enqueue, expect, next_event, path, problem, refused, release, renew, status, waiting
+from api import (
+    LONG,
+    SHORT,
+    acquire,
+    enqueue,
+    expect,
+    next_event,
+    path,
+    problem,
+    refused,
+    release,
+    renew,
+    status,
+    waiting,
+)
 from support import until
 
 
@@ -49,7 +63,7 @@ def test_a_waiting_hold_gets_heartbeats_and_can_leave_or_time_out(serve):
 
 def test_a_hold_streams_its_loss_and_ends(serve, cli):
     server = serve()
-    hold = server.send("POST", path("job", "/hold"), {"ttl": "3s"})
+    hold = server.send("POST", path("job", "/hold"), {"ttl": SHORT})
     token = next_event(hold)[1]["token"]
     cli("break", "job", "--token", token, "--yes")
     successor = acquire(server, "job", wait="1m")

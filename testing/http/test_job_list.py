@@ -4,7 +4,7 @@ import contextlib
 import sqlite3
 
 from api import acquire, expect, output, problem
-from support import until
+from support import until, until_sampled
 from test_metrics import scrape
 
 # A period that does not end during a test.
@@ -75,7 +75,7 @@ def test_a_job_is_known_without_its_history_until_it_is_retired(serve, cli, proc
     assert cli("jobs", "retire", "old").returncode == 0
     until(lambda: list(jobs(server)) == ["backup"])
     for each in [server, serve()]:
-        until(lambda each=each: each.request("GET", "/v1/overview/locks").json["locks"][-1]["retired"])
+        until_sampled(lambda each=each: each.request("GET", "/v1/overview/locks").json["locks"][-1]["retired"])
         assert 'job="old"' not in each.request("GET", "/metrics").text
         assert scrape(each)("last_success_timestamp_seconds", job="backup") > 0
 

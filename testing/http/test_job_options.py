@@ -2,7 +2,7 @@
 
 import uuid
 
-from api import acquire, expect, history, problem, refused, release, renew, status
+from api import SHORT, acquire, expect, history, problem, refused, release, renew, status
 from support import until
 
 LEAP_DAYS = "0 0 29 2 *"
@@ -22,7 +22,7 @@ def test_at_least_starts_a_cooldown_on_any_server(serve):
 
 def test_at_most_ends_the_renewals_and_is_no_success(serve):
     server = serve()
-    lease = acquire(server, "a", at_most="3s", once=LEAP_DAYS)
+    lease = acquire(server, "a", at_most=SHORT, once=LEAP_DAYS)
     until(lambda: renew(server, lease).status == 410)
     problem(release(server, lease, {"succeeded": True}), 410)
     assert history(server, "a")[0]["outcome"] == "at_most"
@@ -34,7 +34,7 @@ def test_at_most_limits_the_validity_and_frees_the_lock_of_a_silent_client(serve
     lease = expect(server.request("POST", "/v1/locks/a", {"ttl": "10h", "at_most": "1h"}), 201)
     assert lease["left_ms"] <= 3_600_000
     until(lambda: expect(renew(server, lease), 200)["left_ms"] < lease["left_ms"] - 100)
-    expect(server.request("POST", "/v1/locks/b", {"ttl": "10h", "at_most": "1s"}), 201)
+    expect(server.request("POST", "/v1/locks/b", {"ttl": "10h", "at_most": SHORT}), 201)
     until(lambda: status(server, "b")["state"] == "free")
 
 

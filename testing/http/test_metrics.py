@@ -1,13 +1,14 @@
 """The values in `/metrics`."""
 
+import functools
 import re
 from datetime import datetime
 
 import pytest
-from api import acquire, enqueue, expect, path, post, refused, release, renew, start_waiting, status
+from api import SHORT, acquire, enqueue, expect, path, post, refused, release, renew, start_waiting, status
 from relay import Relay
 from stores import url_of
-from support import until
+from support import until, until_sampled
 
 
 def scrape(server):
@@ -51,6 +52,11 @@ def test_counters_start_at_zero_and_count_requests(serve):
     assert "order:1" not in server.request("GET", "/metrics").text
 
 
+def shows_success_at(server, job, moment):
+    """The gauge is early by as long as the server took to read the list."""
+    return abs(scrape(server)("last_success_timestamp_seconds", job=job) - moment.timestamp()) <= 1
+
+
 def test_gauges_show_locks_and_jobs_of_other_processes(serve, cli, tmp_path):
     config = tmp_path / "config.toml"
     config.write_text('[[lock]]\nmatch = "configured"\noverdue = "1s"\n')
@@ -75,16 +81,16 @@ def test_gauges_show_locks_and_jobs_of_other_processes(serve, cli, tmp_path):
     assert metric("overdue", job="punctual") == 0
     for job in ["late", "configured", "punctual", "done", "by-http"]:
         ended = datetime.fromisoformat(status(server, job)["last_ok"]["ended_at"])
-        assert abs(metric("last_success_timestamp_seconds", job=job) - ended.timestamp()) <= 1, job
+        until(functools.partial(shows_success_at, server, job, ended))
     assert metric("last_success_timestamp_seconds", job="failing") == 0
     assert metric("skips_since_success", job="done") == status(server, "done")["skips_since_ok"] == 2
     assert metric("last_success_timestamp_seconds", job="plain") is None
-    until(lambda: list(map(scrape(server), ["store_up", "held", "waiting", "suspect"])) == [1, 1, 1, 0])
+    until_sampled(lambda: list(map(scrape(server), ["store_up", "held", "waiting", "suspect"])) == [1, 1, 1, 0])
 
     assert cli("run", "failing", "--overdue", "26h", "--", "true").returncode == 0
     until(lambda: scrape(server)("overdue", job="failing") == 0)
     assert scrape(server)("last_success_timestamp_seconds", job="failing") > 0
-    until(lambda: scrape(server)("sample_timestamp_seconds") > metric("sample_timestamp_seconds"))
+    until_sampled(lambda: scrape(server)("sample_timestamp_seconds") > metric("sample_timestamp_seconds"))
 
 
 @pytest.mark.full
@@ -106,8 +112,11 @@ def test_an_outage_shows_in_the_metrics_and_keeps_the_jobs(serve, cli, name):
 
 
 def test_a_holder_that_does_not_renew_is_suspect(serve):
+    first = serve()
+    acquire(first, "silent", ttl="24s")
+    until(lambda: status(first, "silent")["holders"][0]["left_ms"] < 11_000)
+    # Only a server's first sample is sure to come before the lease ends.
     server = serve()
-    acquire(server, "silent", ttl="30s")
     until(lambda: scrape(server)("suspect") == 1)
     assert scrape(server)("clock_offset_seconds") is not None and scrape(server)("doctor_failing") is not None
 
@@ -120,7 +129,7 @@ def test_only_a_known_loss_is_counted_and_only_once(serve, cli):
         expect(release(server, lease), 410)
         assert list(map(scrape(server), ["lost_total", "release_gone_total"])) == [0, 1]
 
-    late = acquire(first, "late", ttl="1s")
+    late = acquire(first, "late", ttl=SHORT)
     acquire(second, "late", wait="1m")
     for _ in range(2):
         expect(release(first, late), 410)
@@ -139,4 +148,4 @@ def test_every_waiting_request_is_counted(serve):
     acquire(server, "job")
     for _ in range(40):
         start_waiting(server, "job")
-    until(lambda: list(map(scrape(server), ["waiting", "waiting_requests"])) == [40, 40])
+    until_sampled(lambda: list(map(scrape(server), ["waiting", "waiting_requests"])) == [40, 40])

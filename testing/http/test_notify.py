@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import unquote
 
 import pytest
-from api import acquire, output, release
+from api import SHORT, acquire, output, release
 from stores import on_stores, scheme
 from support import TIMEOUT, until
 
@@ -256,25 +256,28 @@ def test_each_service_shows_the_text_and_mentions_nobody(serve, webhook, service
 
 
 def test_a_resumed_job_has_a_chance_and_an_overdue_one_does_not_recover(serve, cli, webhook):
-    sender(serve, webhook)
-    run(cli, "dead", "true", limit="2s")
-    run(cli, "poll", "true", limit="4s")
+    server = sender(serve, webhook)
+    run(cli, "dead", "true", limit="8s")
+    run(cli, "poll", "true", limit="10s")
     assert cli("pause", "poll", "--for", "1h").returncode == 0
     assert webhook.next_event() == ("dead", "overdue")
     assert cli("pause", "dead", "--for", "1h").returncode == 0
     run(cli, "clock", "true", limit="2s")
     assert webhook.next_event() == ("clock", "overdue")
-    run(cli, "dead", "true", limit="2s")
-    assert cli("resume", "dead").returncode == cli("resume", "poll").returncode == 0
+    run(cli, "dead", "true", limit="8s")
+    # Only a server's first sample is sure to come while the resumed jobs have their chance.
+    server.stop()
     # One sample's notifications are sent in the order of their names.
     run(cli, "zzz", "false")
+    assert cli("resume", "dead").returncode == cli("resume", "poll").returncode == 0
+    sender(serve, webhook)
     assert webhook.next_event() == ("zzz", "failed")
 
 
 @on_stores(default_tier=["redis"])
 def test_a_job_whose_client_dies_fails(serve, webhook, store, name):
     server = serve("--notify-url", webhook.url, "--namespace", name, store=store)
-    acquire(server, "a", once="365d", ttl="1s" if scheme(store) == "redis" else "9s", holder="web-1")
+    acquire(server, "a", once="365d", ttl=SHORT if scheme(store) == "redis" else "9s", holder="web-1")
     assert re.fullmatch(
         f"job {name}:a has failed on web-1 at {TIME}: vanished without a result", webhook.next()["text"]
     )

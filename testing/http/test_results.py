@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from api import (
+    SHORT,
     acquire,
     expect,
     history,
@@ -100,8 +101,8 @@ def test_a_failure_or_an_unclear_release_stores_nothing(serve):
 
 def test_work_is_marked_after_its_lease_has_ended_unless_another_was_first(serve):
     server = serve()
-    late = begin(server, "late", ttl="1s")
-    second = begin(server, "twice", ttl="1s")
+    late = begin(server, "late", ttl=SHORT)
+    second = begin(server, "twice", ttl=SHORT)
     expect(release(server, begin(server, "twice"), {"result": "takeover"}), 204)
     assert "ran twice" in problem(release(server, second, {"result": "late"}), 410)["detail"]
     assert repeat(server, "twice")["result"] == "takeover"
@@ -113,7 +114,7 @@ def test_work_is_marked_after_its_lease_has_ended_unless_another_was_first(serve
 def test_a_key_is_any_text_and_is_forgotten_in_time(serve):
     server = serve()
     key = "charge:Zoë / " + "x" * 1000
-    lease = begin(server, key, remember="1s")
+    lease = begin(server, key, remember=SHORT)
     assert lease["name"].startswith("charge:Zo@sha256=")
     expect(renew(server, lease), 200)
     expect(release(server, lease | {"name": key}, {"result": 1}), 204)

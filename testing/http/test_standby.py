@@ -1,6 +1,6 @@
 """Standby and retries in an acquire."""
 
-from api import acquire, expect, history, path, post, problem, refused, release, start_waiting
+from api import SHORT, acquire, expect, history, path, post, problem, refused, release, start_waiting
 
 DAILY = {"once": "0 0 29 2 *", "standby": "10m"}
 
@@ -12,8 +12,8 @@ def job(server, name):
 
 def test_a_standby_takes_over_an_expired_lease_through_another_server(serve):
     server, other = serve(), serve()
-    first = acquire(server, "a", ttl="2s", **DAILY)
-    second = acquire(other, "a", ttl="2s", **DAILY)
+    first = acquire(server, "a", ttl=SHORT, **DAILY)
+    second = acquire(other, "a", ttl=SHORT, **DAILY)
     assert (first["attempt"], second["attempt"]) == (1, 2)
     assert second["period_start"] == first["period_start"] == first["slot"]
     expect(release(server, second, {"succeeded": True}), 204)
