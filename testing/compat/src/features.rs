@@ -39,3 +39,10 @@ fn features_of_0_1_2_still_exist() {
     );
     check(include_str!("../../../crates/cli/Cargo.toml"), &stores, &[]);
 }
+
+#[test]
+fn features_of_0_1_3_still_exist() {
+    check(include_str!("../../../crates/core/Cargo.toml"), &[], &["tls"]);
+    check(include_str!("../../../crates/stores/kubernetes/Cargo.toml"), &[], &["default"]);
+    check(include_str!("../../../crates/stores/mongodb/Cargo.toml"), &[], &["default"]);
+}
