@@ -81,6 +81,7 @@ pub(crate) async fn submit_claim(
     // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
     // resubmit.
     cx.claims.refresh(claim.id, cx.clock.now());
+    cx.claims.set_allowance(claim.id, kind.allowance());
     outcome
 }
 

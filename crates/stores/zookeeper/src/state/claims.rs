@@ -40,6 +40,8 @@ pub(crate) struct LocalClaim {
     pub(crate) granted: Option<LocalGrant>,
     /// When the claim was last submitted.
     pub(crate) submitted_at: BootTime,
+    /// How long the queue entry lasts after that.
+    pub(crate) entry_ttl: Duration,
     /// Whether a node may exist, even if `node` is `None`.
     pub(crate) sent: bool,
     /// Whether a deferred cooldown node may exist.
@@ -65,6 +67,7 @@ impl LocalClaim {
             first: None,
             granted: None,
             submitted_at,
+            entry_ttl: WAITER_TTL,
             sent: false,
             has_deferred: false,
             position_guard: Arc::default(),
@@ -91,7 +94,9 @@ impl LocalClaim {
         match &self.granted {
             Some(granted) => granted.until <= now,
             // The map itself holds one reference.
-            None => Arc::strong_count(&self.position_guard) == 1 && now.since(self.submitted_at) > WAITER_TTL,
+            None => {
+                Arc::strong_count(&self.position_guard) == 1 && now.since(self.submitted_at) > self.entry_ttl
+            }
         }
     }
 }
@@ -165,6 +170,11 @@ impl LocalClaims {
     /// Restarts the timer of a claim's queue entry.
     pub(crate) fn refresh(&self, id: ClaimId, now: BootTime) {
         let _ = self.update(id, |local| local.submitted_at = now);
+    }
+
+    /// Sets how long the timer of a claim's queue entry runs: the usual time, or the allowance if that is longer.
+    pub(crate) fn set_allowance(&self, id: ClaimId, allowance: Duration) {
+        let _ = self.update(id, |local| local.entry_ttl = allowance.max(WAITER_TTL));
     }
 
     /// Returns a guard that keeps the claim's queue entry from expiring.
