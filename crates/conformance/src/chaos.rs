@@ -377,7 +377,7 @@ mod tests {
     #[tokio::test]
     async fn fault_fails_each_request_of_a_batch_once() {
         let chaos = Arc::new(Chaos::calm(Arc::new(leasehold_core::MemoryStore::new()), Clock::frozen()));
-        let client = crate::client::Client(chaos.clone());
+        let client = crate::client::Client::new(chaos.clone());
         for (fault, executed) in [(InjectedFault::LosesRequest, 0), (InjectedFault::LosesReply, 2)] {
             let claims = ["a", "b"].map(crate::direct::claim);
             chaos.order(Op::Claim, fault);

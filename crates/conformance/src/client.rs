@@ -1,5 +1,6 @@
 //! A client of the store under test, with assertion helpers that describe what they expected.
 
+use std::collections::HashSet;
 use std::ops::Deref;
 use std::slice;
 use std::sync::{Arc, Mutex};
@@ -7,28 +8,80 @@ use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BatchResult, Claim, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note, Release, ReleaseMode,
-    Renew, Renewal, Snapshot, State, Store, Token,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note, QueuePolicy,
+    Release, ReleaseMode, Renew, Renewal, Snapshot, State, Store, Token, WAITER_TTL,
 };
 
 use crate::{Check, Failure, ensure};
 
 /// A client of the store under test. It dereferences to the store.
 #[derive(Debug, Clone)]
-pub(crate) struct Client(pub(crate) Arc<dyn Store>);
+pub(crate) struct Client {
+    store: Arc<dyn Store>,
+    allowance: Option<Allowance>,
+}
+
+/// The extra time that the waiters of a case ask for. The clients of the case share it.
+#[derive(Debug, Clone)]
+pub(crate) struct Allowance {
+    lasting: Duration,
+    waiters: Arc<Mutex<HashSet<ClaimId>>>,
+}
+
+impl Allowance {
+    pub(crate) fn new(lasting: Duration) -> Self {
+        Self { lasting, waiters: Arc::default() }
+    }
+}
 
 impl Deref for Client {
     type Target = dyn Store;
 
     fn deref(&self) -> &Self::Target {
-        &*self.0
+        &*self.store
     }
 }
 
 impl Client {
+    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
+        Self { store, allowance: None }
+    }
+
+    pub(crate) fn with_allowance(self, allowance: Allowance) -> Self {
+        Self { allowance: Some(allowance), ..self }
+    }
+
+    /// Returns the same client for a waiter whose entry and grant must have their usual, short lifetimes.
+    pub(crate) fn without_allowance(&self) -> Self {
+        Self::new(self.store())
+    }
+
     /// Returns the underlying store, for wrapping or sharing.
     pub(crate) fn store(&self) -> Arc<dyn Store> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.store)
+    }
+
+    /// Returns how long the entries of this client's waiters last.
+    pub(crate) fn entry_ttl(&self) -> Duration {
+        self.allowance.as_ref().map_or(WAITER_TTL, |allowance| allowance.lasting)
+    }
+
+    /// Sends a claim. One that has been [queued](Self::queue) asks for the allowance.
+    pub(crate) async fn claim(&self, claim: &Claim) -> Result<ClaimStatus, Error> {
+        let applies = |allowance: &&Allowance| allowance.waiters.lock().ignore_poison().contains(&claim.id);
+        match self.allowance.as_ref().filter(applies) {
+            Some(allowance) => self.store.claim_with_allowance(claim, allowance.lasting).await,
+            None => self.store.claim(claim).await,
+        }
+    }
+
+    /// Sends a claim that may have to wait. Tries and conversions have no queue entry, and so need no allowance.
+    pub(crate) async fn queue(&self, claim: &Claim) -> Result<ClaimStatus, Error> {
+        let has_entry = claim.turn != QueuePolicy::Now && claim.reshape == 0;
+        if let Some(allowance) = self.allowance.as_ref().filter(|_| has_entry) {
+            allowance.waiters.lock().ignore_poison().insert(claim.id);
+        }
+        self.claim(claim).await
     }
 
     pub(crate) async fn granted(&self, claim: &Claim) -> Check<Grant> {
@@ -82,7 +135,7 @@ impl Client {
 
     /// Like `waits`, and also returns the number of claims ahead, if the store reports it.
     pub(crate) async fn waits_behind(&self, claim: &Claim) -> Check<(Cursor, Option<u32>)> {
-        let status = self.claim(claim).await?;
+        let status = self.queue(claim).await?;
         match status.state {
             State::Waiting { ahead, .. } => Ok((status.cursor, ahead)),
             other => Err(Failure::new(format!("{} should have to wait: {other:?}", label(claim)))),
@@ -131,7 +184,7 @@ impl Client {
     }
 
     pub(crate) async fn in_cooldown(&self, claim: &Claim) -> Check<Cooldown> {
-        match self.claim(claim).await?.state {
+        match self.queue(claim).await?.state {
             State::Closed(cooldown) => Ok(cooldown),
             other => {
                 Err(Failure::new(format!("{} should find the lock in cooldown: {other:?}", label(claim))))

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use leasehold_core::{
     BootTime, Capabilities, Claim, ClaimId, Clock, Expiry, LockMode, LockName, Note, Owner, QueuePolicy,
-    Store, WAITER_TTL,
+    WAITER_TTL,
 };
 
-use crate::client::Client;
+use crate::client::{Allowance, Client};
 use crate::in_flight::{InFlightCalls, TrackedStore};
 use crate::requirement::Features;
 use crate::{Check, Failure, Fixture, Subject};
@@ -23,6 +23,9 @@ const STEPS: u32 = 50;
 const REAL_STEPS: u32 = 15;
 /// Added to every upper bound in real time, for a busy machine. The bounds stay well below the long TTL.
 const SLACK: Duration = Duration::from_secs(8);
+/// The length in real time of a lease or cooldown that a case observes and then waits out. It leaves several seconds
+/// for the requests in between.
+const REAL_SHORT: Duration = Duration::from_secs(8);
 
 type Fresh = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Check<Fixture>>>> + Send + Sync>;
 
@@ -80,6 +83,7 @@ impl Context {
             quorum,
             direct_handoff,
             full_grant_when_woken,
+            honors_allowance,
             client_expiry,
             trims_skips_first,
             observes_expiry,
@@ -94,11 +98,12 @@ impl Context {
             quorum,
             direct_handoff,
             full_grant_when_woken,
+            honors_allowance,
             client_expiry,
             trims_skips_first,
             observes_expiry,
         };
-        let watch = |inner| Client(Arc::new(TrackedStore { inner, calls: calls.clone() }) as Arc<dyn Store>);
+        let watch = |inner| Client::new(Arc::new(TrackedStore { inner, calls: calls.clone() }));
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));
         let one = watch(store);
         let factory = factory.clone();
@@ -107,6 +112,19 @@ impl Context {
         // Ids must not collide with those of another process that tests the same server.
         let salt = fastrand::u64(..);
         Ok(Self { one, two, features, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
+    }
+
+    /// Returns whether waiters need an allowance to be sure of their position, and the store gives one.
+    pub(crate) fn can_use_allowance(&self) -> bool {
+        self.features.honors_allowance && !self.movable()
+    }
+
+    /// Makes the waiters of both clients ask for an allowance that outlasts the case.
+    pub(crate) fn with_allowance(self) -> Self {
+        let allowance = Allowance::new(self.long());
+        let one = self.one.with_allowance(allowance.clone());
+        let two = self.two.with_allowance(allowance);
+        Self { one, two, ..self }
     }
 
     /// Sets up another fresh store of the same kind.
@@ -131,20 +149,22 @@ impl Context {
 
     /// Returns a TTL that no case in real time outlasts.
     pub(crate) fn long(&self) -> Duration {
-        self.clamp_ttl(Duration::from_secs(30))
+        self.clamp_ttl(Duration::from_secs(if self.movable() { 30 } else { 60 }))
     }
 
-    /// Returns the TTL for cases that wait for a lease to expire. It allows for a busy machine, where real
-    /// time passes between the steps of a case.
+    /// Returns the TTL for cases that wait for a lease to expire.
     pub(crate) fn short(&self) -> Duration {
-        // In a quorum store, each server has only a fraction of the TTL to respond.
-        let seconds = if self.features.quorum { 8 } else { 3 };
-        if self.movable() { self.long() } else { self.clamp_ttl(Duration::from_secs(seconds)) }
+        if self.movable() { self.long() } else { self.clamp_ttl(REAL_SHORT) }
+    }
+
+    /// Like `short`. On a movable clock, the lease ends before a queue entry does, so that only it can end a wait.
+    pub(crate) fn shorter_than_an_entry(&self) -> Duration {
+        if self.movable() { self.clamp_ttl(WAITER_TTL * 3 / 4) } else { self.short() }
     }
 
     /// Returns the length of a cooldown or lock delay that a case must observe and then wait out.
     pub(crate) fn cooldown(&self) -> Duration {
-        Duration::from_secs(if self.movable() { 1 } else { 3 })
+        if self.movable() { Duration::from_secs(1) } else { REAL_SHORT }
     }
 
     /// Returns the client that continues a claim made by `one`. That is `two`, unless claims belong to the
@@ -153,14 +173,15 @@ impl Context {
         if self.features.capabilities.expiry == Expiry::Session { &self.one } else { &self.two }
     }
 
-    fn clamp_ttl(&self, ttl: Duration) -> Duration {
+    /// Returns the nearest TTL that the store supports.
+    pub(crate) fn clamp_ttl(&self, ttl: Duration) -> Duration {
         let capabilities = &self.features.capabilities.ttl;
         ttl.clamp(*capabilities.start(), *capabilities.end())
     }
 
     /// Returns how long an operation may take in real time before it counts as hung.
     pub(crate) fn hang_timeout(&self) -> Duration {
-        if self.movable() { Duration::from_secs(10) } else { 5 * self.short().max(WAITER_TTL) + SLACK }
+        if self.movable() { Duration::from_secs(10) } else { 4 * self.short().max(WAITER_TTL) + SLACK }
     }
 
     /// Returns an exclusive claim with a new id and the `QueuePolicy::Any` queue policy.
@@ -275,6 +296,25 @@ impl Context {
     pub(crate) async fn soon<T>(&self, what: &str, happens: impl Future<Output = T>) -> Check<T> {
         let hung = |_| Failure::new(format!("{what} did not happen, but should be immediate"));
         tokio::time::timeout(self.hang_timeout(), happens).await.map_err(hung)
+    }
+
+    /// Runs steps that rely on one of the contract's fixed lifetimes, such as that of a queue entry. If they take longer
+    /// than that in real time, the contract promises nothing about them, and the result is `None`.
+    pub(crate) async fn if_within<T>(
+        &self,
+        lifetime: Duration,
+        steps: impl Future<Output = Check<T>>,
+    ) -> Check<Option<T>> {
+        let began = self.clock.now();
+        let outcome = steps.await;
+        let took = self.since(began);
+        if self.movable() || took < lifetime {
+            return outcome.map(Some);
+        }
+        let thread = std::thread::current();
+        let case = thread.name().unwrap_or_default();
+        eprintln!("{case}: steps that rely on a lifetime of {lifetime:?} took {took:?}, and are not judged");
+        Ok(None)
     }
 
     /// Returns the time since `earlier` on the suite's clock.

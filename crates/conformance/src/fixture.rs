@@ -17,6 +17,7 @@ pub struct Fixture {
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
     pub(crate) full_grant_when_woken: bool,
+    pub(crate) honors_allowance: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
     pub(crate) observes_expiry: bool,
@@ -35,6 +36,7 @@ impl Fixture {
             quorum: false,
             direct_handoff: false,
             full_grant_when_woken: false,
+            honors_allowance: false,
             client_expiry: false,
             trims_skips_first: false,
             observes_expiry: false,
@@ -93,6 +95,14 @@ impl Fixture {
         self
     }
 
+    /// Declares that [`Store::claim_with_allowance`] extends queue entries and short grants. In real time, waiters then
+    /// ask for an allowance, so that a slow server or a busy machine cannot make them lose their position.
+    #[must_use]
+    pub fn honors_allowance(mut self) -> Self {
+        self.honors_allowance = true;
+        self
+    }
+
     /// Declares that the client of a store with sessions removes its own leases and queue entries once they are no
     /// longer renewed. The expiry cases then apply to it, except those that need a deadline per claim in the server.
     #[must_use]
@@ -135,6 +145,7 @@ impl fmt::Debug for Fixture {
             quorum,
             direct_handoff,
             full_grant_when_woken,
+            honors_allowance,
             client_expiry,
             trims_skips_first,
             observes_expiry,
@@ -149,6 +160,7 @@ impl fmt::Debug for Fixture {
             .field("quorum", quorum)
             .field("direct_handoff", direct_handoff)
             .field("full_grant_when_woken", full_grant_when_woken)
+            .field("honors_allowance", honors_allowance)
             .field("client_expiry", client_expiry)
             .field("trims_skips_first", trims_skips_first)
             .field("observes_expiry", observes_expiry)

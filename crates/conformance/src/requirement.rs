@@ -31,6 +31,8 @@ pub(crate) enum Requirement {
     Push,
     /// The full TTL for a waiter that has just been woken.
     FullGrantWhenWoken,
+    /// Longer queue entries and grants for a waiter on a slow link.
+    Allowance,
     /// Markers and records.
     Ledger,
     /// A ledger that removes skips before other records.
@@ -58,6 +60,7 @@ pub(crate) struct Features {
     pub(crate) quorum: bool,
     pub(crate) direct_handoff: bool,
     pub(crate) full_grant_when_woken: bool,
+    pub(crate) honors_allowance: bool,
     pub(crate) client_expiry: bool,
     pub(crate) trims_skips_first: bool,
     pub(crate) observes_expiry: bool,
@@ -101,6 +104,7 @@ impl Requirement {
             }
             Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
             Self::FullGrantWhenWoken => (features.full_grant_when_woken, "a woken waiter gets a short grant"),
+            Self::Allowance => (features.honors_allowance, "the store ignores a waiter's allowance"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
             Self::SkipsFirst => (features.trims_skips_first, "the ledger does not remove skips first"),
             Self::OneCopy => (!features.quorum, "the nodes of a quorum order concurrent writes differently"),

@@ -5,14 +5,14 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::Capabilities;
 use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::{Capabilities, Clock, SHORT_GRANT};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::cases::{self, Case};
 use crate::context::{Context, Factory};
 use crate::in_flight::InFlightCalls;
-use crate::requirement::Features;
+use crate::requirement::{Features, Requirement};
 use crate::{CLAUSES, Check, Failure, Subject};
 
 /// A case counts as hung after this long, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
@@ -21,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(240);
 const DEADLINE_PER_ROUND: Duration = Duration::from_secs(20);
 
 /// How many cases that mostly wait for real time run at once in a suite that is one test.
-const WAITING_THREADS: usize = 12;
+const WAITING_THREADS: usize = 20;
 /// How many of the other cases run at once.
 const BUSY_THREADS: usize = 2;
 
@@ -262,8 +262,13 @@ fn run_group(factory: &Factory, cases: Vec<&'static Case>, threads: usize) -> Ve
     let work = || {
         // Pop from the end, where the longest cases are.
         let cases = std::iter::from_fn(|| queue.lock().ignore_poison().pop());
-        let failed =
-            |case: &'static Case| Some(format!("{}: {}", case.name, run(case, factory.clone()).err()?));
+        let failed = |case: &'static Case| {
+            let clock = Clock::system();
+            let began = clock.now();
+            let outcome = run(case, factory.clone());
+            eprintln!("{}: {:.1?}", case.name, clock.now().since(began));
+            Some(format!("{}: {}", case.name, outcome.err()?))
+        };
         cases.filter_map(failed).collect::<Vec<_>>()
     };
     std::thread::scope(|scope| {
@@ -299,7 +304,16 @@ fn run(case: &'static Case, factory: Factory) -> Check {
     on_own_thread(case.name, deadline(), move |calls| {
         block_on(async move {
             let ctx = Context::set_up(&factory, &calls).await?;
-            (case.run)(&ctx).await
+            if !ctx.can_use_allowance() {
+                return (case.run)(&ctx).await;
+            }
+            // Most waiters ask for no allowance, so a quick case about the queue must also pass without one.
+            if case.requires.contains(&Requirement::Queue) && !case.waits() {
+                let ordinary = ctx.another().await?;
+                let outcome = ordinary.if_within(SHORT_GRANT, (case.run)(&ordinary)).await;
+                outcome.map_err(|failure| failure.during("without an allowance"))?;
+            }
+            (case.run)(&ctx.with_allowance()).await
         })
     })
 }

@@ -147,7 +147,7 @@ async fn c11_a_release_with_cooldown_dropped_at_any_poll_can_be_repeated(ctx: &C
 /// Returns the first client wrapped for fault injection.
 pub(super) fn chaos(ctx: &Context) -> (std::sync::Arc<Chaos>, Client) {
     let chaos = std::sync::Arc::new(Chaos::calm(ctx.one.store(), ctx.clock().clone()));
-    let client = Client(std::sync::Arc::clone(&chaos) as std::sync::Arc<dyn Store>);
+    let client = Client::new(std::sync::Arc::clone(&chaos) as std::sync::Arc<dyn Store>);
     (chaos, client)
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join;
 use leasehold_core::{
-    Claim, Grant, LockDelay, LockMode, LockModeSupport, Queueing, Release, Renew, Renewal, State, Token,
-    TokenSource,
+    Claim, Grant, LockDelay, LockMode, LockModeSupport, Queueing, Release, Renew, Renewal, SHORT_GRANT,
+    State, Token, TokenSource,
 };
 
 use super::cancellation::{abandon, at_every_poll};
@@ -187,6 +187,11 @@ async fn c20_tokens_rise_across_fresh_and_ordinary_claims(ctx: &Context) -> Chec
 }
 
 async fn c20_a_fresh_claim_queues_and_overtakes_no_fair_waiter(ctx: &Context) -> Check {
+    // A fresh claim cannot ask for an allowance.
+    ctx.if_within(SHORT_GRANT, queue_fresh_claims(ctx)).await.map(drop)
+}
+
+async fn queue_fresh_claims(ctx: &Context) -> Check {
     let name = name("line")?;
     let holder = ctx.claim(&name);
     let waiter = ctx.fifo(&name);

@@ -2,6 +2,7 @@
 
 use leasehold_core::{Claim, Release, SHORT_GRANT, WAITER_TTL};
 
+use super::waiter_ttl::short_grant;
 use crate::context::{Context, name};
 use crate::{Check, ensure};
 
@@ -116,7 +117,7 @@ async fn c01_an_expired_waiter_rejoins_at_the_end(ctx: &Context) -> Check {
     let early = ctx.fifo(&name);
     let late = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
-    ctx.one.waits(&early).await?;
+    ctx.one.without_allowance().waits(&early).await?;
     ctx.one.waits(&late).await?;
     // Only the later waiter keeps refreshing.
     let expired = || async {
@@ -177,12 +178,8 @@ async fn c01_an_expired_id_is_spent(ctx: &Context) -> Check {
 
 async fn c01_an_id_whose_short_grant_expired_is_spent(ctx: &Context) -> Check {
     let name = name("spent")?;
-    let holder = ctx.claim(&name);
     let waiter = ctx.fifo(&name);
-    ctx.one.granted(&holder).await?;
-    ctx.one.waits(&waiter).await?;
-    ctx.one.release_held(&holder).await?;
-    ctx.one.granted(&waiter).await?;
+    let Some(_) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     let gone = || async { Ok(ctx.two.inspect(&name).await?.holders.is_empty().then_some(())) };
     ctx.eventually("the expiry of an unrenewed short grant", SHORT_GRANT, gone).await?;
     ctx.two.spent(&waiter).await

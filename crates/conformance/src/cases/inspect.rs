@@ -43,7 +43,7 @@ async fn c15_inspecting_refreshes_no_waiter(ctx: &Context) -> Check {
     let holder = ctx.claim(&name);
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
-    ctx.one.waits(&waiter).await?;
+    ctx.one.without_allowance().waits(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
     ctx.eventually("the expiry of a queue entry that is only inspected", WAITER_TTL, gone).await
 }
@@ -68,7 +68,8 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(ctx: &Context) -> Check {
     ensure!(shown.token == Some(token) && waits.token.is_none(), "{snapshot:?}");
     ensure!((shown.tenure, waits.tenure) == (1, 0), "expected tenures 1 and 0: {snapshot:?}");
     // A queue entry that is tied to a session lasts as long as the session.
-    let place = if ctx.features.capabilities.expiry == Expiry::Session { waiter.ttl } else { WAITER_TTL };
+    let place =
+        if ctx.features.capabilities.expiry == Expiry::Session { waiter.ttl } else { ctx.one.entry_ttl() };
     ensure!(shown.left <= holder.ttl && waits.left <= place, "{snapshot:?}");
     Ok(())
 }

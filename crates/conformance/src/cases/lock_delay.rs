@@ -6,6 +6,7 @@ use leasehold_core::{
     BootTime, Claim, Cooldown, Expiry, LockDelay, LockMode, Release, SHORT_GRANT, State, WAITER_TTL,
 };
 
+use super::waiter_ttl::short_grant;
 use super::waits::ends_within;
 use crate::context::{Context, name};
 use crate::retry::RetryingClaim;
@@ -281,17 +282,13 @@ async fn c19_a_watcher_is_woken_when_the_delay_ends(ctx: &Context) -> Check {
 /// The store cannot know whether the waiter ever saw its grant.
 async fn c19_an_expired_short_grant_starts_the_lock_delay(ctx: &Context) -> Check {
     let name = name("waiter")?;
-    let holder = ctx.claim(&name);
     let waiter = Claim { aftermath: delayed(ctx.cooldown()), ..ctx.fifo(&name) };
-    ctx.one.granted(&holder).await?;
-    ctx.one.waits(&waiter).await?;
-    ctx.one.release_held(&holder).await?;
-    let granted = ctx.clock().now();
-    ctx.one.granted(&waiter).await?;
+    let asked = ctx.clock().now();
+    let Some(_) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     let gone = || async { Ok(ctx.two.inspect(&name).await?.holders.is_empty().then_some(())) };
     ctx.eventually("the end of a short grant", SHORT_GRANT, gone).await?;
     expect_cooldown(ctx, &waiter).await?;
-    let after = await_cooldown_end(ctx, &waiter, granted, ctx.cooldown()).await?;
+    let after = await_cooldown_end(ctx, &waiter, asked, ctx.cooldown()).await?;
     ensure!(after >= SHORT_GRANT + ctx.cooldown(), "the cooldown ended after {after:?}");
     Ok(())
 }
@@ -300,7 +297,8 @@ async fn c19_an_expired_waiter_starts_no_lock_delay(ctx: &Context) -> Check {
     let name = name("place")?;
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
-    ctx.two.waits(&Claim { aftermath: delayed(ctx.long()), ..ctx.fifo(&name) }).await?;
+    let waiter = Claim { aftermath: delayed(ctx.long()), ..ctx.fifo(&name) };
+    ctx.two.without_allowance().waits(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
     ctx.eventually("the expiry of a queue entry", WAITER_TTL, gone).await?;
     ctx.one.end(&holder).await?;

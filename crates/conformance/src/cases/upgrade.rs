@@ -1,7 +1,7 @@
 //! Clause 17, upgrades: an upgrade waits for the other holders, goes ahead of all waiters, and keeps its
 //! lease meanwhile.
 
-use leasehold_core::{Claim, LockMode, QueuePolicy, State, WAITER_TTL};
+use leasehold_core::{Claim, LockMode, QueuePolicy, State};
 
 use super::conversion::{acquire, converted, reader};
 use super::waits::{ends_within, wakes};
@@ -139,7 +139,7 @@ async fn c17_the_wait_for_an_upgrade_ends_with_a_downgrade(ctx: &Context) -> Che
 }
 
 async fn c17_the_wait_for_an_upgrade_ends_with_an_expiry(ctx: &Context) -> Check {
-    let ttl = ctx.short().min(WAITER_TTL * 3 / 4).max(*ctx.features.capabilities.ttl.start());
+    let ttl = ctx.shorter_than_an_entry();
     let name = name("expiry")?;
     ctx.one.granted(&Claim { share: LockMode::SHARED, ttl, ..ctx.claim(&name) }).await?;
     let upgradeable = acquire(&ctx.two, ctx, "expiry", LockMode::UPGRADEABLE).await?;
@@ -252,15 +252,14 @@ async fn c17_a_tried_upgrade_does_not_stay_pending(ctx: &Context) -> Check {
 
 /// A reader that left a cooldown, or died, may still be working. An upgrade starts new work, so it must wait.
 async fn c17_an_upgrade_waits_for_a_cooldown(ctx: &Context) -> Check {
-    const COOLDOWN: std::time::Duration = std::time::Duration::from_secs(1);
     let BlockedUpgrade { plain, upgradeable, writer } = blocked_upgrade(ctx, "rw").await?;
-    ctx.one.release_with_cooldown(&plain, COOLDOWN, "cooling down").await?;
+    ctx.one.release_with_cooldown(&plain, ctx.cooldown(), "cooling down").await?;
     let token = ctx.two.granted(&upgradeable).await?.token;
     let status = ctx.two.claim(&writer).await?;
     ensure!(matches!(status.state, State::Closed(_)), "the lock must be in cooldown: {status:?}");
     ctx.two.renewed(&upgradeable, token).await?;
     let wait = ctx.two.changed(&plain.name, &status.cursor);
-    ends_within(ctx, "the end of an upgrade's wait during a cooldown", COOLDOWN, wait).await?;
+    ends_within(ctx, "the end of an upgrade's wait during a cooldown", ctx.cooldown(), wait).await?;
     let granted = || async {
         match ctx.two.claim(&writer).await?.state {
             State::Granted(_) => Ok(Some(())),
@@ -268,5 +267,5 @@ async fn c17_an_upgrade_waits_for_a_cooldown(ctx: &Context) -> Check {
             other => Err(Failure::new(format!("{other:?}"))),
         }
     };
-    ctx.eventually("the end of the cooldown", COOLDOWN, granted).await
+    ctx.eventually("the end of the cooldown", ctx.cooldown(), granted).await
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, SHORT_GRANT, State, WAITER_TTL};
+use leasehold_core::{Claim, Grant, SHORT_GRANT, State, WAITER_TTL};
 
+use crate::client::grant_of;
 use crate::context::{Context, name};
 use crate::{Check, ensure};
 
@@ -18,6 +19,7 @@ super::cases! {
     c09_a_short_ttl_is_not_lengthened_by_a_wait [Queue, PerClaim],
     c09_the_queue_keeps_its_order_when_waiters_expire [Queue, Expiry],
     c09_a_grant_without_a_wait_has_the_full_ttl [],
+    c09_an_allowance_extends_an_entry_and_its_grant [Queue, Expiry, Allowance],
 }
 
 async fn c09_an_unrefreshed_waiter_expires(ctx: &Context) -> Check {
@@ -26,7 +28,7 @@ async fn c09_an_unrefreshed_waiter_expires(ctx: &Context) -> Check {
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let asked = ctx.clock().now();
-    ctx.one.waits(&waiter).await?;
+    ctx.one.without_allowance().waits(&waiter).await?;
     let gone = || async {
         let gone = ctx.two.inspect(&name).await?.waiters.is_empty();
         Ok(gone.then(|| ctx.since(asked)))
@@ -42,14 +44,25 @@ async fn c09_a_refreshed_waiter_stays(ctx: &Context) -> Check {
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let late = ctx.fifo(&name);
-    ctx.one.waits(&waiter).await?;
-    ctx.advance_refreshing(3 * WAITER_TTL, &ctx.one, &[&waiter, &late]).await?;
-    let waiters = ctx.two.inspect(&name).await?.waiters;
-    let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
-    ensure!(order == [waiter.id, late.id], "a refreshed waiter must keep its position: {waiters:?}");
-    ctx.one.release_held(&holder).await?;
-    ctx.one.granted(&waiter).await?;
-    Ok(())
+    let client = ctx.one.without_allowance();
+    // An entry must last from its refresh in one round to that in the next, so each round has half of its lifetime.
+    let round = || async {
+        client.waits(&waiter).await?;
+        client.waits(&late).await?;
+        ctx.advance(WAITER_TTL / 4).await;
+        let waiters = ctx.two.inspect(&name).await?.waiters;
+        let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
+        ensure!(order == [waiter.id, late.id], "a refreshed waiter must keep its position: {waiters:?}");
+        Ok(())
+    };
+    for _ in 0..12 {
+        let Some(()) = ctx.if_within(WAITER_TTL / 2, round()).await? else { return Ok(()) };
+    }
+    let grant = async {
+        ctx.one.release_held(&holder).await?;
+        client.granted(&waiter).await
+    };
+    ctx.if_within(WAITER_TTL / 2, grant).await.map(drop)
 }
 
 /// Checks that `next` is granted although the claims ahead of it died, within `expected` rather than their
@@ -68,7 +81,7 @@ async fn c09_a_dead_waiter_costs_two_seconds(ctx: &Context) -> Check {
     let dead = ctx.fifo(&name);
     let next = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
-    ctx.one.waits(&dead).await?;
+    ctx.one.without_allowance().waits(&dead).await?;
     ctx.two.waits(&next).await?;
     ctx.one.release_held(&holder).await?;
     expect_granted_within(ctx, &next, WAITER_TTL).await
@@ -80,42 +93,49 @@ async fn c09_many_dead_waiters_cost_no_more_than_one(ctx: &Context) -> Check {
     let next = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     for _ in 0..10 {
-        ctx.one.waits(&ctx.fifo(&name)).await?;
+        ctx.one.without_allowance().waits(&ctx.fifo(&name)).await?;
     }
     ctx.two.waits(&next).await?;
     ctx.one.release_held(&holder).await?;
     expect_granted_within(ctx, &next, WAITER_TTL).await
 }
 
-/// Returns a waiter that has just been granted the lock.
-async fn served(ctx: &Context, ttl: Duration) -> Check<(Claim, leasehold_core::Grant)> {
-    let name = name("served")?;
-    let holder = ctx.claim(&name);
-    let waiter = Claim { ttl, ..ctx.fifo(&name) };
+/// Makes a claim wait without an allowance, and returns its grant. Returns `None` if its entry may have expired first.
+pub(super) async fn short_grant(ctx: &Context, waiter: &Claim) -> Check<Option<Grant>> {
+    let holder = ctx.claim(&waiter.name);
     ctx.one.granted(&holder).await?;
-    ctx.one.waits(&waiter).await?;
-    ctx.one.release_held(&holder).await?;
-    let grant = ctx.one.granted(&waiter).await?;
-    Ok((waiter, grant))
+    let client = ctx.one.without_allowance();
+    let served = async {
+        client.waits(waiter).await?;
+        client.release_held(&holder).await?;
+        client.granted(waiter).await
+    };
+    ctx.if_within(WAITER_TTL, served).await
 }
 
 async fn c09_a_grant_after_a_wait_is_short(ctx: &Context) -> Check {
-    let (waiter, grant) = served(ctx, ctx.long()).await?;
+    let waiter = ctx.fifo(&name("served")?);
+    let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     ensure!(grant.ttl <= SHORT_GRANT, "a grant of {} after waiting must be short: {grant:?}", waiter.name);
     Ok(())
 }
 
 async fn c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl(ctx: &Context) -> Check {
-    let (waiter, _) = served(ctx, ctx.long()).await?;
+    let waiter = ctx.fifo(&name("served")?);
+    let Some(_) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     expect_granted_within(ctx, &ctx.fifo(&waiter.name), SHORT_GRANT).await
 }
 
 async fn c09_a_short_grant_is_long_once_it_is_renewed(ctx: &Context) -> Check {
-    let (waiter, grant) = served(ctx, ctx.long()).await?;
-    if ctx.movable() {
-        ctx.advance(SHORT_GRANT / 3).await;
-    }
-    let ttl = ctx.one.renewed(&waiter, grant.token).await?;
+    let waiter = ctx.fifo(&name("served")?);
+    let renewal = async {
+        let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(None) };
+        if ctx.movable() {
+            ctx.advance(SHORT_GRANT / 3).await;
+        }
+        ctx.one.renewed(&waiter, grant.token).await.map(Some)
+    };
+    let Some(ttl) = ctx.if_within(SHORT_GRANT, renewal).await?.flatten() else { return Ok(()) };
     ensure!(ttl > SHORT_GRANT, "a renewal must give the full TTL: {ttl:?}");
     ctx.advance(2 * SHORT_GRANT).await;
     ctx.two.waits(&ctx.attempt(&waiter.name)).await?;
@@ -124,7 +144,8 @@ async fn c09_a_short_grant_is_long_once_it_is_renewed(ctx: &Context) -> Check {
 
 async fn c09_a_short_ttl_is_not_lengthened_by_a_wait(ctx: &Context) -> Check {
     let short = (SHORT_GRANT / 2).max(*ctx.features.capabilities.ttl.start());
-    let (waiter, grant) = served(ctx, short).await?;
+    let waiter = Claim { ttl: short, ..ctx.fifo(&name("served")?) };
+    let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     ensure!(grant.ttl <= short, "{} asked for {short:?} and got {grant:?}", waiter.name);
     Ok(())
 }
@@ -134,10 +155,11 @@ async fn c09_the_queue_keeps_its_order_when_waiters_expire(ctx: &Context) -> Che
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
     let queue: Vec<Claim> = (0..6).map(|_| ctx.fifo(&name)).collect();
-    for claim in &queue {
-        ctx.one.waits(claim).await?;
-    }
     // Every other waiter dies.
+    for pair in queue.chunks(2) {
+        ctx.one.without_allowance().waits(&pair[0]).await?;
+        ctx.one.waits(&pair[1]).await?;
+    }
     let alive = [&queue[1], &queue[3], &queue[5]];
     let expired = || async {
         for claim in alive {
@@ -164,4 +186,20 @@ async fn c09_a_grant_without_a_wait_has_the_full_ttl(ctx: &Context) -> Check {
         ensure!(grant.ttl > claim.ttl / 2, "a grant without waiting must not be short: {grant:?}");
     }
     Ok(())
+}
+
+async fn c09_an_allowance_extends_an_entry_and_its_grant(ctx: &Context) -> Check {
+    let name = name("slow")?;
+    let holder = ctx.claim(&name);
+    let waiter = ctx.fifo(&name);
+    let allowance = ctx.long() / 2;
+    ctx.one.granted(&holder).await?;
+    ctx.one.claim_with_allowance(&waiter, allowance).await?;
+    ctx.advance(2 * WAITER_TTL).await;
+    ctx.one.release_held(&holder).await?;
+    ctx.two.waits(&ctx.attempt(&name)).await?;
+    let grant = grant_of(&waiter, &ctx.one.claim_with_allowance(&waiter, allowance).await?)?;
+    ensure!(grant.ttl > allowance / 2, "a grant must last for the allowance of {allowance:?}: {grant:?}");
+    ctx.advance(2 * SHORT_GRANT).await;
+    ctx.one.release_held(&waiter).await
 }

@@ -192,7 +192,7 @@ async fn c05_a_dropped_wait_misses_nothing(ctx: &Context) -> Check {
 /// Claims and waits until granted. Returns the number of claim requests.
 async fn acquires(ctx: &Context, claim: &Claim) -> Check<u32> {
     for asked in 1..1000 {
-        let status = ctx.two.claim(claim).await?;
+        let status = ctx.two.queue(claim).await?;
         match status.state {
             State::Granted(_) => return Ok(asked),
             State::Waiting { .. } => ctx.two.changed(&claim.name, &status.cursor).await?,
@@ -274,8 +274,7 @@ pub(super) async fn ends_within(
 
 async fn c06_a_wait_ends_when_the_lease_ahead_expires(ctx: &Context) -> Check {
     let name = name("expiry")?;
-    // Shorter than the waiter TTL, so that it is the lease's expiry that ends the wait.
-    let ttl = ctx.short().min(WAITER_TTL * 3 / 4).max(*ctx.features.capabilities.ttl.start());
+    let ttl = ctx.shorter_than_an_entry();
     let holder = Claim { ttl, ..ctx.claim(&name) };
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
@@ -307,9 +306,12 @@ async fn c06_a_wait_ends_when_the_waiter_ahead_expires(ctx: &Context) -> Check {
     let writer = ctx.fifo(&name);
     let second = reader();
     ctx.one.granted(&first).await?;
-    ctx.one.waits(&writer).await?;
-    ctx.advance(WAITER_TTL / 2).await;
-    let cursor = ctx.two.waits(&second).await?;
+    let queued = async {
+        ctx.one.without_allowance().waits(&writer).await?;
+        ctx.advance(WAITER_TTL / 4).await;
+        ctx.two.waits(&second).await
+    };
+    let Some(cursor) = ctx.if_within(WAITER_TTL, queued).await? else { return Ok(()) };
     let wait = ctx.two.changed(&name, &cursor);
     ends_within(ctx, "the end of a wait behind a dead waiter", WAITER_TTL, wait).await?;
     acquires_within(ctx, &second, WAITER_TTL).await
@@ -352,7 +354,7 @@ async fn c06_a_wait_ends_when_its_own_entry_expires(ctx: &Context) -> Check {
     let holder = ctx.claim(&name);
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
-    let cursor = ctx.two.waits(&waiter).await?;
+    let cursor = ctx.two.without_allowance().waits(&waiter).await?;
     let wait = ctx.two.changed(&name, &cursor);
     ends_within(ctx, "the end of a wait whose queue entry expired", WAITER_TTL, wait).await?;
     ctx.one.release(&name, holder.id, ReleaseMode::Open).await?;

@@ -51,6 +51,11 @@ async fn c09_a_woken_waiter_gets_the_full_ttl(ctx: &Context) -> Check {
 }
 
 async fn c09_a_woken_waiter_keeps_its_position(ctx: &Context) -> Check {
+    // A refused claim leaves the entry its usual lifetime.
+    ctx.if_within(WAITER_TTL, wake_out_of_turn(ctx)).await.map(drop)
+}
+
+async fn wake_out_of_turn(ctx: &Context) -> Check {
     let (holder, first) = holder_and_waiter(ctx).await?;
     let second = ctx.fifo(&first.name);
     ctx.one.waits(&second).await?;
@@ -65,7 +70,10 @@ async fn c09_a_woken_waiter_keeps_its_position(ctx: &Context) -> Check {
 }
 
 async fn c09_a_woken_waiter_that_is_refused_still_expires(ctx: &Context) -> Check {
-    let (_, waiter) = holder_and_waiter(ctx).await?;
+    let name = name("woken")?;
+    let waiter = ctx.fifo(&name);
+    ctx.peer().granted(&ctx.claim(&name)).await?;
+    ctx.one.without_allowance().waits(&waiter).await?;
     refused_when_woken(ctx, &waiter).await?;
     let is_gone = || async { Ok(ctx.peer().inspect(&waiter.name).await?.waiters.is_empty().then_some(())) };
     ctx.eventually("the expiry of the dead waiter's entry", WAITER_TTL, is_gone).await

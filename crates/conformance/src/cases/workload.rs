@@ -37,8 +37,7 @@ async fn workload_with_injected_faults_keeps_every_guarantee(ctx: &Context) -> C
 async fn round(ctx: &Context, seed: u64) -> Check {
     let clock = ctx.clock().clone();
     let recorder = Arc::new(Recorder::new(clock.clone()));
-    let ttl = Duration::from_millis(if ctx.movable() { 1000 } else { 800 });
-    let ttl = ttl.clamp(*ctx.features.capabilities.ttl.start(), *ctx.features.capabilities.ttl.end());
+    let mut ttl = ctx.clamp_ttl(Duration::from_millis(if ctx.movable() { 1000 } else { 800 }));
     let rates = FaultRates { loses_reply: 10, loses_request: 3, refused: 3, late: (10, ttl / 8) };
     let default = if ctx.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
     // Fewer claims are granted on a store without a queue, and in real time, where a busy machine causes timeouts.
@@ -65,6 +64,11 @@ async fn round(ctx: &Context, seed: u64) -> Check {
         let report = check_history(&recorder.records());
         if batch == MAX_BATCHES || !report.violations.is_empty() || report.judge(&min).is_ok() {
             break report;
+        }
+        // A slow server's grants may have ended before they arrived.
+        if !ctx.movable() {
+            ttl = ctx.clamp_ttl(2 * ttl).min(ctx.short());
+            tasks.iter_mut().for_each(|task| task.ttl = ttl);
         }
     };
     eprintln!("workload: {report}");

@@ -14,8 +14,13 @@ fn fixture(timing: Timing) -> Fixture {
     let clock = Clock::frozen();
     let map = map::Map { timing, clock: clock.clone(), data: Default::default() };
     let [one, two] = [map.clone(), map].map(|map| Adapter::with_clock(map, clock.clone()));
-    let fixture =
-        Fixture::new(one).second(two).clock(clock).one_clock().trims_skips_first().full_grant_when_woken();
+    let fixture = Fixture::new(one)
+        .second(two)
+        .clock(clock)
+        .one_clock()
+        .trims_skips_first()
+        .full_grant_when_woken()
+        .honors_allowance();
     if timing == Timing::Observed { fixture.observes_expiry() } else { fixture }
 }
 

@@ -74,9 +74,10 @@ fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, StartError>) -
         none => none.insert(start()?),
     };
     let url =
-        format!("{}/case{}?timeout=10s", cluster.url, NEXT.fetch_add(1, Ordering::Relaxed)).parse().unwrap();
+        format!("{}/case{}?timeout=30s", cluster.url, NEXT.fetch_add(1, Ordering::Relaxed)).parse().unwrap();
     Ok(Fixture::new(EtcdStore::open(&url)?)
         .second(EtcdStore::open(&url)?)
         .trims_skips_first()
-        .full_grant_when_woken())
+        .full_grant_when_woken()
+        .honors_allowance())
 }

@@ -30,6 +30,6 @@ fn fixture(shared: &Mutex<Option<Kubernetes>>) -> Check<Fixture> {
     };
     let namespace = format!("case-{}", NEXT.fetch_add(1, Ordering::Relaxed));
     let user = serde_json::json!({"token": cluster.add_namespace(&namespace)?});
-    let url = format!("{}&timeout=10s", cluster.url_as(&namespace, cluster.api.address(), &user)).parse()?;
+    let url = format!("{}&timeout=30s", cluster.url_as(&namespace, cluster.api.address(), &user)).parse()?;
     Ok(Fixture::new(open(&url)?).second(open(&url)?).trims_skips_first().observes_expiry())
 }

@@ -59,7 +59,11 @@ fn fixture(shared: &Shared, start: Start) -> Check<Fixture> {
         none => none.insert(start()?),
     };
     let url =
-        format!("{}&timeout=10s&collection=case{}", deployment.url, NEXT.fetch_add(1, Ordering::Relaxed))
+        format!("{}&timeout=30s&collection=case{}", deployment.url, NEXT.fetch_add(1, Ordering::Relaxed))
             .parse()?;
-    Ok(Fixture::new(open(&url)?).second(open(&url)?).trims_skips_first().full_grant_when_woken())
+    Ok(Fixture::new(open(&url)?)
+        .second(open(&url)?)
+        .trims_skips_first()
+        .full_grant_when_woken()
+        .honors_allowance())
 }

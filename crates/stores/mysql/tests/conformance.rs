@@ -63,7 +63,12 @@ async fn fixture(shared: &Shared, flavor: Flavor, pool: SchemaPool) -> Check<Fix
     let two = MySqlStore::open(&url)?;
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two).trims_skips_first().full_grant_when_woken().guard(InUse(case, pool)))
+    Ok(Fixture::new(one)
+        .second(two)
+        .trims_skips_first()
+        .full_grant_when_woken()
+        .honors_allowance()
+        .guard(InUse(case, pool)))
 }
 
 /// Configures a server for many databases and connections (two clients per case), without durability across

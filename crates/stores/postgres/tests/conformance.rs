@@ -120,5 +120,10 @@ async fn fixture(
     let two = PostgresStore::open(&url)?;
     // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two).trims_skips_first().full_grant_when_woken().guard(InUse(schema, pool)))
+    Ok(Fixture::new(one)
+        .second(two)
+        .trims_skips_first()
+        .full_grant_when_woken()
+        .honors_allowance()
+        .guard(InUse(schema, pool)))
 }

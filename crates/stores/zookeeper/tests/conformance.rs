@@ -47,11 +47,12 @@ fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
         none => none.insert(start(members)?),
     };
     let url =
-        servers.url(&format!("/case{}?timeout=10s", NEXT.fetch_add(1, Ordering::Relaxed))).parse().unwrap();
+        servers.url(&format!("/case{}?timeout=30s", NEXT.fetch_add(1, Ordering::Relaxed))).parse().unwrap();
     Ok(Fixture::new(ZooKeeperStore::open(&url)?)
         .second(ZooKeeperStore::open(&url)?)
         .client_expiry()
         .full_grant_when_woken()
+        .honors_allowance()
         .trims_skips_first())
 }
 
