@@ -6,7 +6,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::Leasehold;
 use leasehold::sim::Sim;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -93,12 +92,13 @@ fn fields(seen: &Seen) -> Vec<(&'static str, &str)> {
 async fn spans_record_the_outcome() {
     let spans = Spans::default();
     let _scope = tracing::subscriber::set_default(spans.clone());
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let lock = client.lock("x").ttl(Duration::from_secs(20));
     let token = lock.run(async |lease| lease.token()).await.unwrap().to_string();
     let held = lock.acquire().await.unwrap();
     assert!(lock.try_acquire().await.unwrap().is_none());
-    assert!(lock.acquire_within(Duration::from_millis(5)).await.is_err());
+    assert!(sim.until(lock.acquire_within(Duration::from_millis(5))).await.is_err());
     let acquires = spans.named("leasehold.acquire");
     let ended: Vec<_> = acquires.iter().map(|seen| (seen.fields["outcome"].as_str(), seen.open)).collect();
     assert_eq!(ended, [("granted", 0), ("granted", 0), ("busy", 0), ("timed_out", 0)]);

@@ -8,12 +8,25 @@ use std::time::Duration;
 
 use leasehold::blocking::{Lease, Leasehold};
 use leasehold::sim::Sim;
-use leasehold::{Clock, Error, LeaseState, LostReason, MemoryStore, Outcome};
+use leasehold::{Error, LeaseState, LostReason, MemoryStore, Outcome};
 
-const TTL: Duration = Duration::from_millis(600);
+use crate::support::real_time::{LONG_WAIT, SHORT_WAIT, wait_until};
+use crate::support::secs;
 
 fn advance(sim: &Sim, time: Duration) {
     smol::block_on(sim.advance(time));
+}
+
+/// Runs blocking work on another thread, and advances the clock until it finishes.
+fn with_clock_running<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| {
+        let work = scope.spawn(work);
+        wait_until("the work finishes", || {
+            advance(sim, secs(1));
+            work.is_finished()
+        });
+        work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 #[test]
@@ -24,7 +37,7 @@ fn acquire_run_and_release() {
     assert_eq!((lease.check().unwrap(), lease.state()), (lease.token(), LeaseState::Held));
     assert!(lock.try_acquire().unwrap().is_none());
     assert!(matches!(lock.attempt(), Err(Error::Busy(busy)) if busy.holder.is_some()));
-    assert!(matches!(lock.acquire_within(TTL / 30), Err(Error::TimedOut { .. })));
+    assert!(matches!(lock.acquire_within(SHORT_WAIT), Err(Error::TimedOut { .. })));
     assert!(matches!(lock.try_run(|_| ()), Ok(Outcome::Skipped(_))));
     assert_eq!(client.inspect("x").unwrap().holders.len(), 1);
     assert_eq!(client.list("").unwrap(), [lease.name().clone()]);
@@ -57,11 +70,14 @@ fn threads_exclude_each_other() {
     });
 }
 
+/// The one renewal that waits for a timer of the operating system.
 #[test]
 fn busy_thread_keeps_its_lease() {
     let client = Leasehold::memory();
-    let lease = client.lock("x").ttl(TTL).acquire().unwrap();
-    std::thread::sleep(TTL * 5);
+    // The renewal is due after 4 s, and may be 8 s late.
+    let lease = client.lock("x").ttl(secs(12)).acquire().unwrap();
+    let mut left = lease.remaining();
+    wait_until("the lease is renewed", || std::mem::replace(&mut left, lease.remaining()) < left);
     lease.check().expect("the lease is renewed in the background");
     lease.release().unwrap();
 }
@@ -85,24 +101,11 @@ fn work_finishes_after_a_loss_and_run_reports_it() {
 fn lost_within_times_out() {
     let sim = Sim::new();
     let lease = Leasehold::from(sim.client()).lock("x").acquire().unwrap();
-    let lease = &lease;
-    let hour = Duration::from_secs(3600);
-    std::thread::scope(|scope| {
-        // The wait uses the client's clock, which only the test advances.
-        let waits = scope.spawn(move || lease.lost_within(hour));
-        let clock = Clock::system();
-        let soon = Clock::system().now().after(Duration::from_secs(10));
-        while !waits.is_finished() {
-            assert!(clock.now() < soon, "the wait did not time out");
-            advance(&sim, hour);
-        }
-        assert_eq!(waits.join().unwrap(), None, "the lease must stay held");
-        sim.cut_off(lease);
-        let waits = scope.spawn(move || lease.lost());
-        advance(&sim, Duration::from_secs(31));
-        assert_eq!(waits.join().unwrap().reason, LostReason::Expired);
-    });
-    assert!(lease.lost_within(hour).is_some(), "the lease is already lost");
+    // The wait uses the client's clock, which only the test advances.
+    assert_eq!(with_clock_running(&sim, || lease.lost_within(secs(60))), None, "the lease must stay held");
+    sim.cut_off(&lease);
+    assert_eq!(with_clock_running(&sim, || lease.lost()).reason, LostReason::Expired);
+    assert!(lease.lost_within(secs(60)).is_some(), "the lease is already lost");
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn panic_releases_the_lease() {
     let lock = client.lock("x");
     let work = std::panic::AssertUnwindSafe(|| lock.run(|_| panic!("work fails")));
     assert!(std::panic::catch_unwind(work).is_err());
-    lock.acquire_within(TTL).unwrap().release().unwrap();
+    lock.acquire_within(LONG_WAIT).unwrap().release().unwrap();
 }
 
 #[test]
@@ -154,16 +157,17 @@ fn nested_acquire_of_the_same_lock_is_busy() {
     let is_you = |result: Result<(), Error>| matches!(result, Err(Error::Busy(busy)) if busy.holder.as_ref().unwrap().is_you);
     let acquire = || lock.acquire().map(drop);
     lock.run(|_| {
-        assert!(is_you(lock.acquire_within(TTL).map(drop)), "with a timeout");
+        assert!(is_you(lock.acquire_within(LONG_WAIT).map(drop)), "with a timeout");
         assert!(is_you(acquire()), "without a timeout");
         assert!(is_you(lock.run(|_| ())) && is_you(client.lock_all(["w", "x"]).acquire().map(drop)));
         assert!(is_you(client.scope("other").lock("x").acquire().map(drop)), "a scope that does not hold it");
         assert!(is_you(client.lock("y").run(|_| acquire()).unwrap()), "inside another run");
         // Another thread, or an executor that the work drives, may be unrelated to the run, so it waits
         // normally.
-        let other = std::thread::scope(|scope| scope.spawn(|| lock.acquire_within(TTL / 30)).join().unwrap());
+        let other =
+            std::thread::scope(|scope| scope.spawn(|| lock.acquire_within(SHORT_WAIT)).join().unwrap());
         assert!(matches!(other, Err(Error::TimedOut { .. })), "{other:?}");
-        let driven = smol::block_on(lock.clone().into_async().acquire_within(TTL / 30));
+        let driven = smol::block_on(lock.clone().into_async().acquire_within(SHORT_WAIT));
         assert!(matches!(driven, Err(Error::TimedOut { .. })), "{driven:?}");
     })
     .unwrap();

@@ -3,7 +3,6 @@
 mod at_least;
 mod background_release;
 mod breaker;
-pub(crate) mod common;
 mod deadline;
 mod deadlock;
 mod delivery;

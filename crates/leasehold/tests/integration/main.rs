@@ -9,6 +9,7 @@ mod pins;
 mod quorum;
 mod sim;
 mod store_errors;
+mod support;
 
 /// Returns whether a source file has only items for the bindings, the CLI and the service, which are no public API.
 fn is_for_front_ends(path: &std::path::Path) -> bool {

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::{FaultStore, InjectedFault};
 use leasehold::{Clock, Code, Error, LeaseState, Leasehold, LockName, MemoryStore, Op, Quorum, Store, Token};
 use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, Note, QueuePolicy, State};
+use tokio::time::sleep;
 
-const TTL: Duration = Duration::from_secs(3);
-const NODE_TIMEOUT: Duration = Duration::from_millis(300);
+use crate::support::{ms, paused, secs};
 
-fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
+const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Five nodes. Each client reaches each node through its own fault-injecting `FaultStore`.
 struct Nodes(Vec<MemoryStore>);
@@ -26,15 +26,17 @@ struct Host {
 
 impl Nodes {
     fn new() -> Self {
-        Self((0..5).map(|_| MemoryStore::new()).collect())
+        Self((0..5).map(|_| paused::store()).collect())
     }
 
     fn host(&self) -> Host {
         let wires: Vec<_> =
             self.0.iter().map(|node| Arc::new(FaultStore::around(Arc::new(node.clone())))).collect();
         let nodes = wires.iter().map(|wire| wire.clone() as Arc<dyn Store>).collect();
-        let quorum = Arc::new(Quorum::builder(nodes).node_timeout(NODE_TIMEOUT).build().unwrap());
-        Host { client: Leasehold::builder().timeout(ms(2000)).store(quorum.clone()), quorum, wires }
+        let quorum = Arc::new(
+            Quorum::builder(nodes).clock(paused::clock()).node_timeout(NODE_TIMEOUT).build().unwrap(),
+        );
+        Host { client: paused::builder().store(quorum.clone()), quorum, wires }
     }
 
     /// Returns the number of nodes on which the lock has a holder.
@@ -54,20 +56,10 @@ impl Host {
     }
 
     async fn token(&self, name: &str) -> Token {
-        let lease = self.client.lock(name).ttl(TTL).acquire_within(TTL * 5).await.unwrap();
+        let lease = self.client.lock(name).acquire_within(DEFAULT_TTL / 2).await.unwrap();
         let token = lease.token();
         lease.release().await.unwrap();
         token
-    }
-}
-
-/// Waits until the condition is true.
-async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let clock = Clock::system();
-    let start = clock.now();
-    while !holds().await {
-        assert!(clock.now().since(start) < TTL * 5, "timed out waiting until: {what}");
-        tokio::time::sleep(ms(5)).await;
     }
 }
 
@@ -80,7 +72,7 @@ fn node_count_must_be_odd_and_at_least_three() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn survives_two_dead_nodes_of_five() {
     let nodes = Nodes::new();
     let first = Token::new(1).unwrap();
@@ -94,22 +86,23 @@ async fn survives_two_dead_nodes_of_five() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn three_dead_nodes_fail_within_the_deadline() {
     let nodes = Nodes::new();
     let host = nodes.host();
     host.cut(0..3);
-    let clock = Clock::system();
+    let clock = paused::clock();
     let start = clock.now();
-    let error = host.client.lock("x").ttl(TTL).acquire_within(TTL * 5).await.unwrap_err();
-    assert!(clock.now().since(start) < TTL * 5, "within the deadline: {error}");
+    let error = host.client.lock("x").acquire_within(DEFAULT_TTL / 2).await.unwrap_err();
+    assert!(clock.now().since(start) < DEFAULT_TTL / 2, "within the deadline: {error}");
     assert_eq!(error.code(), Code::QUORUM, "{error}");
     assert!(error.to_string().contains("2 of 5 nodes answered, 3 are needed"), "{error}");
     // The grants on the two reachable nodes are released.
-    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn minority_grants_are_released() {
     let nodes = Nodes::new();
     let host = nodes.host();
@@ -122,7 +115,7 @@ async fn minority_grants_are_released() {
         reshape: 0,
         turn: QueuePolicy::Now,
         // Longer than any wait below, so expiry cannot be what clears the nodes.
-        ttl: TTL * 20,
+        ttl: DEFAULT_TTL * 20,
         note: Note::NONE,
         anchored: false,
         aftermath: LockDelay::NONE,
@@ -133,40 +126,41 @@ async fn minority_grants_are_released() {
         not_after: None,
     };
     assert!(host.quorum.claim(&claim).await.is_err());
-    until("the minority grants are released", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "the minority grants are released");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn majority_holder_excludes_others() {
     let nodes = Nodes::new();
     let one = nodes.host();
     let two = nodes.host();
-    let lease = one.client.lock("x").ttl(TTL).acquire().await.unwrap();
+    let lease = one.client.lock("x").acquire().await.unwrap();
     let Err(Error::Busy(busy)) = two.client.lock("x").attempt().await else { panic!("the lock is held") };
     assert_eq!(busy.holder.unwrap().token, lease.token());
     // The lock stays exclusive when the other client cannot reach two of the nodes that granted it.
     two.cut(0..2);
-    assert!(two.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
+    assert!(two.client.lock("x").try_acquire().await.unwrap().is_none());
     let token = lease.token();
     lease.release().await.unwrap();
-    let next = two.client.lock("x").ttl(TTL).acquire_within(TTL * 5).await.unwrap();
+    let next = two.client.lock("x").acquire_within(DEFAULT_TTL / 2).await.unwrap();
     assert!(next.token() > token);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn lease_is_lost_without_a_majority() {
     let nodes = Nodes::new();
     let host = nodes.host();
-    let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
+    let lease = host.client.lock("x").acquire().await.unwrap();
     host.cut(0..2);
-    tokio::time::sleep(TTL * 2).await;
+    sleep(DEFAULT_TTL * 2).await;
     assert_eq!(lease.state(), LeaseState::Held, "three of five renew it");
     host.cut(2..3);
-    let lost = tokio::time::timeout(TTL * 3, lease.lost()).await.expect("the event is reported");
+    let lost = tokio::time::timeout(DEFAULT_TTL * 3, lease.lost()).await.expect("the event is reported");
     assert!(lease.check().is_err(), "{lost:?}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn lost_replies_of_a_majority_leave_nothing_behind() {
     let nodes = Nodes::new();
     let host = nodes.host();
@@ -176,21 +170,23 @@ async fn lost_replies_of_a_majority_leave_nothing_behind() {
     // The retry succeeds, with the same ID or a new one, and the first attempt does not block it.
     let token = host.token("x").await;
     assert!(host.token("x").await > token);
-    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn holder_restores_the_lease_on_a_node_that_lost_it() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let other = nodes.host();
-    let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
-    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
+    let lease = host.client.lock("x").acquire().await.unwrap();
+    paused::settle().await;
+    assert_eq!(nodes.holder_count("x").await, 5, "all nodes have the lease");
     for node in 0..4 {
         nodes.0[node].forget(Duration::MAX);
-        until("the lease is restored on the node that lost it", async || nodes.holder_count("x").await == 5)
-            .await;
-        assert!(other.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
+        sleep(DEFAULT_TTL / 2).await;
+        assert_eq!(nodes.holder_count("x").await, 5, "the lease is restored on the node that lost it");
+        assert!(other.client.lock("x").try_acquire().await.unwrap().is_none());
     }
     assert_eq!(lease.state(), LeaseState::Held);
     let token = lease.token();
@@ -198,14 +194,14 @@ async fn holder_restores_the_lease_on_a_node_that_lost_it() {
     assert!(other.token("x").await > token);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn node_whose_clock_jumped_does_not_vote() {
-    let clocks: Vec<Clock> = (0..3).map(|_| Clock::system()).collect();
+    let clocks: Vec<Clock> = (0..3).map(|_| paused::clock()).collect();
     let stores: Vec<_> = clocks.iter().map(|clock| MemoryStore::with_clock(clock.clone())).collect();
     let nodes = || stores.iter().map(|node| Arc::new(node.clone()) as Arc<dyn Store>).collect();
-    let quorum = Quorum::builder(nodes()).longest_ttl(TTL).build().unwrap();
-    let client = Leasehold::builder().timeout(ms(2000)).store(Arc::new(quorum));
-    let lock = client.lock("x").ttl(TTL);
+    let quorum = Quorum::builder(nodes()).clock(paused::clock()).longest_ttl(DEFAULT_TTL).build().unwrap();
+    let client = paused::builder().store(Arc::new(quorum));
+    let lock = client.lock("x");
     lock.acquire().await.unwrap().release().await.unwrap();
     clocks[0].step_wall(90_000_000);
     // The other two nodes form a majority.
@@ -214,13 +210,14 @@ async fn node_whose_clock_jumped_does_not_vote() {
     let error = lock.attempt().await.expect_err("nodes whose clocks jumped must not vote");
     assert!(error.to_string().contains("its clock jumped"), "{error}");
     // Such nodes are excluded for the maximum TTL, after which any lease that they expired early has ended.
-    lock.acquire_within(TTL * 3).await.unwrap().release().await.unwrap();
+    sleep(DEFAULT_TTL).await;
+    lock.attempt().await.unwrap().release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn contending_clients_get_rising_tokens() {
     let nodes = Nodes::new();
-    let held = Arc::new(std::sync::Mutex::new(None::<Token>));
+    let held = Arc::new(tokio::sync::Mutex::new(None::<Token>));
     let mut tasks = Vec::new();
     for number in 0..8 {
         let host = nodes.host();
@@ -231,7 +228,7 @@ async fn contending_clients_get_rising_tokens() {
                 host.cut(0..2);
             }
             for _ in 0..10 {
-                let lease = host.client.lock("x").ttl(TTL).acquire_within(ms(30_000)).await.unwrap();
+                let lease = host.client.lock("x").acquire_within(DEFAULT_TTL).await.unwrap();
                 {
                     let mut last = held.try_lock().expect("no other client holds the lock");
                     assert!(
@@ -240,7 +237,7 @@ async fn contending_clients_get_rising_tokens() {
                         lease.token()
                     );
                     *last = Some(lease.token());
-                    std::thread::sleep(ms(1));
+                    sleep(ms(1)).await;
                 }
                 lease.release().await.unwrap();
             }
@@ -249,22 +246,27 @@ async fn contending_clients_get_rising_tokens() {
     for task in tasks {
         task.await.unwrap();
     }
-    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn claim_being_rolled_back_is_not_reused() {
     let nodes = Nodes::new();
     let wires: Vec<_> =
         nodes.0.iter().map(|node| Arc::new(FaultStore::around(Arc::new(node.clone())))).collect();
     let stores = wires.iter().map(|wire| wire.clone() as Arc<dyn Store>).collect();
-    let quorum = Quorum::builder(stores).node_timeout(TTL).build().unwrap();
+    let quorum = Quorum::builder(stores).clock(paused::clock()).node_timeout(secs(3)).build().unwrap();
     // Another client holds three nodes, and the other two grant our claim late.
     let other = nodes.host();
     other.cut(3..5);
-    let lease = other.client.lock("x").ttl(TTL * 10).acquire().await.unwrap();
-    for wire in &wires[3..] {
-        wire.next(Op::Claim, InjectedFault::Late(ms(60)), 1);
+    let lease = other.client.lock("x").ttl(DEFAULT_TTL * 10).acquire().await.unwrap();
+    for wire in wires.into_iter().skip(3) {
+        wire.cut();
+        tokio::spawn(async move {
+            sleep(ms(60)).await;
+            wire.heal();
+        });
     }
     let claim = Claim {
         name: LockName::parse("x").unwrap(),
@@ -273,7 +275,7 @@ async fn claim_being_rolled_back_is_not_reused() {
         share: leasehold::LockMode::EXCLUSIVE,
         reshape: 0,
         turn: QueuePolicy::Any,
-        ttl: TTL * 10,
+        ttl: DEFAULT_TTL * 10,
         note: leasehold::Note::default(),
         anchored: false,
         aftermath: LockDelay::default(),
@@ -289,15 +291,16 @@ async fn claim_being_rolled_back_is_not_reused() {
     // The lock is free now, but the two grants that are being released must not count towards a majority.
     let again = quorum.claim(&claim).await.unwrap().state;
     assert_eq!(again, State::Spent, "a claim that is being released must not be reused");
-    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
     let anew = Claim { id: ClaimId::random().unwrap(), ..claim };
     let granted = quorum.claim(&anew).await.unwrap().state;
     assert!(matches!(granted, State::Granted(_)), "{granted:?}");
-    tokio::time::sleep(ms(100)).await;
+    paused::settle().await;
     assert_eq!(nodes.holder_count("x").await, 5);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn unsupported_features_fail_immediately() {
     let nodes = Nodes::new();
     let client = nodes.host().client;
@@ -312,14 +315,14 @@ async fn unsupported_features_fail_immediately() {
     let permits = client.semaphore("x", 3).permits(1);
     refused("a reader", rwlock.read().acquire().await.unwrap_err());
     refused("a reader's try", rwlock.read().try_acquire().await.unwrap_err());
-    refused("an upgradeable reader", rwlock.upgradeable().acquire_within(TTL).await.unwrap_err());
+    refused("an upgradeable reader", rwlock.upgradeable().acquire_within(DEFAULT_TTL).await.unwrap_err());
     refused("a permit", permits.acquire().await.unwrap_err());
     refused("a permit's try", permits.attempt().await.unwrap_err());
     // A read-write lock's writer needs a FIFO queue.
     refused("a writer among readers", rwlock.write().acquire().await.unwrap_err());
     refused("strict order", client.lock("x").fair().acquire().await.unwrap_err());
-    refused("too long a lease", client.lock("x").ttl(TTL * 10_000).acquire().await.unwrap_err());
-    let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
+    refused("too long a lease", client.lock("x").ttl(DEFAULT_TTL * 10_000).acquire().await.unwrap_err());
+    let lease = client.lock("x").acquire().await.unwrap();
     refused("a hand-over", lease.hand_over().await.unwrap_err());
     for (message, what) in
         messages.iter().zip(["shared", "shared", "shared", "permits", "permits", "FIFO", "FIFO"])
@@ -327,88 +330,95 @@ async fn unsupported_features_fail_immediately() {
         assert!(message.contains(what), "{message}");
     }
     // The failed handover released its lease, and nothing else was acquired.
-    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
     // Several locks are acquired one at a time.
-    client.lock_all(["a", "b"]).ttl(TTL).acquire().await.unwrap().release().await.unwrap();
-    until("nothing is left", async || nodes.holder_count("a").await + nodes.holder_count("b").await == 0)
-        .await;
+    client.lock_all(["a", "b"]).acquire().await.unwrap().release().await.unwrap();
+    sleep(secs(5)).await;
+    assert_eq!(nodes.holder_count("a").await + nodes.holder_count("b").await, 0, "nothing is left");
 }
 
 /// Acquires the lock on these nodes only, like a contender without a majority.
 async fn take_nodes(nodes: &[MemoryStore]) -> Vec<leasehold::Lease> {
     let mut leases = Vec::new();
     for node in nodes {
-        let client = Leasehold::builder().store(Arc::new(node.clone()));
+        let client = paused::builder().store(Arc::new(node.clone()));
         leases.push(client.lock("x").acquire().await.unwrap());
     }
     leases
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_split_vote_is_retried_and_not_reported_as_busy() {
     for zero_wait in [false, true] {
         let nodes = Nodes::new();
         let host = nodes.host();
         let contenders = take_nodes(&nodes.0[..3]).await;
-        let lock = host.client.lock("x").ttl(TTL);
+        let lock = host.client.lock("x");
         let acquire = async {
             if zero_wait { lock.acquire_within(Duration::ZERO).await } else { lock.attempt().await }
         };
         let withdraw = async {
-            until("the vote is lost", async || host.wires[0].requests(Op::Inspect) > 0).await;
+            // The inspection follows the lost vote.
+            while host.wires[0].requests(Op::Inspect) == 0 {
+                sleep(ms(1)).await;
+            }
             drop(contenders);
         };
-        let (lease, ()) = tokio::join!(acquire, withdraw);
+        let (lease, ()) =
+            tokio::time::timeout(DEFAULT_TTL, join(acquire, withdraw)).await.expect("the vote is lost");
         lease.unwrap().release().await.unwrap();
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn claims_that_stay_without_a_majority_are_an_error_and_not_busy() {
     let nodes = Nodes::new();
     let _leftovers = take_nodes(&nodes.0[..3]).await;
-    let error = nodes.host().client.lock("x").ttl(TTL).attempt().await.unwrap_err();
+    let error = nodes.host().client.lock("x").attempt().await.unwrap_err();
     assert!(matches!(error, Error::Store(_)), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_holder_whose_majority_includes_dead_nodes_is_busy() {
     let nodes = Nodes::new();
     let holder = nodes.host();
     let other = nodes.host();
     holder.cut(3..5);
-    let _lease = holder.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
+    let _lease = holder.client.lock("x").ttl(DEFAULT_TTL * 10).acquire().await.unwrap();
     for wire in &other.wires[..2] {
         wire.always(Op::Claim, InjectedFault::Refused);
         wire.always(Op::Inspect, InjectedFault::Refused);
     }
-    assert!(other.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
+    assert!(other.client.lock("x").try_acquire().await.unwrap().is_none());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_failed_renewal_counts_only_the_nodes_that_renewed() {
     let nodes = Nodes::new();
     let host = nodes.host();
-    let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
+    let lease = host.client.lock("x").ttl(DEFAULT_TTL * 10).acquire().await.unwrap();
+    paused::settle().await;
+    assert_eq!(nodes.holder_count("x").await, 5, "all nodes have the lease");
     host.wires[..3].iter().for_each(|wire| wire.always(Op::Renew, InjectedFault::Refused));
-    let error = lease.ensure(TTL * 100).await.unwrap_err().to_string();
+    let error = lease.ensure(DEFAULT_TTL * 10).await.unwrap_err().to_string();
     assert!(error.contains("2 of 5 nodes answered") && error.contains("simulated failure"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn close_finishes_the_release_on_a_slow_node() {
     let nodes = Nodes::new();
     let host = nodes.host();
-    let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
+    let lease = host.client.lock("x").ttl(DEFAULT_TTL * 10).acquire().await.unwrap();
+    paused::settle().await;
+    assert_eq!(nodes.holder_count("x").await, 5, "all nodes have the lease");
     host.wires[0].next(Op::Release, InjectedFault::Silent, 1);
     lease.release().await.unwrap();
-    host.client.close_within(Duration::from_secs(5)).await.unwrap();
+    host.client.close_within(secs(5)).await.unwrap();
     assert_eq!(nodes.holder_count("x").await, 0);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn close_names_a_claim_that_a_frozen_majority_may_still_grant() {
     let nodes = Nodes::new();
     let host = nodes.host();
@@ -418,30 +428,36 @@ async fn close_names_a_claim_that_a_frozen_majority_may_still_grant() {
         wire.always(Op::Release, InjectedFault::Refused);
     }
     let refuse = async {
+        sleep(ms(1)).await;
         for wire in &host.wires {
-            until("the claim is sent", async || wire.requests(Op::Claim) > 0).await;
+            assert!(wire.requests(Op::Claim) > 0, "the claim is sent");
             wire.always(Op::Claim, InjectedFault::Refused);
         }
     };
-    let lock = host.client.lock("x").ttl(TTL * 20);
+    let lock = host.client.lock("x").ttl(DEFAULT_TTL * 20);
     tokio::join!(lock.attempt(), refuse).0.unwrap_err();
-    let error = host.client.close_within(Duration::from_secs(5)).await.unwrap_err().to_string();
+    let error = host.client.close_within(secs(5)).await.unwrap_err().to_string();
     assert!(error.contains("x may remain locked"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn close_reports_nothing_for_a_dead_minority() {
     let nodes = Nodes::new();
     let host = nodes.host();
     host.cut(0..2);
     host.token("x").await;
-    host.client.close_within(Duration::from_secs(5)).await.unwrap();
+    host.client.close_within(secs(5)).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn listing_may_take_longer_than_the_node_timeout() {
     let host = Nodes::new().host();
     let _lease = host.client.lock("x").acquire().await.unwrap();
-    host.wires.iter().for_each(|wire| wire.always(Op::List, InjectedFault::Late(NODE_TIMEOUT * 2)));
-    assert_eq!(host.quorum.list("", None).await.unwrap(), [LockName::parse("x").unwrap()]);
+    host.cut(0..5);
+    let heal = async {
+        sleep(NODE_TIMEOUT * 2).await;
+        host.wires.iter().for_each(|wire| wire.heal());
+    };
+    let (names, ()) = join(host.quorum.list("", None), heal).await;
+    assert_eq!(names.unwrap(), [LockName::parse("x").unwrap()]);
 }

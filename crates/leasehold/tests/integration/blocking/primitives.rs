@@ -6,23 +6,10 @@ use std::time::Duration;
 
 use leasehold::blocking::{FallbackLease, Held, Lease, Leasehold};
 use leasehold::sim::Sim;
-use leasehold::{Clock, Error, LockMode, MemoryStore, OnceOutcome, Outcome};
+use leasehold::{Error, LockMode, MemoryStore, OnceOutcome, Outcome};
 
-use crate::blocking::{TTL, advance};
-
-/// Runs blocking work and advances the clock until it finishes.
-fn with_clock_running<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| {
-        let work = scope.spawn(work);
-        let clock = Clock::system();
-        let soon = Clock::system().now().after(Duration::from_secs(20));
-        while !work.is_finished() {
-            assert!(clock.now() < soon, "the work did not finish");
-            advance(sim, Duration::from_secs(1));
-        }
-        work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
-}
+use crate::blocking::{advance, with_clock_running};
+use crate::support::real_time::{LONG_WAIT, SHORT_WAIT};
 
 #[test]
 fn upgrade_and_downgrade() {
@@ -30,14 +17,14 @@ fn upgrade_and_downgrade() {
     let reader = config.read().acquire().unwrap();
     let mut lease = config.upgradeable().acquire().unwrap();
     let before = lease.token();
-    assert!(matches!(lease.upgrade_within(TTL / 30), Err(Error::TimedOut { .. })));
+    assert!(matches!(lease.upgrade_within(SHORT_WAIT), Err(Error::TimedOut { .. })));
     assert!(lease.try_upgrade().unwrap().is_none());
     reader.release().unwrap();
     assert!(lease.upgrade().unwrap() > before);
     assert_eq!(lease.share(), LockMode::EXCLUSIVE);
     assert!(config.read().try_acquire().unwrap().is_none());
     lease.downgrade().unwrap();
-    config.read().acquire_within(TTL).unwrap().release().unwrap();
+    config.read().acquire_within(LONG_WAIT).unwrap().release().unwrap();
     assert!(config.write().try_acquire().unwrap().is_none());
 }
 
@@ -48,7 +35,7 @@ fn semaphore_limits_permits() {
     assert!(gpus.clone().permits(3).try_acquire().unwrap().is_none());
     gpus.clone().permits(2).run(|small| assert!(small.token() > job.token())).unwrap();
     job.release().unwrap();
-    gpus.permits(8).acquire_within(TTL).unwrap().release().unwrap();
+    gpus.permits(8).acquire_within(LONG_WAIT).unwrap().release().unwrap();
 }
 
 #[test]
@@ -72,7 +59,7 @@ fn lock_all_is_all_or_nothing() {
     });
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
     assert_eq!(lost, [true, false]);
-    let set = all.acquire_within(TTL).expect("all locks were released");
+    let set = all.acquire_within(LONG_WAIT).expect("all locks were released");
     assert!(set.lost_within(Duration::ZERO).is_none());
     let set = set.into_async();
     assert!(set.check().is_ok() && all.try_acquire().unwrap().is_none(), "converting must keep the locks");
@@ -95,14 +82,14 @@ fn lock_pair_is_held_as_one() {
         "converting must keep the locks"
     );
     drop(pair);
-    let ran = both.run_within(TTL, |pair| {
+    let ran = both.run_within(LONG_WAIT, |pair| {
         assert!(old.try_acquire().unwrap().is_none(), "the lock is held during the work");
         client.break_lease("new", pair.second().token()).unwrap().expect("the lease was held");
         drop(pair.second().ensure(pair.second().ttl()));
         pair.state()
     });
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
-    both.acquire_within(TTL).unwrap().release().unwrap();
+    both.acquire_within(LONG_WAIT).unwrap().release().unwrap();
 }
 
 #[test]
@@ -189,7 +176,7 @@ fn panic_ends_the_term() {
 #[test]
 fn a_nested_acquire_inside_once_or_lead_is_busy() {
     let client = Leasehold::memory();
-    let nested = |name: &str| client.lock(name).acquire_within(Duration::from_secs(5)).map(drop);
+    let nested = |name: &str| client.lock(name).acquire_within(LONG_WAIT).map(drop);
     let led = client.election("x").lead(|_| ControlFlow::Break(nested("x"))).unwrap();
     assert!(matches!(led, Err(leasehold::Error::Busy(_))), "{led:?}");
     let mut inner = None;
@@ -206,9 +193,9 @@ fn followers_see_leader_changes() {
     let client = Leasehold::memory();
     let mut leader = client.election("x").watch();
     assert!(leader.changed().unwrap().is_none());
-    assert!(!leader.changed_within(Duration::from_millis(5)).unwrap(), "nothing has changed");
+    assert!(!leader.changed_within(SHORT_WAIT).unwrap(), "nothing has changed");
     let term = client.election("x").campaign().unwrap();
-    assert!(leader.changed_within(Duration::from_secs(20)).unwrap());
+    assert!(leader.changed_within(LONG_WAIT).unwrap());
     assert_eq!(leader.latest().map(|holder| holder.token), Some(term.token()));
     std::thread::scope(|scope| {
         scope.spawn(|| term.resign().unwrap());
@@ -239,7 +226,7 @@ fn once_runs_once() {
         matches!(ran, Ok(OnceOutcome::Ran(Ok(1)))),
         "neither an error nor a loss leaves a marker: {ran:?}"
     );
-    let again = once.run_within(TTL, |_| Ok::<_, Error>(2)).unwrap();
+    let again = once.run_within(LONG_WAIT, |_| Ok::<_, Error>(2)).unwrap();
     assert!(
         matches!(again, OnceOutcome::AlreadyDone { remembered: Some(value), .. } if value.text() == "done")
     );
@@ -273,9 +260,9 @@ fn transfer_is_taken_or_released() {
     assert!(new_owner.lock("x").try_acquire().unwrap().is_none(), "the lock is never free");
     let taken = new_owner.take_over(given.ticket().clone()).unwrap();
     assert!(taken.check().unwrap() > old);
-    assert!(given.taken_within(Duration::from_secs(20)).unwrap());
+    assert!(given.taken_within(LONG_WAIT).unwrap());
 
     let given = taken.hand_over().unwrap();
-    assert!(!given.taken_within(Duration::from_millis(5)).unwrap());
-    old_owner.lock("x").acquire_within(TTL).expect("an untaken lease is released").release().unwrap();
+    assert!(!given.taken_within(SHORT_WAIT).unwrap());
+    old_owner.lock("x").acquire_within(LONG_WAIT).expect("an untaken lease is released").release().unwrap();
 }

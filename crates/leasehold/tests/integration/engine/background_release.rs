@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, LostReason, Op};
 
-use crate::engine::common::ms;
+use crate::support::ms;
 
 #[tokio::test]
 async fn returns_without_the_store_and_arrives_later() {

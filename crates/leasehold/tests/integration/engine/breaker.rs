@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, FallbackLease, Held, Leasehold, Op};
 
-use crate::engine::common::{queued, timed};
+use crate::support::simulated::{queued, timed};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(20);

@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use leasehold::sim::Sim;
 use leasehold::{Error, Leasehold, LostReason};
 
-use crate::engine::common::ms;
+use crate::support::ms;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

@@ -4,19 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{Log, TTL, ms, until};
-use leasehold::{DeadlockedWaiter, Error, Event, Leasehold, Lock, Result};
+use futures_util::future::join;
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::Sim;
+use leasehold::{DeadlockedWaiter, Error, Event, Lock, Result};
 
-fn client() -> (Arc<Log>, Leasehold) {
-    let log = Arc::new(Log::default());
-    (log.clone(), Leasehold::builder().observer(log).memory())
-}
+use crate::support::log::{Log, logged_client};
+use crate::support::simulated::within;
+use crate::support::{ms, secs};
 
-/// Long enough, on a slow machine, for an event that is emitted after one second.
+/// Much longer than the second after which a deadlock is reported.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn with_timeout<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, Box::pin(what)).await.unwrap_or_else(|_| panic!("timed out"))
+async fn with_timeout<T>(sim: &Sim, what: impl Future<Output = T>) -> T {
+    within(sim, TIMEOUT, what).await.unwrap_or_else(|| panic!("timed out"))
 }
 
 fn is_you<T: std::fmt::Debug>(result: Result<T>) -> bool {
@@ -25,24 +26,31 @@ fn is_you<T: std::fmt::Debug>(result: Result<T>) -> bool {
 
 #[tokio::test]
 async fn nested_acquire_of_the_same_lock_is_busy() {
-    let (_, client) = client();
+    let sim = Sim::new();
+    let client = sim.client();
     let lock = client.lock("x");
-    with_timeout(lock.run(async |_| {
-        let nested = tokio::time::timeout(TIMEOUT / 2, lock.acquire()).await;
-        assert!(is_you(nested.expect("a nested acquire must not wait for its own run")), "without a timeout");
-        assert!(is_you(lock.acquire_within(TIMEOUT).await), "with a timeout");
-        assert!(is_you(lock.attempt().await));
-        assert!(lock.try_acquire().await.unwrap().is_none());
-        assert!(is_you(lock.run(async |_| ()).await), "a nested run");
-        assert!(is_you(client.scope("other").lock("x").acquire().await), "a scope that does not hold it");
-        let error = lock.acquire().await.unwrap_err();
-        assert!(error.to_string().contains("you (this process"), "{error}");
-        assert!(error.help().unwrap().contains("scope"));
-        // Also inside a nested run and a join.
-        let join = async |_: &leasehold::Lease| tokio::join!(lock.acquire(), async {}).0;
-        let deep = Box::pin(client.lock("y").run(join)).await.unwrap();
-        assert!(is_you(deep));
-    }))
+    with_timeout(
+        &sim,
+        lock.run(async |_| {
+            let nested = sim.clock().within(TIMEOUT / 2, lock.acquire()).await;
+            assert!(
+                is_you(nested.expect("a nested acquire must not wait for its own run")),
+                "without a timeout"
+            );
+            assert!(is_you(lock.acquire_within(TIMEOUT).await), "with a timeout");
+            assert!(is_you(lock.attempt().await));
+            assert!(lock.try_acquire().await.unwrap().is_none());
+            assert!(is_you(lock.run(async |_| ()).await), "a nested run");
+            assert!(is_you(client.scope("other").lock("x").acquire().await), "a scope that does not hold it");
+            let error = lock.acquire().await.unwrap_err();
+            assert!(error.to_string().contains("you (this process"), "{error}");
+            assert!(error.help().unwrap().contains("scope"));
+            // Also inside a nested run and a join.
+            let join = async |_: &leasehold::Lease| tokio::join!(lock.acquire(), async {}).0;
+            let deep = Box::pin(client.lock("y").run(join)).await.unwrap();
+            assert!(is_you(deep));
+        }),
+    )
     .await
     .unwrap();
     lock.try_acquire().await.unwrap().expect("nothing is left").release().await.unwrap();
@@ -50,39 +58,44 @@ async fn nested_acquire_of_the_same_lock_is_busy() {
 
 #[tokio::test]
 async fn nested_acquire_inside_once_or_lead_is_busy() {
-    let (_, client) = client();
+    let sim = Sim::new();
+    let client = sim.client();
     let once = client.once("x");
     let done =
-        with_timeout(once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
+        with_timeout(&sim, once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await))))
+            .await;
     assert!(matches!(done.unwrap(), leasehold::OnceOutcome::Ran(Ok(true))));
     let election = client.election("y");
     let led = election.lead(async |_| std::ops::ControlFlow::Break(is_you(client.lock("y").acquire().await)));
-    assert!(with_timeout(led).await.unwrap());
+    assert!(with_timeout(&sim, led).await.unwrap());
 }
 
 #[tokio::test]
 async fn other_locks_clients_and_tasks_are_not_nested() {
-    let (_, client) = client();
-    let (_, other_client) = self::client();
+    let sim = Sim::new();
+    let client = sim.client();
+    let other_client = Sim::new().client();
     let lock = client.lock("x");
-    let other = with_timeout(lock.run(async |_| {
-        client.lock("y").acquire().await.unwrap().release().await.unwrap();
-        other_client.lock("x").acquire().await.unwrap().release().await.unwrap();
-        // A task spawned inside the run is not part of it, so it waits and acquires the lock.
-        let lock = lock.clone();
-        vec![tokio::spawn(async move { lock.acquire().await.map(|lease| lease.token()) })]
-    }))
-    .await
-    .unwrap();
+    let other = lock
+        .run(async |_| {
+            client.lock("y").acquire().await.unwrap().release().await.unwrap();
+            other_client.lock("x").acquire().await.unwrap().release().await.unwrap();
+            // A task spawned inside the run is not part of it, so it waits and acquires the lock.
+            let lock = lock.clone();
+            vec![tokio::spawn(async move { lock.acquire().await.map(|lease| lease.token()) })]
+        })
+        .await
+        .unwrap();
     for other in other {
-        with_timeout(other).await.unwrap().expect("the waiter gets the lock");
+        with_timeout(&sim, other).await.unwrap().expect("the waiter gets the lock");
     }
 }
 
 #[tokio::test]
 async fn tasks_polled_inside_a_run_are_not_nested() {
     // The work drives an executor whose task is unrelated to the run.
-    let (_, client) = client();
+    let sim = Sim::new();
+    let client = sim.client();
     let executor = Arc::new(smol::Executor::new());
     let waits = {
         let lock = client.lock("x");
@@ -91,20 +104,24 @@ async fn tasks_polled_inside_a_run_are_not_nested() {
     let drives = executor.clone();
     let lock = client.lock("x");
     let in_run = lock.run(async |_| {
-        drives.run(smol::Timer::after(ms(50))).await;
+        drives.run(sim.sleep(ms(50))).await;
     });
-    with_timeout(in_run).await.unwrap();
-    with_timeout(executor.run(waits)).await.expect("the task must wait instead of failing");
+    with_timeout(&sim, in_run).await.unwrap();
+    with_timeout(&sim, executor.run(waits)).await.expect("the task must wait instead of failing");
 }
 
 #[tokio::test]
 async fn nested_acquire_after_a_break_is_not_busy() {
-    let (_, client) = client();
+    let sim = Sim::new();
+    let client = sim.client();
     let lock = client.lock("x");
-    let got = with_timeout(lock.run(async |lease| {
-        client.break_lease("x", lease.token()).await.unwrap();
-        lock.attempt().await.map(|lease| lease.token())
-    }))
+    let got = with_timeout(
+        &sim,
+        lock.run(async |lease| {
+            client.break_lease("x", lease.token()).await.unwrap();
+            lock.attempt().await.map(|lease| lease.token())
+        }),
+    )
     .await;
     // Either the store granted the lock or the loss was detected first. Neither is a self-deadlock error.
     assert!(matches!(got, Ok(Ok(_)) | Err(Error::Lost(_))), "{got:?}");
@@ -112,39 +129,28 @@ async fn nested_acquire_after_a_break_is_not_busy() {
 
 #[tokio::test]
 async fn waiting_for_own_lease_is_reported_once() {
-    let (log, client) = client();
-    let lock = client.lock("x").ttl(TTL);
+    let sim = Sim::new();
+    let (client, log) = logged_client(&sim);
+    let lock = client.lock("x");
     let reported =
         |event: &Event| matches!(event, Event::WaitsForItself { name, .. } if name.as_str() == "x");
     let lease = lock.acquire().await.unwrap();
     let mut waits = std::pin::pin!(lock.acquire());
-    tokio::select! {
-        _ = &mut waits => panic!("the lock is held"),
-        () = until("the event is reported", async || log.count(reported) > 0) => {}
-    }
-    tokio::select! {
-        _ = &mut waits => panic!("a suspected deadlock must not end the wait"),
-        () = tokio::time::sleep(ms(2500)) => {}
-    }
+    assert!(within(&sim, secs(10), &mut waits).await.is_none(), "a suspected deadlock must not end the wait");
     assert_eq!(log.count(reported), 1, "reported once");
     lease.release().await.unwrap();
-    with_timeout(waits).await.unwrap().release().await.unwrap();
+    with_timeout(&sim, waits).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
 async fn nested_wait_with_its_own_waker_is_reported() {
-    let (log, client) = client();
+    let sim = Sim::new();
+    let (client, log) = logged_client(&sim);
     let lock = client.lock("x");
     let reported = |event: &Event| matches!(event, Event::WaitsForItself { .. });
-    with_timeout(lock.run(async |_| {
-        let mut waits = futures_unordered(vec![lock.clone()]);
-        tokio::select! {
-            _ = &mut waits => panic!("the lock is held"),
-            () = until("the event is reported", async || log.count(reported) > 0) => {}
-        }
-    }))
-    .await
-    .unwrap();
+    let nested = lock.run(async |_| futures_unordered(vec![lock.clone()]).await);
+    assert!(within(&sim, secs(10), nested).await.is_none(), "the lock is held");
+    assert!(log.count(reported) > 0, "the event is reported");
 }
 
 /// Polls each acquire with its own waker, using `FuturesUnordered`.
@@ -157,27 +163,29 @@ fn futures_unordered(locks: Vec<Lock>) -> std::pin::Pin<Box<dyn Future<Output = 
 
 #[tokio::test]
 async fn unusual_but_valid_usage_succeeds() {
-    let (log, client) = client();
-    let lock = client.lock("x").ttl(TTL);
+    let sim = Sim::new();
+    let (client, log) = logged_client(&sim);
+    let lock = client.lock("x");
     // Each lease is acquired here and released by another task, the first of them long after one TTL.
     let mut tasks = Vec::new();
     for round in 0..2 {
-        let lease = with_timeout(lock.acquire()).await.unwrap();
+        let lease = sim.until(lock.acquire()).await.unwrap();
+        let sim = sim.clone();
         tasks.push(tokio::spawn(async move {
-            tokio::time::sleep(TTL * 2 * (1 - round)).await;
+            sim.sleep(DEFAULT_TTL * 2 * (1 - round)).await;
             lease.release().await
         }));
     }
     for task in tasks {
-        task.await.unwrap().unwrap();
+        sim.until(task).await.unwrap().unwrap();
     }
     // Two acquirers in one task.
     let turn = async |work: Duration| {
         let lease = lock.acquire().await.unwrap();
-        tokio::time::sleep(work).await;
+        sim.sleep(work).await;
         lease.release().await
     };
-    let (one, other) = with_timeout(async { tokio::join!(turn(TTL * 2), turn(ms(1))) }).await;
+    let (one, other) = within(&sim, DEFAULT_TTL * 3, join(turn(DEFAULT_TTL * 2), turn(ms(1)))).await.unwrap();
     one.and(other).unwrap();
     assert_eq!(log.count(|event| matches!(event, Event::Deadlock { .. })), 0);
 }
@@ -194,7 +202,8 @@ fn cycles(log: &Log) -> Vec<Vec<DeadlockedWaiter>> {
 #[tokio::test]
 async fn deadlock_between_scopes_is_reported_once() {
     for number in [2, 3] {
-        let (log, client) = client();
+        let sim = Sim::new();
+        let (client, log) = logged_client(&sim);
         let scopes: Vec<_> = (0..number).map(|n| client.scope(format!("s{n}"))).collect();
         let mut held = Vec::new();
         for (n, scope) in scopes.iter().enumerate() {
@@ -208,8 +217,9 @@ async fn deadlock_between_scopes_is_reported_once() {
                 tokio::spawn(async move { lock.acquire().await.map(drop) })
             })
             .collect();
-        until("the deadlock is reported", async || !cycles(&log).is_empty()).await;
-        tokio::time::sleep(ms(2500)).await;
+        sim.advance(secs(3)).await;
+        assert!(!cycles(&log).is_empty(), "the deadlock is reported");
+        sim.advance(secs(10)).await;
         let cycles = cycles(&log);
         assert_eq!(cycles.len(), 1, "once: {cycles:?}");
         let mut cycle = cycles[0].clone();
@@ -222,21 +232,22 @@ async fn deadlock_between_scopes_is_reported_once() {
         // Releasing one lock breaks the cycle.
         drop(held);
         for task in tasks {
-            with_timeout(task).await.unwrap().unwrap();
+            with_timeout(&sim, task).await.unwrap().unwrap();
         }
     }
 }
 
 #[tokio::test]
 async fn deadlock_between_nested_runs_is_reported() {
-    let (log, client) = client();
+    let sim = Sim::new();
+    let (client, log) = logged_client(&sim);
     let x = client.lock("x");
     let y = client.lock("y");
     let nested = async |outer: Lock, inner: Lock, met: Arc<tokio::sync::Barrier>| {
         outer
             .run(async |_| {
                 met.wait().await;
-                inner.acquire_within(Duration::from_secs(4)).await.map(drop)
+                inner.acquire_within(secs(4)).await.map(drop)
             })
             .await
             .unwrap()
@@ -244,25 +255,27 @@ async fn deadlock_between_nested_runs_is_reported() {
     let met = Arc::new(tokio::sync::Barrier::new(2));
     let one = tokio::spawn(nested(x.clone(), y.clone(), met.clone()));
     let other = tokio::spawn(nested(y, x, met));
-    until("the deadlock is reported", async || !cycles(&log).is_empty()).await;
+    sim.advance(secs(3)).await;
+    assert!(!cycles(&log).is_empty(), "the deadlock is reported");
     let cycle = cycles(&log).remove(0);
     assert!(cycle.iter().any(|stuck| stuck.to_string() == "run of x holds x and waits for y"), "{cycle:?}");
     // Waits with a timeout end on their own.
-    let results = [with_timeout(one).await.unwrap(), with_timeout(other).await.unwrap()];
+    let results = [with_timeout(&sim, one).await.unwrap(), with_timeout(&sim, other).await.unwrap()];
     assert!(results.iter().any(|result| matches!(result, Err(Error::TimedOut { .. }))), "{results:?}");
 }
 
 #[tokio::test]
 async fn wait_chain_without_a_cycle_is_not_reported() {
-    let (log, client) = client();
+    let sim = Sim::new();
+    let (client, log) = logged_client(&sim);
     let one = client.scope("one");
     let two = client.scope("two");
     let x = one.lock("x").acquire().await.unwrap();
     let y = two.lock("y").acquire().await.unwrap();
     let lock = two.lock("x");
     let waits = tokio::spawn(async move { lock.acquire().await.map(drop) });
-    tokio::time::sleep(ms(2200)).await;
+    sim.advance(secs(10)).await;
     assert!(cycles(&log).is_empty());
     drop((x, y));
-    with_timeout(waits).await.unwrap().unwrap();
+    with_timeout(&sim, waits).await.unwrap().unwrap();
 }

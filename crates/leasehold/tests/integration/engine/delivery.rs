@@ -9,7 +9,9 @@ use futures_util::future::join;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Event, Lease, Leasehold, LostReason, Op};
 
-use crate::engine::common::{Log, is_free, ms, queued, timed};
+use crate::support::log::Log;
+use crate::support::simulated::{queued, timed};
+use crate::support::{is_free, ms};
 
 const TTL: Duration = Duration::from_secs(60);
 const KINDS: [&str; 10] =

@@ -3,21 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Event, LeaseState, Leasehold, Op, blocking};
+use leasehold::sim::InjectedFault;
+use leasehold::{Event, LeaseState, Leasehold, MemoryStore, Op, Store, blocking};
 
-use super::common::{Fault, FaultyStore, Log, is_free, until};
+use crate::support::log::Log;
+use crate::support::panicking::PanickingStore;
+use crate::support::real_time::wait_until;
+use crate::support::spy::Spy;
+use crate::support::{is_free, secs};
 
-fn client() -> (Arc<FaultyStore>, blocking::Leasehold) {
-    let store = Arc::new(FaultyStore::with_direct());
+fn client() -> (Arc<Spy>, blocking::Leasehold) {
+    client_of(Arc::new(MemoryStore::new()))
+}
+
+fn client_of(store: Arc<dyn Store>) -> (Arc<Spy>, blocking::Leasehold) {
+    let store = Spy::on(store);
     let client = blocking::Leasehold::from(Leasehold::builder().store(store.clone()));
     // Starts the engine.
     client.inspect("x").unwrap();
     (store, client)
-}
-
-fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(until(what, async || done()));
 }
 
 #[test]
@@ -30,7 +34,7 @@ fn short_leases_do_not_go_through_the_engine() {
         lease.release().unwrap();
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-    let methods = store.take_fresh_methods();
+    let methods = store.take_methods();
     let count = |method| methods.iter().filter(|other| **other == method).count();
     assert_eq!((count("direct claim"), count("claim_fresh")), (50, 0));
     // The engine releases any lease that it has taken over in the meantime.
@@ -42,11 +46,11 @@ fn short_leases_do_not_go_through_the_engine() {
 fn the_engine_renews_a_direct_lease() {
     let (store, client) = client();
     // The first lease starts the task that empties the inbox, and the second depends on it.
-    let [_first, second] =
-        ["a", "b"].map(|name| client.lock(name).ttl(Duration::from_secs(6)).acquire().unwrap());
-    let mut left = second.remaining();
-    wait_until("the lease is renewed", || std::mem::replace(&mut left, second.remaining()) < left);
-    assert_eq!(store.take_fresh_methods(), ["direct claim"; 2]);
+    let [_first, second] = ["a", "b"].map(|name| client.lock(name).ttl(secs(3600)).acquire().unwrap());
+    // Only a client on the system clock makes direct requests.
+    client.clone().into_async().clock().advance(secs(1800));
+    wait_until("the lease is renewed", || second.remaining() > secs(1800));
+    assert_eq!(store.take_methods(), ["direct claim"; 2]);
 }
 
 #[test]
@@ -85,15 +89,18 @@ fn threads_exclude_each_other() {
 
 #[test]
 fn the_engine_takes_over_after_a_lost_reply_or_a_panic() {
-    for fault in [Fault::LoseReply, Fault::Panic] {
-        let (store, client) = client();
-        store.inject(Op::Claim, fault, 1);
+    for panics in [false, true] {
+        let panicking = Arc::new(PanickingStore::new(MemoryStore::new()));
+        let (store, client) = client_of(panicking.clone());
+        let fail_next =
+            |op| if panics { panicking.arm(op) } else { store.faults.next(op, InjectedFault::ReplyLost, 1) };
+        fail_next(Op::Claim);
         let lease = client.lock("x").acquire().unwrap();
-        assert_eq!(store.take_fresh_methods(), ["direct claim", "persist"]);
+        assert_eq!(store.take_methods(), ["direct claim", "persist"]);
         lease.release().unwrap();
 
         let lease = client.lock("x").acquire().unwrap();
-        store.inject(Op::Release, fault, 1);
+        fail_next(Op::Release);
         lease.release().unwrap();
         assert!(client.inspect("x").unwrap().holders.is_empty());
     }
@@ -104,7 +111,7 @@ fn a_busy_lock_is_reported_by_the_engine() {
     let (store, client) = client();
     let _held = client.lock("x").acquire().unwrap();
     assert!(client.lock("x").try_acquire().unwrap().is_none());
-    assert_eq!(store.take_fresh_methods(), ["direct claim", "direct claim", "claim_fresh"]);
+    assert_eq!(store.take_methods(), ["direct claim", "direct claim", "claim_fresh"]);
 }
 
 #[test]
@@ -114,13 +121,13 @@ fn closing_endangers_a_direct_lease_and_refuses_new_ones() {
     client.clone().close().unwrap();
     wait_until("the lease is endangered", || lease.state() == LeaseState::Endangered);
     client.lock("y").acquire().unwrap_err();
-    assert_eq!(store.take_fresh_methods(), ["direct claim"]);
+    assert_eq!(store.take_methods(), ["direct claim"]);
 }
 
 #[test]
 fn an_observer_sees_direct_requests_and_does_not_turn_them_off() {
     let log = Arc::new(Log::default());
-    let client = Leasehold::builder().observer(log.clone()).store(Arc::new(FaultyStore::with_direct()));
+    let client = Leasehold::builder().observer(log.clone()).store(Spy::on(Arc::new(MemoryStore::new())));
     blocking::Leasehold::from(client.clone()).lock("x").acquire().unwrap().release().unwrap();
     assert_eq!(leasehold::bindings::paths(&client).direct, 1);
     wait_until("all events are delivered", || log.events().len() == 4);
@@ -148,21 +155,21 @@ fn a_lock_with_a_stored_timeout_does_not_go_through_the_engine() {
         pollster::block_on(std::future::poll_fn(|context| poll_blocking(future.as_mut(), context)))
     }
 
-    let store = Arc::new(FaultyStore::with_direct());
+    let store = Spy::on(Arc::new(MemoryStore::new()));
     let client = Leasehold::builder().store(store.clone());
     let lock = TimedLock { name: "x".into(), timer: Timer::Store, longest_ttl: None };
     let acquire = || block_on(lock.acquire(&client, Some(Duration::from_secs(30)), Wait::Try, None)).unwrap();
     for _ in 0..50 {
         block_on(acquire().unwrap().release()).unwrap();
     }
-    let methods = store.take_fresh_methods();
+    let methods = store.take_methods();
     let count = |method| methods.iter().filter(|other| **other == method).count();
     assert_eq!(count("direct claim"), 50);
     // The engine persists and releases any lease that it has taken over in the meantime.
     assert!(count("direct release") > 0, "{methods:?}");
 
     let lease = acquire().unwrap();
-    store.inject(Op::Release, Fault::LoseReply, 1);
+    store.faults.next(Op::Release, InjectedFault::ReplyLost, 1);
     block_on(lease.release()).expect("a release whose response is lost is no loss of the lease");
     assert!(block_on(is_free(&client, "x")));
 }

@@ -1,14 +1,15 @@
 //! The health check tries each feature, and passes only if all of them work.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::engine::common::{Fault, FaultyStore};
-use leasehold::{Health, Leasehold, Ledger, LockName, MarkerKind, MemoryStore, Op, Quorum, Store};
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::InjectedFault;
+use leasehold::{Health, LockName, MarkerKind, Op, Quorum, Store};
 
-const TTL: Duration = Duration::from_secs(30);
+use crate::support::ledger::client_with_ledger_faults;
+use crate::support::{paused, secs};
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_broken_feature_is_reported_and_nothing_is_left() {
     for (op, expected) in [
         (Op::Open, &[][..]),
@@ -17,23 +18,22 @@ async fn a_broken_feature_is_reported_and_nothing_is_left() {
         (Op::Wait, &[("waiting", Health::Warning)]),
         (Op::Ledger, &[("markers", Health::Failed), ("records", Health::Failed)]),
     ] {
-        let store = Arc::new(FaultyStore::new());
-        store.inject(op, Fault::Refuse, u32::MAX);
-        let client = Leasehold::builder().timeout(Duration::from_millis(500)).store(store.clone());
-        let checks = client.checkup(TTL).await.unwrap();
+        let (store, client) = client_with_ledger_faults();
+        store.always(op, InjectedFault::Refused);
+        let checks = client.checkup(DEFAULT_TTL).await.unwrap();
         let problems = checks.iter().filter(|check| check.health != Health::Ok);
         assert_eq!(problems.map(|check| (check.name, check.health)).collect::<Vec<_>>(), expected);
-        assert_eq!(store.inner.list("", None).await.unwrap(), []);
+        assert_eq!(store.store().list("", None).await.unwrap(), []);
         let name = LockName::parse("leasehold-doctor").unwrap();
-        assert_eq!(store.inner.marks(MarkerKind::Once, &name).await.unwrap(), []);
+        assert_eq!(store.store().ledger().unwrap().marks(MarkerKind::Once, &name).await.unwrap(), []);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_missing_feature_is_skipped_and_the_trial_fits_the_longest_ttl() {
-    let nodes = [(); 3].map(|()| Arc::new(MemoryStore::new()) as Arc<dyn Store>);
-    let quorum = Quorum::builder(nodes.into()).longest_ttl(Duration::from_secs(9)).build().unwrap();
-    let checks = Leasehold::builder().store(Arc::new(quorum)).checkup(TTL).await.unwrap();
+    let nodes = [(); 3].map(|()| Arc::new(paused::store()) as Arc<dyn Store>);
+    let quorum = Quorum::builder(nodes.into()).clock(paused::clock()).longest_ttl(secs(9)).build().unwrap();
+    let checks = paused::builder().store(Arc::new(quorum)).checkup(DEFAULT_TTL).await.unwrap();
     assert!(checks.iter().all(|check| check.health < Health::Warning), "{checks:#?}");
     let skipped: Vec<_> = checks.iter().filter(|check| check.skipped).map(|check| check.name).collect();
     assert_eq!(skipped, ["shared"]);

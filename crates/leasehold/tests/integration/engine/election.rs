@@ -5,36 +5,31 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, ms, poll_and_drop, until, wait_until_free};
-use leasehold::{Clock, Error, Leasehold, MemoryStore, Op, Token};
+use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
+use leasehold::{Error, Leasehold, Op, Token};
 
-fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
-
-/// Creates a client with a frozen clock and a fault-injecting store.
-fn frozen() -> (Clock, Arc<FaultyStore>, Leasehold) {
-    let clock = Clock::frozen();
-    let store = Arc::new(FaultyStore::wrap(MemoryStore::with_clock(clock.clone())));
-    let client = Leasehold::builder().clock(clock.clone()).store(store.clone());
-    (clock, store, client)
-}
+use crate::support::real_time::TIMEOUT;
+use crate::support::simulated::{poll_and_drop, settle, within};
+use crate::support::{is_free, ms, secs};
 
 #[tokio::test]
 async fn term_ends_before_its_lease() {
-    let (clock, store, client) = frozen();
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let election = client.election("x").ttl(secs(100)).grace(secs(20));
     let term = election.campaign().await.unwrap();
-    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
+    store.always(Op::Renew, InjectedFault::Refused);
     // The lease lasts 100 s in the store and 1.002 s less in the client. The term is another 1.002 s shorter.
-    clock.advance(ms(78_000));
-    until("renewals fail", async || store.asked(Op::Renew) > 0).await;
+    sim.advance(ms(78_000)).await;
+    assert!(store.requests(Op::Renew) > 0, "renewals fail");
     assert!(!term.cancelled().is_cancelled());
-    clock.advance(ms(1_200));
-    until("the term is cancelled", async || term.cancelled().is_cancelled()).await;
+    sim.advance(ms(1_200)).await;
+    assert!(term.cancelled().is_cancelled(), "the term is cancelled");
     term.check().expect("the term is valid during the grace period");
-    clock.advance(ms(18_900));
-    tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term must end before its lease");
+    sim.advance(ms(18_900)).await;
+    within(&sim, Duration::ZERO, term.ends()).await.expect("the term must end before its lease");
     assert!(term.check().is_err());
     let holder = &client.inspect("x").await.unwrap().holders[0];
     assert!(holder.left > secs(1), "the lease must outlast the term: {:?}", holder.left);
@@ -43,62 +38,66 @@ async fn term_ends_before_its_lease() {
 
 #[tokio::test]
 async fn cancelled_term_never_recovers() {
-    let (clock, store, client) = frozen();
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let term = client.election("x").ttl(secs(100)).grace(secs(20)).campaign().await.unwrap();
-    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
-    clock.advance(ms(78_000));
-    until("renewals fail", async || store.asked(Op::Renew) > 0).await;
-    clock.advance(ms(1_200));
-    until("the term is cancelled", async || term.cancelled().is_cancelled()).await;
-    store.inject(Op::Renew, Fault::None, 0);
-    clock.advance(ms(10_000));
-    until("its lease is renewed", async || client.inspect("x").await.unwrap().holders[0].left > secs(90))
-        .await;
-    clock.advance(ms(10_000));
-    tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term ends despite the renewal");
+    store.always(Op::Renew, InjectedFault::Refused);
+    sim.advance(ms(78_000)).await;
+    assert!(store.requests(Op::Renew) > 0, "renewals fail");
+    sim.advance(ms(1_200)).await;
+    assert!(term.cancelled().is_cancelled(), "the term is cancelled");
+    store.heal();
+    sim.advance(ms(10_000)).await;
+    assert!(client.inspect("x").await.unwrap().holders[0].left > secs(90), "its lease is renewed");
+    sim.advance(ms(10_000)).await;
+    within(&sim, Duration::ZERO, term.ends()).await.expect("the term ends despite the renewal");
     assert!(term.check().is_err() && term.remaining().is_zero());
     term.resign().await.expect("the lease is released");
 }
 
 #[tokio::test]
 async fn check_after_the_deadline_ends_the_term() {
-    let (clock, store, client) = frozen();
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let term = client.election("x").ttl(secs(100)).campaign().await.unwrap();
     // The lease is still valid after the step, so a renewal before the check would extend the term.
-    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
-    clock.advance(ms(98_500));
+    store.always(Op::Renew, InjectedFault::Refused);
+    client.clock().advance(ms(98_500));
     assert!(term.check().is_err(), "the term ends before its lease");
     assert!(term.cancelled().is_cancelled());
-    tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term has ended");
+    within(&sim, Duration::ZERO, term.ends()).await.expect("the term has ended");
 }
 
 /// Lets renewals work again after a term: a candidate needs one to confirm its next grant.
-struct HealOnDrop<'a>(&'a FaultyStore);
+struct HealOnDrop<'a>(&'a FaultStore);
 
 impl Drop for HealOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.inject(Op::Renew, Fault::None, 0);
+        self.0.heal();
     }
 }
 
-/// All leaders run on the test's one thread, so the order of their steps is exact however slow the machine is.
+/// All leaders run on the test's one thread, so the order of their steps is exact.
 #[tokio::test]
 async fn terms_never_overlap() {
-    let shared = MemoryStore::new();
+    let sim = Sim::new();
     let steps = Arc::new(Mutex::new(Vec::<Token>::new()));
     let lost = Arc::new(AtomicU32::new(0));
     let leaders: Vec<_> = (0..4)
         .map(|number| {
-            let store = Arc::new(FaultyStore::wrap(shared.clone()));
-            let client = Leasehold::builder().store(store.clone());
+            let client = sim.host(&format!("leader {number}"));
+            let store = sim.faults(&client);
+            let sim = sim.clone();
             let steps = steps.clone();
             let lost = lost.clone();
             tokio::spawn(async move {
-                let election = client.election("x").ttl(secs(2));
+                let election = client.election("x");
                 loop {
                     let leads = election.lead(async |term| {
                         if number < 2 {
-                            store.inject(Op::Renew, Fault::Refuse, 100);
+                            store.always(Op::Renew, InjectedFault::Refused);
                         }
                         let _heal = HealOnDrop(&store);
                         lost.fetch_add(u32::from(number == 0), Ordering::SeqCst);
@@ -112,13 +111,13 @@ async fn terms_never_overlap() {
                                 2 | 3 if step == 10 => break,
                                 _ => {}
                             }
-                            tokio::time::sleep(ms(2)).await;
+                            sim.sleep(ms(500)).await;
                         }
                         ControlFlow::<()>::Continue(())
                     });
                     // One leader's future is dropped periodically.
-                    let timeout = if number == 2 { ms(50) } else { secs(3600) };
-                    assert!(tokio::time::timeout(timeout, leads).await.is_err(), "lead must not return");
+                    let timeout = if number == 2 { secs(12) } else { secs(86_400) };
+                    assert!(sim.clock().within(timeout, leads).await.is_none(), "lead must not return");
                 }
             })
         })
@@ -128,11 +127,10 @@ async fn terms_never_overlap() {
         steps.dedup();
         steps.clone()
     };
-    let clock = Clock::system();
-    let deadline = clock.now().after(secs(60));
+    let deadline = sim.clock().now().after(secs(3600));
     while lost.load(Ordering::SeqCst) < 3 || terms().len() < 12 {
-        assert!(clock.now() < deadline, "too few terms");
-        tokio::time::sleep(ms(5)).await;
+        assert!(sim.clock().now() < deadline, "too few terms");
+        sim.advance(secs(10)).await;
     }
     for leader in leaders {
         assert!(!leader.is_finished());
@@ -143,14 +141,15 @@ async fn terms_never_overlap() {
 
 #[tokio::test]
 async fn lead_repeats_until_break() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let tokens = std::cell::RefCell::new(Vec::new());
-    let stopped = client
-        .election("x")
-        .lead(async |term| {
+    let election = client.election("x");
+    let stopped = sim
+        .until(election.lead(async |term| {
             tokens.borrow_mut().push(term.token());
             if tokens.borrow().len() < 3 { ControlFlow::Continue(()) } else { ControlFlow::Break("enough") }
-        })
+        }))
         .await
         .unwrap();
     assert_eq!(stopped, "enough");
@@ -162,7 +161,6 @@ async fn lead_repeats_until_break() {
     );
     // Resigning in the middle of the work stops the work there.
     let first = std::cell::Cell::new(None);
-    let election = client.election("x");
     let leads = election.lead(async |term| {
         if let Some(first) = first.get() {
             return ControlFlow::Break((first, term.token()));
@@ -171,36 +169,38 @@ async fn lead_repeats_until_break() {
         term.resign().await.unwrap();
         std::future::pending().await
     });
-    let (first, second) = leads.await.unwrap();
+    let (first, second) = sim.until(leads).await.unwrap();
     assert!(first < second);
 }
 
 #[tokio::test]
 async fn resigned_leader_queues_behind_others() {
-    let store = Arc::new(MemoryStore::new());
-    let one = Leasehold::builder().store(store.clone());
-    let two = Leasehold::builder().store(store);
+    let sim = Sim::new();
+    let one = sim.client();
+    let two = sim.host("b");
     let first = one.election("x");
     let second = two.election("x");
     let term = first.campaign().await.unwrap();
     let campaigns = tokio::spawn(async move { second.campaign().await });
-    until("the waiter is queued", async || one.inspect("x").await.unwrap().waiters.len() == 1).await;
+    settle(&sim).await;
+    assert_eq!(one.inspect("x").await.unwrap().waiters.len(), 1, "the waiter is queued");
     term.resign().await.unwrap();
     let again = tokio::spawn(async move { first.campaign().await });
-    let term = campaigns.await.unwrap().unwrap();
+    let term = sim.until(campaigns).await.unwrap().unwrap();
     assert!(!again.is_finished());
     drop(term);
-    drop(again.await.unwrap().unwrap());
+    drop(sim.until(again).await.unwrap().unwrap());
 }
 
 #[tokio::test]
 async fn lead_survives_store_errors_and_broken_leases() {
-    let store = Arc::new(FaultyStore::new());
-    let client = Leasehold::builder().timeout(TTL / 3).store(store.clone());
-    store.inject(Op::Claim, Fault::Refuse, 8);
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
+    store.always(Op::Claim, InjectedFault::Refused);
     let terms = Arc::new(AtomicU32::new(0));
     let leads = tokio::spawn({
-        let election = client.election("x").ttl(TTL);
+        let election = client.election("x");
         let terms = terms.clone();
         async move {
             election
@@ -211,16 +211,20 @@ async fn lead_survives_store_errors_and_broken_leases() {
                 .await
         }
     });
+    sim.advance(DEFAULT_TIMEOUT * 3).await;
+    store.heal();
     for wanted in 1..=2 {
-        until("a term starts", async || terms.load(Ordering::SeqCst) == wanted).await;
-        store.inject(Op::Claim, Fault::None, 0);
+        sim.advance(DEFAULT_TTL).await;
+        assert_eq!(terms.load(Ordering::SeqCst), wanted, "a term starts");
         let token = client.inspect("x").await.unwrap().holders[0].token.unwrap();
         client.break_lease("x", token).await.unwrap();
     }
-    until("a new term starts", async || terms.load(Ordering::SeqCst) == 3).await;
+    sim.advance(DEFAULT_TTL).await;
+    assert_eq!(terms.load(Ordering::SeqCst), 3, "a new term starts");
     leads.abort();
     assert!(leads.await.unwrap_err().is_cancelled());
-    wait_until_free(&client, "x").await;
+    settle(&sim).await;
+    assert!(is_free(&client, "x").await, "nothing is left");
     // A permanent error is not retried.
     let never = client.election("").lead(async |_| ()).await;
     assert!(matches!(never, Err(Error::Name(_))));
@@ -228,97 +232,102 @@ async fn lead_survives_store_errors_and_broken_leases() {
 
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
-    let store = Arc::new(MemoryStore::new());
-    let client = Leasehold::builder().store(store.clone());
-    let other = Leasehold::builder().store(store);
-    for polls in 0..8 {
+    let sim = Sim::new();
+    let client = sim.client();
+    let other = sim.host("b");
+    for steps in 0..16 {
         for held in [false, true] {
-            let name = format!("x:{polls}:{held}");
+            let name = format!("x:{steps}:{held}");
             let blocker = if held { Some(other.lock(&name).acquire().await.unwrap()) } else { None };
             let election = client.election(&name);
-            poll_and_drop(polls, election.campaign()).await;
-            poll_and_drop(polls, election.lead(async |_| std::future::pending::<()>().await)).await;
-            poll_and_drop(polls, election.lead(async |_| ())).await;
+            poll_and_drop(&sim, steps, election.campaign()).await;
+            poll_and_drop(&sim, steps, election.lead(async |_| std::future::pending::<()>().await)).await;
+            poll_and_drop(&sim, steps, election.lead(async |_| ())).await;
             if let Some(blocker) = blocker {
                 blocker.release().await.unwrap();
             }
-            wait_until_free(&other, &name).await;
+            settle(&sim).await;
+            assert!(is_free(&other, &name).await, "nothing is left");
+        }
+    }
+}
+
+async fn follow_three_terms(leads: &Leasehold, follows: &Leasehold) {
+    let election = leads.election("x").note("here");
+    let mut followers: Vec<_> = (0..10).map(|_| follows.election("x").watch()).collect();
+    for follower in &mut followers {
+        assert!(follower.changed().await.unwrap().is_none(), "there is no leader yet");
+    }
+    for _ in 0..3 {
+        let term = election.campaign().await.unwrap();
+        for follower in &mut followers {
+            let holder = follower.changed().await.unwrap().expect("there is a leader");
+            assert_eq!((holder.token, holder.note.text()), (term.token(), Some("here")));
+            assert_eq!(follower.latest().map(|holder| holder.token), Some(term.token()));
+        }
+        term.resign().await.unwrap();
+        for follower in &mut followers {
+            assert!(follower.changed().await.unwrap().is_none(), "the leader has resigned");
         }
     }
 }
 
 #[tokio::test]
 async fn followers_see_each_change_promptly() {
+    let sim = Sim::new();
+    within(&sim, secs(1), follow_three_terms(&sim.client(), &sim.host("b"))).await.expect("in time");
+
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("locks.db").display());
-    let memory = Arc::new(MemoryStore::new());
-    let pairs = [
-        (Leasehold::builder().store(memory.clone()), Leasehold::builder().store(memory)),
-        (Leasehold::connect(&url).await.unwrap(), Leasehold::connect(&url).await.unwrap()),
-    ];
-    for (leads, follows) in pairs {
-        let election = leads.election("x").note("here");
-        let mut followers: Vec<_> = (0..10).map(|_| follows.election("x").watch()).collect();
-        for follower in &mut followers {
-            assert!(follower.changed().await.unwrap().is_none(), "there is no leader yet");
-        }
-        for _ in 0..3 {
-            let term = election.campaign().await.unwrap();
-            for follower in &mut followers {
-                let seen = tokio::time::timeout(ms(1500), follower.changed()).await.expect("in time");
-                let holder = seen.unwrap().expect("there is a leader");
-                assert_eq!((holder.token, holder.note.text()), (term.token(), Some("here")));
-                assert_eq!(follower.latest().map(|holder| holder.token), Some(term.token()));
-            }
-            term.resign().await.unwrap();
-            for follower in &mut followers {
-                let seen = tokio::time::timeout(ms(1500), follower.changed()).await.expect("in time");
-                assert!(seen.unwrap().is_none(), "the leader has resigned");
-            }
-        }
-    }
+    let leads = Leasehold::connect(&url).await.unwrap();
+    let follows = Leasehold::connect(&url).await.unwrap();
+    // Without wake-ups, each of the six changes would wait for a poll, which takes 30 s.
+    tokio::time::timeout(TIMEOUT, follow_three_terms(&leads, &follows)).await.expect("in time");
 }
 
 #[tokio::test]
 async fn follower_inspects_only_on_change() {
-    let shared = MemoryStore::new();
-    let store = Arc::new(FaultyStore::wrap(shared.clone()));
-    let leads = Leasehold::builder().store(Arc::new(shared));
-    let follows = Leasehold::builder().store(store.clone());
+    let sim = Sim::new();
+    let leads = sim.client();
+    let follows = sim.host("b");
+    let store = sim.faults(&follows);
     let mut leader = follows.election("x").watch();
-    assert!(leader.changed().await.unwrap().is_none());
-    let before = store.asked(Op::Inspect);
-    let term = leads.election("x").ttl(TTL).campaign().await.unwrap();
-    leader.changed().await.unwrap().expect("there is a leader");
-    // A renewal is not a change of leader.
-    tokio::time::sleep(TTL * 3).await;
+    assert!(sim.until(leader.changed()).await.unwrap().is_none());
+    let before = store.requests(Op::Inspect);
+    let term = leads.election("x").ttl(secs(3)).campaign().await.unwrap();
+    sim.until(leader.changed()).await.unwrap().expect("there is a leader");
+    // A renewal is not a change of leader. The next poll is not due yet.
+    sim.advance(secs(9)).await;
     assert!(term.check().is_ok());
-    let looks = store.asked(Op::Inspect) - before;
+    let looks = store.requests(Op::Inspect) - before;
     assert!(looks <= 2, "{looks} inspections for one change");
     drop(leader);
     term.resign().await.unwrap();
-    until("the lease is released", async || leads.inspect("x").await.unwrap().holders.is_empty()).await;
-    let after = store.asked(Op::Inspect);
+    settle(&sim).await;
+    assert!(leads.inspect("x").await.unwrap().holders.is_empty(), "the lease is released");
+    let after = store.requests(Op::Inspect);
     let _term = leads.election("x").campaign().await.unwrap();
-    tokio::time::sleep(TTL).await;
-    assert!(store.asked(Op::Inspect) <= after + 1, "a dropped watch must stop inspecting");
+    sim.advance(DEFAULT_TTL * 3).await;
+    assert!(store.requests(Op::Inspect) <= after + 1, "a dropped watch must stop inspecting");
 }
 
 #[tokio::test]
 async fn follower_reports_store_errors_and_recovers() {
-    let store = Arc::new(FaultyStore::new());
-    let client = Leasehold::builder().timeout(TTL / 2).store(store.clone());
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let term = client.election("x").campaign().await.unwrap();
     let mut leader = client.election("x").watch();
     leader.changed().await.unwrap().expect("there is a leader");
-    store.inject(Op::Inspect, Fault::Refuse, ALWAYS);
-    store.inject(Op::Wait, Fault::Refuse, ALWAYS);
+    settle(&sim).await;
+    store.always(Op::Inspect, InjectedFault::Refused);
+    store.always(Op::Wait, InjectedFault::Refused);
     // The pending wait reports the end of the term. All later requests fail.
     term.resign().await.unwrap();
-    let unknown = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("the event is reported");
+    let unknown = within(&sim, secs(12), leader.changed()).await.expect("the event is reported");
     assert!(matches!(unknown, Err(Error::Store(_))), "{unknown:?}");
-    store.inject(Op::Inspect, Fault::None, 0);
-    let known = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("the event is reported");
+    store.next(Op::Inspect, InjectedFault::Refused, 0);
+    let known = within(&sim, secs(12), leader.changed()).await.expect("the event is reported");
     assert!(known.unwrap().is_none());
     assert!(matches!(client.election("").watch().changed().await, Err(Error::Name(_))));
     client.clone().close().await.unwrap();

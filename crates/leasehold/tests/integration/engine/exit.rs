@@ -4,9 +4,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::ms;
 use leasehold::sim::{FaultStore, InjectedFault};
 use leasehold::{Event, Leasehold, MemoryStore, Observer, Op};
+
+use crate::support::ms;
 
 const CHILD: &str = "LEASEHOLD_TEST_CHILD";
 

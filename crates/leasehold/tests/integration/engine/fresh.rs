@@ -2,86 +2,75 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Lease, Leasehold, Op};
-use tokio::task::LocalSet;
 
-use super::common::{Fault, FaultyStore, is_free, ms, until, wait_until_free};
+use crate::support::spy::Spy;
+use crate::support::{is_free, ms, paused, secs};
 
-fn client() -> (Arc<FaultyStore>, Leasehold) {
-    let store = Arc::new(FaultyStore::new());
-    (store.clone(), Leasehold::builder().store(store))
+/// The engine runs on the test's thread, so requests made in one poll arrive together.
+fn client() -> (Arc<Spy>, Leasehold) {
+    let store = Spy::on(Arc::new(paused::store()));
+    (store.clone(), paused::builder().store(store))
 }
 
-/// Runs `test` with an engine on its own thread, so that requests made in one poll arrive together.
-async fn on_one_thread(test: impl AsyncFnOnce(Arc<FaultyStore>, Leasehold)) {
-    let store = Arc::new(FaultyStore::new());
-    let run = async { test(store.clone(), Leasehold::builder().on_local_set().store(store)).await };
-    LocalSet::new().run_until(run).await;
-}
-
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn concurrent_requests_share_a_call() {
-    on_one_thread(async |store, client| {
-        let locks: Vec<_> = (0..20).map(|number| client.lock(format!("order:{number}"))).collect();
-        let leases = try_join_all(locks.iter().map(|lock| lock.acquire())).await.unwrap();
-        try_join_all(leases.into_iter().map(Lease::release)).await.unwrap();
-        assert_eq!(store.take_fresh_calls(), [("claim_fresh", 20), ("release_settled", 20)]);
-    })
-    .await;
+    let (store, client) = client();
+    let locks: Vec<_> = (0..20).map(|number| client.lock(format!("order:{number}"))).collect();
+    let leases = try_join_all(locks.iter().map(|lock| lock.acquire())).await.unwrap();
+    try_join_all(leases.into_iter().map(Lease::release)).await.unwrap();
+    assert_eq!(store.take_calls(), [("claim_fresh", 20), ("release_settled", 20)]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_stalled_claim_delays_neither_its_batch_nor_later_ones() {
-    on_one_thread(async |store, client| {
-        let mut stalled = Vec::new();
-        for round in 0..4 {
-            store.inject(Op::Claim, Fault::Hang, 1);
-            let slow = client.lock(format!("slow:{round}"));
-            let mut slow = Box::pin(async move { slow.acquire().await });
-            assert!((&mut slow).now_or_never().is_none());
-            client.lock("fast").acquire().await.unwrap().release().await.unwrap();
-            assert!((&mut slow).now_or_never().is_none());
-            stalled.push(slow);
-        }
-        let sizes = store.take_fresh_calls().into_iter().filter(|(method, _)| *method == "claim_fresh");
-        assert_eq!(sizes.map(|(_, size)| size).collect::<Vec<_>>(), [2; 4]);
-    })
-    .await;
+    let (store, client) = client();
+    let mut stalled = Vec::new();
+    for round in 0..4 {
+        store.faults.next(Op::Claim, InjectedFault::Silent, 1);
+        let slow = client.lock(format!("slow:{round}"));
+        let mut slow = Box::pin(async move { slow.acquire().await });
+        assert!((&mut slow).now_or_never().is_none());
+        client.lock("fast").acquire().await.unwrap().release().await.unwrap();
+        assert!((&mut slow).now_or_never().is_none());
+        stalled.push(slow);
+    }
+    let sizes = store.take_calls().into_iter().filter(|(method, _)| *method == "claim_fresh");
+    assert_eq!(sizes.map(|(_, size)| size).collect::<Vec<_>>(), [2; 4]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn members_of_a_stalled_batch_time_out_and_cancel_separately() {
-    on_one_thread(async |store, client| {
-        // A client that has had a response allows 2 s for a first attempt.
-        client.inspect("a").await.unwrap();
-        store.inject(Op::Claim, Fault::Hang, 2);
-        let a = client.lock("a");
-        let b = client.lock("b");
-        let mut patient = Box::pin(b.acquire());
-        assert!((&mut patient).now_or_never().is_none());
-        let error = a.acquire_within(ms(1)).await.unwrap_err();
-        assert!(matches!(error, Error::Store(_)), "{error}");
-        assert!((&mut patient).now_or_never().is_none());
-        drop(patient);
-        until("both claims are withdrawn", async || store.asked(Op::Release) == 2).await;
-        assert_eq!(store.take_fresh_calls(), [("claim_fresh", 2)], "an unanswered claim needs a tombstone");
-    })
-    .await;
+    let (store, client) = client();
+    // A client that has had a response allows 2 s for a first attempt.
+    client.inspect("a").await.unwrap();
+    store.faults.next(Op::Claim, InjectedFault::Silent, 2);
+    let a = client.lock("a");
+    let b = client.lock("b");
+    let mut patient = Box::pin(b.acquire());
+    assert!((&mut patient).now_or_never().is_none());
+    let error = a.acquire_within(ms(1)).await.unwrap_err();
+    assert!(matches!(error, Error::Store(_)), "{error}");
+    assert!((&mut patient).now_or_never().is_none());
+    drop(patient);
+    paused::settle().await;
+    assert_eq!(store.faults.requests(Op::Release), 2, "both claims are withdrawn");
+    assert_eq!(store.take_calls(), [("claim_fresh", 2)], "an unanswered claim needs a tombstone");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_task_behind_a_cancelled_first_attempt_gets_the_lock() {
     let (store, client) = client();
-    store.inject(Op::Claim, Fault::Hang, 1);
+    store.faults.next(Op::Claim, InjectedFault::Silent, 1);
     let lock = client.lock("x");
     let mut first = Box::pin(lock.acquire());
     assert!((&mut first).now_or_never().is_none());
-    until("the claim is sent", async || store.asked(Op::Claim) == 1).await;
+    paused::settle().await;
+    assert_eq!(store.faults.requests(Op::Claim), 1, "the claim is sent");
     let mut second = pin!(lock.acquire());
     assert!(second.as_mut().now_or_never().is_none());
     drop(first);
@@ -89,25 +78,25 @@ async fn a_task_behind_a_cancelled_first_attempt_gets_the_lock() {
     assert!(is_free(&client, "x").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_claim_is_persisted_before_it_is_repeated() {
     let (store, client) = client();
-    store.inject(Op::Claim, Fault::LoseReply, 1);
+    store.faults.next(Op::Claim, InjectedFault::ReplyLost, 1);
     client.lock("x").acquire().await.unwrap().release().await.unwrap();
-    assert_eq!(store.take_fresh_methods(), ["claim_fresh", "persist"]);
+    assert_eq!(store.take_methods(), ["claim_fresh", "persist"]);
     assert!(is_free(&client, "x").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_failed_release_is_retried_with_a_tombstone() {
     let (store, client) = client();
-    store.inject(Op::Release, Fault::LoseReply, 1);
+    store.faults.next(Op::Release, InjectedFault::ReplyLost, 1);
     client.lock("x").acquire().await.unwrap().release().await.unwrap();
-    assert_eq!(store.take_fresh_methods(), ["claim_fresh", "release_settled"]);
-    assert_eq!(store.asked(Op::Release), 2);
+    assert_eq!(store.take_methods(), ["claim_fresh", "release_settled"]);
+    assert_eq!(store.faults.requests(Op::Release), 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_lease_is_persisted_once_before_its_id_is_used_again() {
     let (store, client) = client();
     let persisted = ["claim_fresh", "persist"];
@@ -115,39 +104,40 @@ async fn a_lease_is_persisted_once_before_its_id_is_used_again() {
     let lease = client.lock("ticket").acquire().await.unwrap();
     drop((lease.ticket().await.unwrap(), lease.ticket().await.unwrap()));
     lease.release().await.unwrap();
-    assert_eq!(store.take_fresh_methods(), persisted);
+    assert_eq!(store.take_methods(), persisted);
 
     let mut lease = client.rwlock("downgrade").write().acquire().await.unwrap();
     lease.downgrade().await.unwrap();
     lease.release().await.unwrap();
-    assert_eq!(store.take_fresh_methods(), persisted);
+    assert_eq!(store.take_methods(), persisted);
 
     drop(client.lock("transfer").acquire().await.unwrap().hand_over().await.unwrap());
-    wait_until_free(&client, "transfer").await;
-    assert_eq!(store.take_fresh_methods(), persisted);
+    paused::settle().await;
+    assert!(is_free(&client, "transfer").await, "nothing is left");
+    assert_eq!(store.take_methods(), persisted);
 
     client.lock("keep").acquire().await.unwrap().keep();
     client.close().await.unwrap();
-    assert_eq!(store.take_fresh_methods(), persisted);
+    assert_eq!(store.take_methods(), persisted);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn anchored_leases_and_cooldowns_use_the_ordinary_methods() {
     let (store, client) = client();
     client.lock("x").anchored().acquire().await.unwrap().release().await.unwrap();
-    assert_eq!(store.take_fresh_calls(), []);
+    assert_eq!(store.take_calls(), []);
     let lease = client.lock("x").acquire().await.unwrap();
-    lease.release_with_cooldown(Duration::from_secs(60), "done").await.unwrap();
-    assert_eq!(store.take_fresh_methods(), ["claim_fresh"]);
+    lease.release_with_cooldown(secs(60), "done").await.unwrap();
+    assert_eq!(store.take_methods(), ["claim_fresh"]);
 }
 
 #[tokio::test]
 async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
     let sim = Sim::new();
-    let short = Duration::from_secs(6);
+    let short = secs(6);
     let client = sim.client();
     let wire = sim.faults(&client);
-    let first = client.lock("a").ttl(Duration::from_secs(60)).acquire().await.unwrap();
+    let first = client.lock("a").ttl(secs(60)).acquire().await.unwrap();
     wire.next(Op::Renew, InjectedFault::Late(ms(1000)), 1);
     sim.advance(ms(20_100)).await;
     assert_eq!(wire.requests(Op::Renew), 1);
@@ -160,7 +150,7 @@ async fn a_late_renewal_does_not_reach_the_next_lease_in_its_slot() {
 #[tokio::test]
 async fn a_lease_that_is_kept_after_a_wait_lasts_for_its_ttl() {
     let sim = Sim::new();
-    let ttl = Duration::from_secs(60);
+    let ttl = secs(60);
     let client = sim.client();
     let other = sim.host("other");
     let held = other.lock("x").acquire().await.unwrap();

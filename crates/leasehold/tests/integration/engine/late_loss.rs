@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Fault, FaultyStore, until};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{Clock, Error, Leasehold, MemoryStore, Op};
+
+use crate::support::real_time::wait_until;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -37,7 +39,7 @@ async fn every_run_reports_an_expiry_in_its_last_synchronous_stretch() {
 
 #[tokio::test]
 async fn run_reports_a_break_that_only_its_release_finds() {
-    let client = Leasehold::memory();
+    let client = Sim::new().client();
     let lock = client.lock("x").ttl(HOUR);
     assert_lost(lock.run(async |lease| client.break_lease("x", lease.token()).await.unwrap()).await);
     let client = leasehold::blocking::Leasehold::from(client);
@@ -55,7 +57,7 @@ async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
             let jumped = jumped.clone();
             move || if jumped.load(Ordering::SeqCst) { HOUR * 2 } else { Duration::ZERO }
         });
-        let store = Arc::new(FaultyStore::wrap(MemoryStore::with_clock(clock.clone())));
+        let store = Arc::new(FaultStore::around(Arc::new(MemoryStore::with_clock(clock.clone()))));
         let client = Leasehold::builder().clock(clock).store(store.clone());
         let work = || {
             std::future::poll_fn(|_| {
@@ -72,12 +74,11 @@ async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
             }
         });
         let mut poll = || _ = running.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        until("the work has started", async || {
+        wait_until("the work has started", || {
             poll();
             started.load(Ordering::SeqCst)
-        })
-        .await;
-        store.inject(Op::Claim, Fault::Hang, u32::MAX);
+        });
+        store.always(Op::Claim, InjectedFault::Silent);
         jumped.store(true, Ordering::SeqCst);
         poll();
         assert!(!resumed.load(Ordering::SeqCst), "leads: {leads}");

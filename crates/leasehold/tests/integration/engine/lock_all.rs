@@ -3,22 +3,59 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{
-    ALWAYS, BatchSupport, Fault, FaultyStore, TTL, drop_unpolled, is_free, ms, until,
+use async_trait::async_trait;
+use futures_util::FutureExt as _;
+use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
+use leasehold::sim::{FaultStore, InjectedFault};
+use leasehold::{
+    Capabilities, Error, LeaseState, Leasehold, LockName, LostReason, MemoryStore, Op, Outcome, Unsupported,
 };
-use leasehold::{Clock, Error, LeaseState, Leasehold, LockName, LostReason, Op, Outcome};
 use leasehold_conformance::drop_after;
-use leasehold_core::{ReleaseMode, Store};
+use leasehold_core::{BatchResult, Claim, ReleaseMode, Store};
+use tokio::time::sleep;
+
+use crate::support::{FAILURES, display_inner, is_free, ms, paused, secs};
 
 /// More polls than any method here needs to complete or start waiting.
 const MAX_POLLS: usize = 10;
 const BATCH_SUPPORT: [BatchSupport; 3] =
     [BatchSupport::Full, BatchSupport::RejectsBatch, BatchSupport::Unsupported];
 
-fn clients(batch_support: BatchSupport) -> (Arc<FaultyStore>, Leasehold, Leasehold) {
-    let store = Arc::new(FaultyStore::with_batch_support(batch_support));
-    let client = Leasehold::builder().timeout(TTL).store(store.clone());
-    (store.clone(), client, Leasehold::builder().store(store))
+/// Whether a store can claim several locks atomically.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BatchSupport {
+    Full,
+    /// Supports atomic claims for some names, but not for the requested ones.
+    RejectsBatch,
+    Unsupported,
+}
+
+#[derive(Debug)]
+struct Batching(MemoryStore, BatchSupport);
+
+display_inner!(Batching);
+
+#[async_trait]
+impl leasehold_core::wrapper::Wrapper for Batching {
+    fn inner(&self) -> &dyn Store {
+        &self.0
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities { together: self.1 != BatchSupport::Unsupported, ..self.0.capabilities() }
+    }
+
+    async fn claim_all(&self, claims: &[Claim]) -> leasehold::Result<BatchResult> {
+        if self.1 != BatchSupport::Full {
+            return Err(Unsupported::new("this batch").into());
+        }
+        self.0.claim_all(claims).await
+    }
+}
+
+fn clients(batch_support: BatchSupport) -> (Arc<FaultStore>, Leasehold, Leasehold) {
+    let store = Arc::new(FaultStore::around(Arc::new(Batching(paused::store(), batch_support))));
+    (store.clone(), paused::builder().store(store.clone()), paused::builder().store(store))
 }
 
 async fn all_free(client: &Leasehold, names: &[&str]) -> bool {
@@ -30,12 +67,12 @@ async fn all_free(client: &Leasehold, names: &[&str]) -> bool {
     true
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn each_lock_has_its_own_token() {
     for batch_support in BATCH_SUPPORT {
-        let store = Arc::new(FaultyStore::with_batch_support(batch_support));
-        let client = Leasehold::builder().namespace("bank").store(store);
-        let set = client.lock_all(["b", "a", "b"]).note("transfer").ttl(TTL).acquire().await.unwrap();
+        let store = Arc::new(Batching(paused::store(), batch_support));
+        let client = paused::builder().namespace("bank").store(store);
+        let set = client.lock_all(["b", "a", "b"]).note("transfer").acquire().await.unwrap();
         let names: Vec<_> = set.tokens().map(|(name, _)| name.to_string()).collect();
         assert_eq!(names, ["bank:a", "bank:b"], "sorted, and each once");
         let tokens = [set.token_of("a").unwrap(), set.token_of("b").unwrap()];
@@ -43,25 +80,25 @@ async fn each_lock_has_its_own_token() {
         assert_eq!(set.token_of("c"), None);
         set.check().unwrap();
         assert_eq!(set.state(), LeaseState::Held);
-        assert!(set.remaining() > TTL / 2 && set.remaining() < TTL);
+        assert!(set.remaining() > DEFAULT_TTL / 2 && set.remaining() < DEFAULT_TTL);
         for name in ["a", "b"] {
             let Err(Error::Busy(busy)) = client.lock(name).attempt().await else {
                 panic!("the lock is held")
             };
             assert_eq!(busy.holder.unwrap().note.text(), Some("transfer"));
         }
-        set.ensure(TTL / 2).await.unwrap();
+        set.ensure(DEFAULT_TTL / 2).await.unwrap();
         // The set is renewed like any lease.
-        tokio::time::sleep(TTL * 2).await;
+        sleep(DEFAULT_TTL * 2).await;
         set.check().unwrap();
         set.release().await.unwrap();
         assert!(all_free(&client, &["a", "b"]).await);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn accepts_1_to_64_names() {
-    let client = Leasehold::memory();
+    let client = paused::builder().memory();
     let names = |count: usize| (0..count).map(|number| format!("shelf:{number}")).collect::<Vec<_>>();
     for wrong in [0, 65, 1000] {
         let error = client.lock_all(names(wrong)).acquire().await.unwrap_err();
@@ -80,7 +117,7 @@ async fn accepts_1_to_64_names() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn busy_names_the_blocker_and_leaves_nothing() {
     for batch_support in BATCH_SUPPORT {
         let (_, client, other) = clients(batch_support);
@@ -98,15 +135,16 @@ async fn busy_names_the_blocker_and_leaves_nothing() {
             panic!("one is held")
         };
         assert_eq!((waited, busy.name.as_str()), (ms(30), "b"));
-        until("nothing is left", async || all_free(&other, &["a", "c"]).await).await;
+        paused::settle().await;
+        assert!(all_free(&other, &["a", "c"]).await, "nothing is left");
         held.release().await.unwrap();
-        let three = all.run_within(TTL * 5, async |set| set.tokens().count()).await.unwrap();
+        let three = all.run_within(secs(3), async |set| set.tokens().count()).await.unwrap();
         assert_eq!(three, 3);
         assert!(matches!(all.try_run(async |_| 1).await, Ok(Outcome::Ran(1))));
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn timeout_covers_all_locks() {
     let (_, client, other) = clients(BatchSupport::Full);
     let names = ["a", "b", "c", "d", "e"];
@@ -120,20 +158,16 @@ async fn timeout_covers_all_locks() {
     });
     // Each lock stays held for half of the total timeout.
     for lease in held {
-        let name = lease.name().as_str().to_owned();
-        until("the acquire waits for this lock or has ended", async || {
-            waits.is_finished() || other.inspect(&name).await.unwrap().waiters.len() == 1
-        })
-        .await;
-        tokio::time::sleep(ms(150)).await;
+        sleep(ms(150)).await;
         lease.release().await.unwrap();
     }
     let result = waits.await.unwrap();
     assert!(matches!(result, Err(Error::TimedOut { waited, .. }) if waited == ms(300)), "{result:?}");
-    until("nothing is left", async || all_free(&other, &names).await).await;
+    paused::settle().await;
+    assert!(all_free(&other, &names).await, "nothing is left");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn opposite_orders_do_not_deadlock() {
     for batch_support in BATCH_SUPPORT {
         let (_, client, other) = clients(batch_support);
@@ -144,8 +178,8 @@ async fn opposite_orders_do_not_deadlock() {
                 let all = if index % 2 == 0 { &client } else { &other }.lock_all(names);
                 tokio::spawn(async move {
                     for _ in 0..10 {
-                        let ran = all.run_within(TTL * 20, async |set| {
-                            tokio::time::sleep(ms(1)).await;
+                        let ran = all.run_within(DEFAULT_TTL / 2, async |set| {
+                            sleep(ms(1)).await;
                             set.check()
                         });
                         ran.await.expect("opposite lock orders must not deadlock").unwrap();
@@ -156,23 +190,25 @@ async fn opposite_orders_do_not_deadlock() {
         for task in tasks {
             task.await.unwrap();
         }
-        until("nothing is left", async || all_free(&other, &["a", "b", "c"]).await).await;
+        paused::settle().await;
+        assert!(all_free(&other, &["a", "b", "c"]).await, "nothing is left");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn held_locks_are_renewed_while_waiting() {
     for batch_support in BATCH_SUPPORT {
         let (_, client, other) = clients(batch_support);
-        let blocker = other.lock("b").ttl(TTL).acquire().await.unwrap();
+        let blocker = other.lock("b").acquire().await.unwrap();
         let waits = tokio::spawn({
-            let all = client.lock_all(["a", "b", "c"]).ttl(TTL);
+            let all = client.lock_all(["a", "b", "c"]);
             async move { all.acquire().await.unwrap() }
         });
-        until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+        paused::settle().await;
+        assert_eq!(other.inspect("b").await.unwrap().waiters.len(), 1, "the acquire is waiting");
         let token = other.inspect("a").await.unwrap().holders[0].token;
         assert!(is_free(&other, "c").await, "later locks are not acquired yet");
-        tokio::time::sleep(TTL * 3).await;
+        sleep(DEFAULT_TTL * 3).await;
         blocker.release().await.unwrap();
         let set = waits.await.unwrap();
         assert_eq!(set.token_of("a"), token);
@@ -180,80 +216,82 @@ async fn held_locks_are_renewed_while_waiting() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn max_hold_starts_when_all_are_held() {
     let (_, client, other) = clients(BatchSupport::Full);
     let blocker = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
-        let all = client.lock_all(["a", "b"]).ttl(TTL * 100).max_hold(TTL);
+        let all = client.lock_all(["a", "b"]).ttl(DEFAULT_TTL * 100).max_hold(DEFAULT_TTL);
         async move { all.acquire().await.unwrap() }
     });
-    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    paused::settle().await;
+    assert_eq!(other.inspect("b").await.unwrap().waiters.len(), 1, "the acquire is waiting");
     let token = other.inspect("a").await.unwrap().holders[0].token;
-    tokio::time::sleep(TTL * 2).await;
+    sleep(DEFAULT_TTL * 2).await;
     blocker.release().await.unwrap();
     let set = waits.await.unwrap();
     assert_eq!(set.token_of("a"), token, "the lease was kept while waiting");
     set.check().unwrap();
     // Long before the first renewal.
     assert_eq!(set.lost().await.reason, LostReason::HeldTooLong);
-    let lease = client.lock("c").ttl(TTL * 100).max_hold(TTL).acquire().await.unwrap();
-    let clock = Clock::system();
+    let lease = client.lock("c").ttl(DEFAULT_TTL * 100).max_hold(DEFAULT_TTL).acquire().await.unwrap();
+    let clock = paused::clock();
     let since = clock.now();
     assert_eq!(lease.lost().await.reason, LostReason::HeldTooLong);
-    assert!(clock.now().since(since) < TTL * 20, "max_hold must not wait for a renewal");
+    assert!(clock.now().since(since) < DEFAULT_TTL * 20, "max_hold must not wait for a renewal");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn locks_of_an_unpolled_future_expire() {
     let (_, client, other) = clients(BatchSupport::Full);
     let blocker = other.lock("b").acquire().await.unwrap();
-    let all = client.lock_all(["a", "b"]).ttl(TTL);
+    let all = client.lock_all(["a", "b"]);
     let mut waits = Box::pin(all.acquire());
     // Poll until it holds the first lock and waits for the second.
-    until("the acquire is waiting", async || {
-        let poll =
-            std::future::poll_fn(|context| std::task::Poll::Ready(waits.as_mut().poll(context).is_ready()));
-        assert!(!poll.await);
-        other.inspect("b").await.unwrap().waiters.len() == 1
-    })
-    .await;
+    for _ in 0..4 {
+        assert!(waits.as_mut().now_or_never().is_none());
+        paused::settle().await;
+    }
+    assert_eq!(other.inspect("b").await.unwrap().waiters.len(), 1, "the acquire is waiting");
     assert!(!is_free(&other, "a").await);
-    until("the locks of the unpolled future expire", async || is_free(&other, "a").await).await;
+    sleep(DEFAULT_TTL * 3).await;
+    assert!(is_free(&other, "a").await, "the locks of the unpolled future expire");
     // When polled again, the future resumes and returns valid leases.
     blocker.release().await.unwrap();
     waits.await.unwrap().check().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn lock_lost_while_waiting_is_reacquired() {
     let (store, client, other) = clients(BatchSupport::Full);
     let blocker = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
-        let all = client.lock_all(["a", "b"]).ttl(TTL);
+        let all = client.lock_all(["a", "b"]);
         async move { all.acquire().await.unwrap() }
     });
-    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    paused::settle().await;
+    assert_eq!(other.inspect("b").await.unwrap().waiters.len(), 1, "the acquire is waiting");
     let entry = other.inspect("a").await.unwrap().holders.remove(0);
-    store.inner.release(&LockName::parse("a").unwrap(), entry.id, ReleaseMode::Open).await.unwrap();
-    until("the lock is reacquired", async || {
-        other.inspect("a").await.unwrap().holders.first().is_some_and(|holder| holder.token > entry.token)
-    })
-    .await;
+    store.store().release(&LockName::parse("a").unwrap(), entry.id, ReleaseMode::Open).await.unwrap();
+    sleep(DEFAULT_TTL / 2).await;
+    assert!(
+        other.inspect("a").await.unwrap().holders.first().is_some_and(|holder| holder.token > entry.token),
+        "the lock is reacquired"
+    );
     blocker.release().await.unwrap();
     let set = waits.await.unwrap();
     set.check().unwrap();
     assert!(set.token_of("a") > entry.token);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn losing_one_loses_the_set() {
     let (store, client, other) = clients(BatchSupport::Full);
-    let set = client.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
+    let set = client.lock_all(["a", "b", "c"]).acquire().await.unwrap();
     let cancelled = set.cancelled();
     assert!(!cancelled.is_cancelled());
     let id = other.inspect("b").await.unwrap().holders[0].id;
-    store.inner.release(&LockName::parse("b").unwrap(), id, ReleaseMode::Open).await.unwrap();
+    store.store().release(&LockName::parse("b").unwrap(), id, ReleaseMode::Open).await.unwrap();
     assert_eq!(set.lost().await.reason, LostReason::StoreForgot);
     cancelled.cancelled().await;
     assert_eq!(set.state(), LeaseState::Lost);
@@ -264,57 +302,59 @@ async fn losing_one_loses_the_set() {
     assert!(set.leases()[0].check().is_ok(), "the other locks are held until the release");
     assert!(set.token_of("b").is_some(), "for logs");
     assert!(matches!(set.release().await, Err(Error::Lost(_))));
-    until("nothing is left", async || all_free(&other, &["a", "b", "c"]).await).await;
+    paused::settle().await;
+    assert!(all_free(&other, &["a", "b", "c"]).await, "nothing is left");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn work_is_stopped_when_one_is_lost() {
     let (store, client, _) = clients(BatchSupport::Full);
-    let all = client.lock_all(["a", "b"]).ttl(TTL);
+    let all = client.lock_all(["a", "b"]);
     let ran = all.run(async |set| {
         set.check().unwrap();
         let name = LockName::parse("b").unwrap();
-        let id = store.inner.inspect(&name).await.unwrap().holders[0].id;
-        store.inner.release(&name, id, ReleaseMode::Open).await.unwrap();
+        let id = store.store().inspect(&name).await.unwrap().holders[0].id;
+        store.store().release(&name, id, ReleaseMode::Open).await.unwrap();
         std::future::pending::<()>().await;
     });
     assert!(matches!(ran.await, Err(Error::Lost(_))));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn store_failure_leaves_nothing() {
     let (store, client, other) = clients(BatchSupport::Full);
-    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
-        store.inject(Op::Claim, fault, ALWAYS);
-        let clock = Clock::system();
+    for fault in FAILURES {
+        store.always(Op::Claim, fault);
+        let clock = paused::clock();
         let started = clock.now();
         let all = client.lock_all(["a", "b"]);
         let error = all.acquire().await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
-        assert!(clock.now().since(started) >= TTL, "ended too early");
-        let error = all.acquire_within(TTL / 3).await.unwrap_err();
+        assert!(clock.now().since(started) >= DEFAULT_TIMEOUT, "ended too early");
+        let error = all.acquire_within(DEFAULT_TIMEOUT / 3).await.unwrap_err();
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
-        until("the unacknowledged grant is released", async || all_free(&other, &["a", "b"]).await).await;
+        paused::settle().await;
+        assert!(all_free(&other, &["a", "b"]).await, "the unacknowledged grant is released");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn lost_replies_are_retried_with_the_same_ids() {
     for batch_support in BATCH_SUPPORT {
         let (store, client, other) = clients(batch_support);
-        store.inject(Op::Claim, Fault::LoseReply, 3);
-        let set = client.lock_all(["a", "b"]).acquire_within(TTL * 5).await.unwrap();
+        store.next(Op::Claim, InjectedFault::ReplyLost, 3);
+        let set = client.lock_all(["a", "b"]).acquire_within(secs(3)).await.unwrap();
         for name in ["a", "b"] {
             let holders = other.inspect(name).await.unwrap().holders;
             assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [set.token_of(name)]);
         }
-        store.inject(Op::Release, Fault::LoseReply, 2);
+        store.next(Op::Release, InjectedFault::ReplyLost, 2);
         set.release().await.expect("the first tries succeeded, though their replies were lost");
         assert!(all_free(&other, &["a", "b"]).await);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn cancellation_leaves_nothing() {
     let names = ["a", "b", "c"];
     for batch_support in BATCH_SUPPORT {
@@ -333,37 +373,45 @@ async fn cancellation_leaves_nothing() {
                         2 => drop(drop_after(polls, all.try_acquire()).await),
                         3 => drop(drop_after(polls, all.run(async |_| ms(1))).await),
                         4 => drop(drop_after(polls, all.attempt()).await),
-                        _ => drop(drop_unpolled(all.acquire()).await),
+                        // The response is waiting when the future is dropped.
+                        _ => {
+                            let mut acquire = Box::pin(all.acquire());
+                            drop(acquire.as_mut().now_or_never());
+                            paused::settle().await;
+                        }
                     }
                     if let Some(held) = held {
                         held.release().await.unwrap();
                     }
-                    until("the cancelled acquire releases its locks", async || {
-                        all_free(&other, &names).await
-                    })
-                    .await;
+                    paused::settle().await;
+                    assert!(all_free(&other, &names).await, "the cancelled acquire releases its locks");
                 }
             }
         }
         for polls in 0..=MAX_POLLS {
             let set = all.acquire().await.unwrap();
             drop(drop_after(polls, set.release()).await);
-            until("nothing is left", async || all_free(&other, &names).await).await;
+            paused::settle().await;
+            assert!(all_free(&other, &names).await, "nothing is left");
         }
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn close_while_waiting_leaves_nothing() {
     let (_, client, other) = clients(BatchSupport::Full);
     let held = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
-        let all = client.lock_all(["a", "b"]).ttl(TTL);
+        let all = client.lock_all(["a", "b"]);
         async move { all.acquire().await }
     });
-    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    paused::settle().await;
+    assert_eq!(other.inspect("b").await.unwrap().waiters.len(), 1, "the acquire is waiting");
     client.close().await.unwrap();
     assert!(waits.await.unwrap().is_err());
     held.release().await.unwrap();
-    until("nothing is left", async || all_free(&other, &["a", "b"]).await).await;
+    assert!(is_free(&other, "b").await, "the queue entry is withdrawn");
+    // Like any lease that a closed client holds, the first lock is left to expire.
+    sleep(DEFAULT_TTL).await;
+    assert!(is_free(&other, "a").await, "nothing is left");
 }

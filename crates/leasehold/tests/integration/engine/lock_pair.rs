@@ -1,18 +1,23 @@
 //! Lock pairs: two locks in two stores, held as one.
 
 use std::sync::Arc;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Fault, FaultyStore, TTL, is_free, ms, until};
-use leasehold::{Clock, Error, LeaseState, Leasehold, Op, Outcome};
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::{FaultStore, InjectedFault};
+use leasehold::{Error, LeaseState, Leasehold, Op, Outcome};
+use leasehold_conformance::drop_after;
+use tokio::time::sleep;
 
-fn client() -> (Arc<FaultyStore>, Leasehold) {
-    let store = Arc::new(FaultyStore::new());
-    (store.clone(), Leasehold::builder().timeout(TTL).store(store))
+use crate::support::{FAILURES, is_free, ms, paused, secs};
+
+/// Creates a client with a store of its own.
+fn client() -> (Arc<FaultStore>, Leasehold) {
+    let store = paused::fault_store();
+    (store.clone(), paused::builder().store(store))
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn acquires_and_releases_both() {
     let (_, old) = client();
     let (_, new) = client();
@@ -22,7 +27,7 @@ async fn acquires_and_releases_both() {
     assert_eq!(pair.second().name().as_str(), "report:daily");
     assert_eq!(pair.check().unwrap(), (pair.first().token(), pair.second().token()));
     assert_eq!(pair.state(), LeaseState::Held);
-    assert!(pair.remaining() > TTL);
+    assert!(pair.remaining() > DEFAULT_TTL / 2);
     pair.ensure(ms(1)).await.unwrap();
     // A client that uses only one of the two locks is excluded, whichever it uses.
     assert!(old.lock("cron:report").try_acquire().await.unwrap().is_none());
@@ -34,23 +39,24 @@ async fn acquires_and_releases_both() {
     assert!(is_free(&old, "cron:report").await && is_free(&new, "report:daily").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn an_incomplete_pair_starts_no_cooldown() {
     let (_, old) = client();
     let (_, new) = client();
-    let hour = Duration::from_secs(3600);
+    let hour = secs(3600);
     let lock = old.lock("x").at_least(hour).and(new.lock("y").at_least(hour));
     for ((client, name), (other, free)) in [((&old, "x"), (&new, "y")), ((&new, "y"), (&old, "x"))] {
         let blocker = client.lock(name).acquire().await.unwrap();
         assert!(lock.try_acquire().await.unwrap().is_none());
         assert!(tokio::time::timeout(ms(200), lock.acquire()).await.is_err());
-        until("the other lock is released", async || is_free(other, free).await).await;
+        paused::settle().await;
+        assert!(is_free(other, free).await, "the other lock is released");
         assert_eq!(other.inspect(free).await.unwrap().closed, None);
         blocker.release().await.unwrap();
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn acquires_both_or_neither_within_one_deadline() {
     let (_, old) = client();
     let (_, new) = client();
@@ -59,11 +65,11 @@ async fn acquires_both_or_neither_within_one_deadline() {
         let blocker = client.lock(name).acquire().await.unwrap();
         let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("one is held") };
         assert_eq!(busy.name.as_str(), name, "the error names the busy lock");
-        let clock = Clock::system();
+        let clock = paused::clock();
         let started = clock.now();
         let Err(Error::TimedOut { waited, .. }) = lock.acquire_within(ms(200)).await else { panic!("held") };
         let took = clock.now().since(started);
-        assert!(took >= ms(200) && took < Duration::from_secs(10), "{took:?}");
+        assert!(took >= ms(200) && took < ms(300), "{took:?}");
         assert!(waited >= ms(200), "the error reports the whole wait: {waited:?}");
         let ran = lock.try_run(async |_| panic!("one is held")).await.unwrap();
         assert!(matches!(ran, Outcome::Skipped(_)));
@@ -72,7 +78,7 @@ async fn acquires_both_or_neither_within_one_deadline() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn opposite_orders_do_not_deadlock() {
     let (_, old) = client();
     let (_, new) = client();
@@ -81,7 +87,9 @@ async fn opposite_orders_do_not_deadlock() {
             let one = old.lock("x");
             let other = new.lock("x");
             let lock = if n % 2 == 0 { one.and(other) } else { other.and(one) };
-            tokio::spawn(async move { lock.run_within(TTL * 50, async |pair| pair.check().is_ok()).await })
+            tokio::spawn(
+                async move { lock.run_within(DEFAULT_TTL / 2, async |pair| pair.check().is_ok()).await },
+            )
         })
         .collect();
     for task in tasks {
@@ -90,12 +98,12 @@ async fn opposite_orders_do_not_deadlock() {
     assert!(is_free(&old, "x").await && is_free(&new, "x").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn losing_one_loses_both() {
     for first in [true, false] {
         let (_, old) = client();
         let (_, new) = client();
-        let lock = old.lock("x").ttl(TTL).and(new.lock("y").ttl(TTL));
+        let lock = old.lock("x").and(new.lock("y"));
         let ran = lock
             .run(async |pair| {
                 let (client, lease) = if first { (&old, pair.first()) } else { (&new, pair.second()) };
@@ -107,61 +115,54 @@ async fn losing_one_loses_both() {
             })
             .await;
         assert!(matches!(ran, Err(Error::Lost(_))));
-        until("the other lock is released", async || is_free(&old, "x").await && is_free(&new, "y").await)
-            .await;
+        paused::settle().await;
+        assert!(is_free(&old, "x").await && is_free(&new, "y").await, "the other lock is released");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn lock_lost_while_waiting_is_reacquired() {
     let (_, old) = client();
     let (_, new) = client();
-    // Block both locks, since either may be acquired first.
-    let blockers = [old.lock("x").acquire().await.unwrap(), new.lock("x").acquire().await.unwrap()];
-    let lock = old.lock("x").ttl(TTL).and(new.lock("x").ttl(TTL));
+    let blocker = new.lock("y").acquire().await.unwrap();
+    let lock = old.lock("x").and(new.lock("y"));
     let waits = tokio::spawn(async move { lock.acquire().await });
-    let [one, other] = blockers;
-    tokio::time::sleep(ms(20)).await;
-    one.release().await.unwrap();
-    tokio::time::sleep(ms(50)).await;
-    if let Some(holder) = old.inspect("x").await.unwrap().holders.first() {
-        // It holds the first and waits for the second.
-        let token = holder.token.unwrap();
-        old.break_lease("x", token).await.unwrap();
-        until("the lock is reacquired", async || {
-            let holders = old.inspect("x").await.unwrap().holders;
-            holders.first().is_some_and(|holder| holder.token != Some(token))
-        })
-        .await;
-    }
-    other.release().await.unwrap();
+    paused::settle().await;
+    // The names decide the order, so it holds the first and waits for the second.
+    let token = async || old.inspect("x").await.unwrap().holders[0].token.unwrap();
+    let broken = token().await;
+    old.break_lease("x", broken).await.unwrap();
+    sleep(DEFAULT_TTL / 2).await;
+    assert!(token().await > broken, "the lock is reacquired");
+    blocker.release().await.unwrap();
     let pair = waits.await.unwrap().unwrap();
     pair.check().unwrap();
     pair.release().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn store_failure_leaves_neither_held() {
-    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
+    for fault in FAILURES {
         let (old_store, old) = client();
         let (new_store, new) = client();
         let lock = old.lock("x").and(new.lock("y"));
         for store in [&old_store, &new_store] {
-            store.inject(Op::Claim, fault, u32::MAX);
+            store.always(Op::Claim, fault);
             assert!(matches!(lock.acquire().await, Err(Error::Store(_))), "{fault:?}");
-            store.inject(Op::Claim, Fault::None, 0);
-            until("both locks are free", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
+            store.heal();
+            paused::settle().await;
+            assert!(is_free(&old, "x").await && is_free(&new, "y").await, "both locks are free");
         }
     }
     let (old_store, old) = client();
     let (_, new) = client();
-    old_store.inject(Op::Claim, Fault::LoseReply, 2);
-    old_store.inject(Op::Release, Fault::LoseReply, 2);
+    old_store.next(Op::Claim, InjectedFault::ReplyLost, 2);
+    old_store.next(Op::Release, InjectedFault::ReplyLost, 2);
     let pair = old.lock("x").and(new.lock("y")).acquire().await.unwrap();
     pair.release().await.expect("lost replies are retried");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn cancellation_leaves_nothing() {
     let (_, old) = client();
     let (_, new) = client();
@@ -169,27 +170,18 @@ async fn cancellation_leaves_nothing() {
         for held in [false, true] {
             let name = format!("x:{polls}:{held}");
             let blocker = if held { Some(new.lock(&name).acquire().await.unwrap()) } else { None };
-            {
-                let lock = old.lock(&name).and(new.lock(&name));
-                let mut future = std::pin::pin!(lock.acquire());
-                for _ in 0..polls {
-                    if future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
-                        break;
-                    }
-                    tokio::time::sleep(ms(1)).await;
-                }
-            }
+            drop_after(polls, old.lock(&name).and(new.lock(&name)).acquire()).await;
             drop(blocker);
-            until("both locks are free", async || is_free(&old, &name).await && is_free(&new, &name).await)
-                .await;
+            paused::settle().await;
+            assert!(is_free(&old, &name).await && is_free(&new, &name).await, "both locks are free");
         }
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn same_lock_twice_is_rejected() {
     let (store, client) = client();
-    let again = Leasehold::builder().store(store);
+    let again = paused::builder().store(store);
     for lock in [client.lock("x").and(client.lock("x")), client.lock("x").and(again.lock("x"))] {
         let error = lock.acquire().await.unwrap_err();
         assert!(matches!(error, Error::Config(_)), "{error}");

@@ -7,7 +7,8 @@ use futures_util::future::{join_all, try_join_all};
 use leasehold::Op;
 use leasehold::sim::{InjectedFault, Sim};
 
-use crate::engine::common::{ms, queued, timed};
+use crate::support::ms;
+use crate::support::simulated::{queued, timed};
 
 const TASKS: usize = 300;
 

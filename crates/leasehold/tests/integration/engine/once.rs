@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, ms, poll_and_drop, until, wait_until_free};
-use leasehold::config::OnceAfter;
-use leasehold::{
-    Clock, Code, Error, Leasehold, Ledger as _, LockName, MarkerKind, MemoryStore, OnceOutcome, OnceRun, Op,
-};
+use leasehold::config::{DEFAULT_TTL, OnceAfter};
+use leasehold::sim::{InjectedFault, Sim};
+use leasehold::{Code, Error, Leasehold, LockName, MarkerKind, OnceOutcome, OnceRun, Op, Store};
+
+use crate::support::ledger::client_with_ledger_faults;
+use crate::support::simulated::{poll_and_drop, settle};
+use crate::support::{is_free, ms, secs};
 
 /// The result of the work in these tests.
 type Done = Result<u32, String>;
@@ -25,13 +27,14 @@ fn label<T, E>(outcome: &OnceOutcome<T, E>) -> &'static str {
     }
 }
 
-async fn marks(store: &MemoryStore, name: &str) -> usize {
-    store.marks(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
+async fn marks(store: &dyn Store, name: &str) -> usize {
+    store.ledger().unwrap().marks(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
 }
 
 #[tokio::test]
 async fn runs_once_and_returns_the_remembered_value() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let once = client.once("report:2025-06-03").note("building");
     // Failed work leaves no marker.
     let failed = once.run(async |_| Done::Err("no paper".to_owned())).await.unwrap();
@@ -50,12 +53,13 @@ async fn runs_once_and_returns_the_remembered_value() {
         .await
         .unwrap();
     assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
+    sim.advance(secs(7)).await;
     let again = once.run(async |_| -> Done { panic!("the work ran a second time") }).await.unwrap();
     let OnceOutcome::AlreadyDone { by, age, remembered, .. } = again else {
         panic!("the work is already done")
     };
     assert_eq!(by, client.owner().id());
-    assert!(age < TTL * 10);
+    assert_eq!(age, secs(7));
     let remembered = remembered.unwrap();
     assert_eq!(remembered.text(), r#"["seventeen",17]"#);
     assert_eq!(remembered.value::<(String, u32)>().unwrap(), ("seventeen".to_owned(), 17));
@@ -67,15 +71,16 @@ async fn runs_once_and_returns_the_remembered_value() {
 
 #[tokio::test]
 async fn one_of_many_waiters_runs() {
-    let store = Arc::new(MemoryStore::new());
+    let sim = Sim::new();
     let ran = Arc::new(AtomicU32::new(0));
     let all: Vec<_> = (0..20)
-        .map(|_| {
-            let client = Leasehold::builder().store(store.clone());
+        .map(|number| {
+            let client = sim.host(&format!("host {number}"));
+            let sim = sim.clone();
             let ran = ran.clone();
             tokio::spawn(async move {
                 let done = async |run: &OnceRun| {
-                    tokio::time::sleep(ms(20)).await;
+                    sim.sleep(ms(20)).await;
                     run.remember_text("receipt").unwrap();
                     // The first attempt fails and the second succeeds.
                     if ran.fetch_add(1, Ordering::SeqCst) == 0 {
@@ -84,13 +89,13 @@ async fn one_of_many_waiters_runs() {
                         Done::Ok(2)
                     }
                 };
-                client.once("x").run_within(TTL * 20, done).await.unwrap()
+                client.once("x").run_within(DEFAULT_TTL / 2, done).await.unwrap()
             })
         })
         .collect();
     let mut labels = Vec::new();
     for one in all {
-        let outcome = one.await.unwrap();
+        let outcome = sim.until(one).await.unwrap();
         if let OnceOutcome::AlreadyDone { remembered, .. } = &outcome {
             assert_eq!(remembered.as_ref().map(|text| text.text()), Some("receipt"));
         }
@@ -103,40 +108,42 @@ async fn one_of_many_waiters_runs() {
 
 #[tokio::test]
 async fn timeout_reports_the_running_holder() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let _busy = client.lock("x").acquire().await.unwrap();
-    let outcome = client.once("x").run_within(ms(20), async |_| Done::Ok(0)).await.unwrap();
+    let outcome = sim.until(client.once("x").run_within(ms(20), async |_| Done::Ok(0))).await.unwrap();
     assert!(matches!(outcome, OnceOutcome::InProgress(busy) if busy.holder.is_some()));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn marker_write_is_retried() {
-    let inner = MemoryStore::new();
-    let store = Arc::new(FaultyStore::wrap(inner.clone()));
-    let client = Leasehold::builder().timeout(TTL / 4).store(store.clone());
-    for (name, fault) in [("lost", Fault::LoseReply), ("refused", Fault::Refuse), ("silent", Fault::Hang)] {
+    let (store, client) = client_with_ledger_faults();
+    for (name, fault) in [
+        ("lost", InjectedFault::ReplyLost),
+        ("refused", InjectedFault::Refused),
+        ("silent", InjectedFault::Silent),
+    ] {
         let outcome = client
             .once(name)
             .run(async |_| {
-                store.inject(Op::Ledger, fault, 3);
+                store.next(Op::Ledger, fault, 3);
                 Done::Ok(1)
             })
             .await;
         assert_eq!(label(&outcome.unwrap()), "ran", "{fault:?}");
-        assert_eq!(marks(&inner, name).await, 1, "{fault:?}");
+        assert_eq!(marks(&*store, name).await, 1, "{fault:?}");
         assert_eq!(label(&client.once(name).run(async |_| Done::Ok(1)).await.unwrap()), "done");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn loss_before_the_marker_is_an_error_and_allows_a_rerun() {
-    let store = Arc::new(FaultyStore::new());
-    let client = Leasehold::builder().timeout(TTL).store(store.clone());
-    let once = client.once("x").ttl(TTL);
+    let (store, client) = client_with_ledger_faults();
+    let once = client.once("x");
     let unmarked = once
         .run(async |_| {
-            store.inject(Op::Ledger, Fault::Refuse, ALWAYS);
-            store.inject(Op::Renew, Fault::Refuse, ALWAYS);
+            store.always(Op::Ledger, InjectedFault::Refused);
+            store.always(Op::Renew, InjectedFault::Refused);
             Done::Ok(1)
         })
         .await
@@ -144,30 +151,31 @@ async fn loss_before_the_marker_is_an_error_and_allows_a_rerun() {
     assert_eq!(unmarked.code(), Code::LOST);
     assert!(unmarked.to_string().contains("the work is done, but could not be marked as done"), "{unmarked}");
     assert!(unmarked.help().is_some());
-    store.inject(Op::Ledger, Fault::None, 0);
-    store.inject(Op::Renew, Fault::None, 0);
-    let again = once.run_within(TTL * 10, async |_| Done::Ok(2)).await.unwrap();
+    store.heal();
+    let again = once.run_within(DEFAULT_TTL * 10, async |_| Done::Ok(2)).await.unwrap();
     assert_eq!(label(&again), "ran");
 }
 
 #[tokio::test]
 async fn marker_from_another_client_is_an_error() {
-    let store = Arc::new(MemoryStore::new());
-    let once = Leasehold::builder().store(store.clone()).once("x");
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
+    let once = client.once("x");
     let theirs = leasehold::Marker {
         kind: MarkerKind::Once,
         name: LockName::parse("x").unwrap(),
         key: "done".to_owned(),
         by: "other/1/one".to_owned(),
         text: "{}".to_owned(),
-        lasting: TTL * 100,
+        lasting: DEFAULT_TTL * 100,
         age: Duration::ZERO,
     };
     let both = once
         .run(async |_| {
             // Simulate a lease that expires while its marker is in flight, so that another runner writes one
             // first.
-            store.mark(&theirs).await.unwrap();
+            store.ledger().unwrap().mark(&theirs).await.unwrap();
             Done::Ok(1)
         })
         .await
@@ -180,28 +188,29 @@ async fn marker_from_another_client_is_an_error() {
 
 #[tokio::test]
 async fn loss_stops_the_work_and_leaves_no_marker() {
-    let clock = Clock::system();
-    let store = MemoryStore::new();
-    let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store.clone()));
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let stopped = client
         .once("x")
         .run(async |_| {
-            clock.advance(Duration::from_secs(3600));
+            client.clock().advance(secs(3600));
             std::future::pending::<Done>().await
         })
         .await;
     assert!(matches!(stopped, Err(Error::Lost(_))), "{stopped:?}");
-    assert_eq!(marks(&store, "x").await, 0);
+    assert_eq!(marks(&*store, "x").await, 0);
 }
 
 #[tokio::test]
 async fn after_start_never_starts_twice() {
-    let store = MemoryStore::new();
-    let client = Leasehold::builder().store(Arc::new(store.clone()));
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
     let once = client.once("x").after(OnceAfter::Start);
     let failed = once
         .run(async |_| {
-            assert_eq!(marks(&store, "x").await, 1, "the marker is written before the work");
+            assert_eq!(marks(&*store, "x").await, 1, "the marker is written before the work");
             Done::Err("cut short".into())
         })
         .await;
@@ -211,9 +220,9 @@ async fn after_start_never_starts_twice() {
 
 #[tokio::test]
 async fn period_follows_the_wall_clock_and_zone() {
-    let store = MemoryStore::new();
-    let clock = Clock::frozen();
-    let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store));
+    let sim = Sim::new();
+    let client = sim.client();
+    let clock = client.clock();
     // The frozen clock starts at midnight, UTC, on 2026-01-01.
     let utc = client.once_per("daily", "x");
     let berlin = client.once_per("daily", "x").tz("Europe/Berlin");
@@ -232,15 +241,15 @@ async fn period_follows_the_wall_clock_and_zone() {
     assert!(utc.forget().await.unwrap(), "the same slot, two hours later: forgotten");
     all(["ran", "done"]).await;
     // By default a marker lasts for two periods, measured by the store's clock.
-    let short = client.once_per("daily", "short").remember(ms(50));
+    let short = client.once_per("daily", "short").remember(secs(60));
     assert_eq!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
-    until("the marker expires", async || label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran")
-        .await;
+    sim.advance(secs(61)).await;
+    assert!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran", "the marker expires");
 }
 
 #[tokio::test]
 async fn invalid_options_fail_before_running() {
-    let client = Leasehold::memory();
+    let client = Sim::new().client();
     let never = async |_: &OnceRun| -> Done { panic!("the work must not run") };
     for wrong in [
         client.once_per("dayly", "x"),
@@ -258,27 +267,35 @@ async fn invalid_options_fail_before_running() {
 
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
-    let store = MemoryStore::new();
-    let client = Leasehold::builder().store(Arc::new(store.clone()));
-    let other = Leasehold::builder().store(Arc::new(store.clone()));
-    for polls in 0..12 {
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
+    let other = sim.host("b");
+    for steps in 0..20 {
         for held in [false, true] {
-            let name = format!("x:{polls}:{held}");
+            let name = format!("x:{steps}:{held}");
             let blocker = if held { Some(other.lock(&name).acquire().await.unwrap()) } else { None };
             let once = client.once(&name);
-            poll_and_drop(polls, once.run_within(TTL, async |_| std::future::pending::<Done>().await)).await;
-            poll_and_drop(polls, once.run(async |_| std::future::pending::<Done>().await)).await;
+            poll_and_drop(
+                &sim,
+                steps,
+                once.run_within(DEFAULT_TTL, async |_| std::future::pending::<Done>().await),
+            )
+            .await;
+            poll_and_drop(&sim, steps, once.run(async |_| std::future::pending::<Done>().await)).await;
             if let Some(blocker) = blocker {
                 blocker.release().await.unwrap();
             }
-            wait_until_free(&other, &name).await;
-            assert_eq!(marks(&store, &name).await, 0);
+            settle(&sim).await;
+            assert!(is_free(&other, &name).await, "nothing is left");
+            assert_eq!(marks(&*store, &name).await, 0);
             // If the work completes, it is either marked as done or run again.
-            poll_and_drop(polls, once.run(async |_| Done::Ok(1))).await;
-            wait_until_free(&other, &name).await;
+            poll_and_drop(&sim, steps, once.run(async |_| Done::Ok(1))).await;
+            settle(&sim).await;
+            assert!(is_free(&other, &name).await, "nothing is left");
             let again = other.once(&name).run(async |_| Done::Ok(1)).await.unwrap();
             assert!(matches!(label(&again), "ran" | "done"));
-            assert_eq!(marks(&store, &name).await, 1);
+            assert_eq!(marks(&*store, &name).await, 1);
         }
     }
 }
@@ -289,6 +306,6 @@ fn futures_are_send() {
     let client = Leasehold::memory();
     let once = client.once("x");
     send(&once.run(async |run: &OnceRun| run.check()));
-    send(&once.run_within(TTL, async |run: &OnceRun| run.check()));
+    send(&once.run_within(DEFAULT_TTL, async |run: &OnceRun| run.check()));
     send(&once.forget());
 }

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use futures_util::future::join;
+use leasehold::Op;
 use leasehold::sim::Sim;
-use leasehold::{Leasehold, Op};
 
-use crate::engine::common::{FaultyStore, ms, until};
+use crate::support::simulated::settle;
+use crate::support::spy::Spy;
+use crate::support::{ms, paused};
 
 #[tokio::test]
 async fn woken_waiter_has_its_full_ttl_without_a_renewal() {
@@ -15,7 +17,8 @@ async fn woken_waiter_has_its_full_ttl_without_a_renewal() {
     let waiter = sim.host("waiter");
     let held = holder.lock("x").acquire().await.unwrap();
     let release = async {
-        until("the waiter waits", async || sim.faults(&waiter).requests(Op::Wait) > 0).await;
+        settle(&sim).await;
+        assert!(sim.faults(&waiter).requests(Op::Wait) > 0, "the waiter waits");
         held.release().await.unwrap();
     };
     let (lease, ()) = join(waiter.lock("x").ttl(ms(30_000)).acquire(), release).await;
@@ -25,19 +28,20 @@ async fn woken_waiter_has_its_full_ttl_without_a_renewal() {
 }
 
 /// Such a wrapper may rename locks, so no claim may bypass it.
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn wrapper_that_replaces_claim_sees_the_claim_after_a_wake_up() {
-    let store = Arc::new(FaultyStore::new());
-    let holder = Leasehold::builder().store(Arc::new(store.inner.clone()));
-    let waiter = Leasehold::builder().store(store.clone());
+    let store = Spy::on(Arc::new(paused::store()));
+    let holder = paused::builder().store(store.faults.store().clone());
+    let waiter = paused::builder().store(store.clone());
     let held = holder.lock("x").acquire().await.unwrap();
     let release = async {
-        until("the waiter waits", async || store.asked(Op::Wait) > 0).await;
+        paused::settle().await;
+        assert!(store.faults.requests(Op::Wait) > 0, "the waiter waits");
         held.release().await.unwrap();
     };
     let (lease, ()) = join(waiter.lock("x").ttl(ms(30_000)).acquire(), release).await;
     let _lease = lease.unwrap();
-    assert_eq!(store.asked(Op::Renew), 1, "the short grant of `claim` is renewed");
+    assert_eq!(store.faults.requests(Op::Renew), 1, "the short grant of `claim` is renewed");
     assert!(holder.inspect("x").await.unwrap().holders[0].left > ms(15_000));
 }
 

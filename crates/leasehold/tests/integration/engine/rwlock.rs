@@ -1,17 +1,24 @@
 //! Read-write lock guarantees, including upgrades.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, Log, TTL, drop_unpolled, is_free, ms, until};
-use leasehold::{Clock, Error, Event, Lease, Leasehold, LockMode, LostReason, Op, RwLock};
-use leasehold_conformance::drop_after;
-use leasehold_core::{Claim, ReleaseMode, State, Store};
+use async_trait::async_trait;
+use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
+use leasehold::sim::{FaultStore, InjectedFault, Sim};
+use leasehold::{Error, Event, Lease, Leasehold, LockMode, LostReason, MemoryStore, Op, RwLock};
+use leasehold_core::{Claim, ClaimStatus, State, Store};
+use tokio::time::sleep;
 
-/// More polls than any method here needs to complete or start waiting.
-const MAX_POLLS: usize = 8;
+use crate::support::log::{Log, logged_client};
+use crate::support::simulated::{poll_and_drop, settle};
+use crate::support::{FAILURES, display_inner, is_free, ms, paused, secs};
+
+/// More steps than any method here needs to complete or start waiting.
+const MAX_STEPS: usize = 12;
 
 struct Clients {
-    store: Arc<FaultyStore>,
+    store: Arc<FaultStore>,
     log: Arc<Log>,
     /// Lock `x` as seen by this client (`here`) and by another process (`there`).
     here: RwLock,
@@ -20,11 +27,10 @@ struct Clients {
     other: Leasehold,
 }
 
-fn clients() -> Clients {
-    let store = Arc::new(FaultyStore::new());
-    let log = Arc::new(Log::default());
-    let client = Leasehold::builder().timeout(TTL).observer(log.clone()).store(store.clone());
-    let other = Leasehold::builder().store(store.clone());
+fn clients(sim: &Sim) -> Clients {
+    let (client, log) = logged_client(sim);
+    let store = sim.faults(&client);
+    let other = sim.host("b");
     Clients { store, log, here: client.rwlock("x"), there: other.rwlock("x"), client, other }
 }
 
@@ -51,7 +57,8 @@ async fn upgraded(mut lease: Lease) -> (leasehold::Result<leasehold::Token>, Lea
 
 #[tokio::test]
 async fn readers_share_and_writer_excludes() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let readers =
         [clients.here.read().acquire().await.unwrap(), clients.there.read().acquire().await.unwrap()];
     assert_ne!(readers[0].token(), readers[1].token());
@@ -68,38 +75,43 @@ async fn readers_share_and_writer_excludes() {
 
 #[tokio::test]
 async fn waiting_writer_blocks_new_readers() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let reader = clients.here.read().acquire().await.unwrap();
     let writer = tokio::spawn({
         let lock = clients.there.write();
         async move { lock.acquire().await.unwrap() }
     });
-    until("the writer waits", async || clients.waiters().await == 1).await;
+    settle(&sim).await;
+    assert_eq!(clients.waiters().await, 1, "the writer waits");
     assert!(!clients.lets_readers_in().await);
     let second = tokio::spawn({
         let lock = clients.here.read();
         async move { lock.acquire().await.unwrap() }
     });
-    until("the reader waits behind it", async || clients.waiters().await == 2).await;
+    settle(&sim).await;
+    assert_eq!(clients.waiters().await, 2, "the reader waits behind it");
     reader.release().await.unwrap();
-    let writer = writer.await.unwrap();
+    let writer = sim.until(writer).await.unwrap();
     assert!(!second.is_finished());
     let token = writer.token();
     writer.release().await.unwrap();
-    assert!(second.await.unwrap().token() > token);
+    assert!(sim.until(second).await.unwrap().token() > token);
 }
 
 #[tokio::test]
 async fn upgrade_waits_for_readers_and_gets_a_new_token() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let reader = clients.there.read().acquire().await.unwrap();
-    let lease = clients.here.upgradeable().ttl(TTL).acquire().await.unwrap();
+    let lease = clients.here.upgradeable().acquire().await.unwrap();
     let before = lease.token();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("new readers are held back", async || !clients.lets_readers_in().await).await;
+    settle(&sim).await;
+    assert!(!clients.lets_readers_in().await, "new readers are held back");
     assert!(!upgrade.is_finished());
     reader.release().await.unwrap();
-    let (token, lease) = upgrade.await.unwrap();
+    let (token, lease) = sim.until(upgrade).await.unwrap();
     let token = token.unwrap();
     assert!(token > before, "an upgrade must get a new token");
     assert_eq!((lease.token(), lease.check().unwrap(), lease.share()), (token, token, LockMode::EXCLUSIVE));
@@ -110,7 +122,8 @@ async fn upgrade_waits_for_readers_and_gets_a_new_token() {
     // Renewals, including one already in flight, keep the lease exclusive.
     let renewals = || clients.log.count(|event| matches!(event, Event::Renewed { .. }));
     let renewed = renewals();
-    until("the lease is renewed", async || renewals() >= renewed + 3).await;
+    sim.advance(DEFAULT_TTL).await;
+    assert!(renewals() >= renewed + 2, "the lease is renewed");
     let snapshot = clients.other.inspect("x").await.unwrap();
     assert_eq!((snapshot.holders[0].token, snapshot.holders[0].share), (Some(token), LockMode::EXCLUSIVE));
     assert!(!clients.lets_readers_in().await);
@@ -121,20 +134,21 @@ async fn upgrade_waits_for_readers_and_gets_a_new_token() {
 
 #[tokio::test]
 async fn concurrent_upgrades_do_not_deadlock() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let tasks = [&clients.here, &clients.there].map(|lock| {
-        let lock = lock.upgradeable().ttl(TTL);
+        let lock = lock.upgradeable();
         tokio::spawn(async move {
             for _ in 0..10 {
-                let mut lease = lock.acquire_within(TTL * 20).await.unwrap();
+                let mut lease = lock.acquire_within(DEFAULT_TTL / 2).await.unwrap();
                 tokio::task::yield_now().await;
-                lease.upgrade_within(TTL * 20).await.unwrap();
+                lease.upgrade_within(DEFAULT_TTL / 2).await.unwrap();
                 lease.release().await.unwrap();
             }
         })
     });
     for task in tasks {
-        task.await.unwrap();
+        sim.until(task).await.unwrap();
     }
     let first = clients.here.upgradeable().acquire().await.unwrap();
     assert!(clients.there.upgradeable().try_acquire().await.unwrap().is_none(), "one at a time");
@@ -144,7 +158,8 @@ async fn concurrent_upgrades_do_not_deadlock() {
 
 #[tokio::test]
 async fn plain_reader_cannot_upgrade() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let mut reader = clients.here.read().acquire().await.unwrap();
     for error in [reader.upgrade().await.unwrap_err(), reader.try_upgrade().await.unwrap_err()] {
         assert!(matches!(error, Error::Config(_)), "{error}");
@@ -160,16 +175,18 @@ async fn plain_reader_cannot_upgrade() {
 
 #[tokio::test]
 async fn upgrade_timeout_names_the_reader_and_cancels() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let reader = clients.there.read().note("a long report").acquire().await.unwrap();
     let mut lease = clients.here.upgradeable().acquire().await.unwrap();
     let before = lease.token();
-    let Err(Error::TimedOut { waited, busy }) = lease.upgrade_within(ms(30)).await else {
+    let Err(Error::TimedOut { waited, busy }) = sim.until(lease.upgrade_within(ms(30))).await else {
         panic!("a reader holds the lock")
     };
     assert_eq!(waited, ms(30));
     assert_eq!(busy.holder.unwrap().note.text(), Some("a long report"), "the error names the other reader");
-    until("new readers get in", async || clients.lets_readers_in().await).await;
+    settle(&sim).await;
+    assert!(clients.lets_readers_in().await, "new readers get in");
     assert_eq!(lease.try_upgrade().await.unwrap(), None);
     assert!(clients.lets_readers_in().await, "a failed try leaves no pending upgrade");
     assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
@@ -180,25 +197,27 @@ async fn upgrade_timeout_names_the_reader_and_cancels() {
 
 #[tokio::test]
 async fn upgrade_fails_when_the_lease_is_lost() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let _reader = clients.there.read().acquire().await.unwrap();
-    let lease = clients.here.upgradeable().ttl(TTL * 100).acquire().await.unwrap();
+    let lease = clients.here.upgradeable().ttl(DEFAULT_TTL * 100).acquire().await.unwrap();
     let token = lease.token();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
+    settle(&sim).await;
+    assert!(!clients.lets_readers_in().await, "the acquire is waiting");
     clients.other.break_lease("x", token).await.unwrap().expect("the lease was held");
-    let (result, lease) = upgrade.await.unwrap();
+    let (result, lease) = sim.until(upgrade).await.unwrap();
     assert!(matches!(result, Err(Error::Lost(_))), "{result:?}");
     assert!(lease.check().is_err());
     assert!(clients.lets_readers_in().await);
 
-    let clock = Clock::system();
-    let client = Leasehold::builder().clock(clock.clone()).store(clients.store.clone());
-    let lease = client.rwlock("x").upgradeable().ttl(TTL * 100).acquire().await.unwrap();
+    let client = sim.host("c");
+    let lease = client.rwlock("x").upgradeable().ttl(DEFAULT_TTL * 100).acquire().await.unwrap();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
-    clock.advance(TTL * 100);
-    let (result, lease) = upgrade.await.unwrap();
+    settle(&sim).await;
+    assert!(!clients.lets_readers_in().await, "the acquire is waiting");
+    client.clock().advance(DEFAULT_TTL * 100);
+    let (result, lease) = sim.until(upgrade).await.unwrap();
     assert!(matches!(result, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired));
     assert!(matches!(lease.release().await, Err(Error::Lost(_))));
 }
@@ -206,11 +225,12 @@ async fn upgrade_fails_when_the_lease_is_lost() {
 #[tokio::test]
 async fn upgrade_does_not_recreate_a_lost_lease() {
     // An upgrade resends its claim as its own successor, so that a store that lost it grants nothing new.
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let lease = clients.here.upgradeable().acquire().await.unwrap();
     let ticket = lease.ticket().await.unwrap();
     let entry = clients.other.inspect("x").await.unwrap().holders.remove(0);
-    let empty_store = FaultyStore::new();
+    let empty_store = MemoryStore::with_clock(sim.clock().clone());
     let claim = Claim {
         name: ticket.name().clone(),
         id: entry.id,
@@ -229,7 +249,7 @@ async fn upgrade_does_not_recreate_a_lost_lease() {
         not_after: None,
     };
     assert_eq!(empty_store.claim(&claim).await.unwrap().state, State::Spent);
-    let snapshot = empty_store.inner.inspect(ticket.name()).await.unwrap();
+    let snapshot = empty_store.inspect(ticket.name()).await.unwrap();
     assert!(snapshot.holders.is_empty() && snapshot.waiters.is_empty());
     assert!(
         matches!(clients.store.claim(&claim).await.unwrap().state, State::Granted(_)),
@@ -239,8 +259,9 @@ async fn upgrade_does_not_recreate_a_lost_lease() {
 
 #[tokio::test]
 async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
-    let clients = clients();
-    let mut writer = clients.here.write().ttl(TTL).acquire().await.unwrap();
+    let sim = Sim::new();
+    let clients = clients(&sim);
+    let mut writer = clients.here.write().acquire().await.unwrap();
     let token = writer.token();
     writer.downgrade().await.unwrap();
     assert!(clients.lets_readers_in().await);
@@ -250,7 +271,8 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     assert!(matches!(writer.upgrade().await, Err(Error::Config(_))), "the lease is not upgradeable");
     let renewals = || clients.log.count(|event| matches!(event, Event::Renewed { .. }));
     let renewed = renewals();
-    until("the lease is renewed", async || renewals() >= renewed + 2).await;
+    sim.advance(DEFAULT_TTL).await;
+    assert!(renewals() >= renewed + 2, "the lease is renewed");
     assert!(clients.lets_readers_in().await);
     writer.release().await.unwrap();
     assert!(is_free(&clients.other, "x").await);
@@ -268,118 +290,170 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
 
 #[tokio::test]
 async fn downgrade_requeues_local_writers() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let mut writer = clients.here.write().acquire().await.unwrap();
     let token = writer.token();
     let next = tokio::spawn({
         let lock = clients.here.write();
         async move { lock.acquire().await.unwrap() }
     });
-    tokio::time::sleep(ms(5)).await;
+    settle(&sim).await;
     writer.downgrade().await.unwrap();
-    until("the writer is queued in the store", async || clients.waiters().await == 1).await;
+    settle(&sim).await;
+    assert_eq!(clients.waiters().await, 1, "the writer is queued in the store");
     assert!(!clients.lets_readers_in().await, "the queued writer blocks new readers");
     writer.release().await.unwrap();
-    assert!(next.await.unwrap().token() > token);
+    assert!(sim.until(next).await.unwrap().token() > token);
 }
 
 #[tokio::test]
 async fn conversions_retry_lost_replies() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let mut lease = clients.here.upgradeable().acquire().await.unwrap();
-    clients.store.inject(Op::Claim, Fault::LoseReply, 3);
-    let token = lease.upgrade().await.unwrap();
+    clients.store.next(Op::Claim, InjectedFault::ReplyLost, 3);
+    let token = sim.until(lease.upgrade()).await.unwrap();
     let held = async || clients.other.inspect("x").await.unwrap().holders.remove(0);
     assert_eq!(held().await.token, Some(token), "the lease was upgraded once");
-    clients.store.inject(Op::Claim, Fault::LoseReply, 3);
-    lease.downgrade().await.unwrap();
+    clients.store.next(Op::Claim, InjectedFault::ReplyLost, 3);
+    sim.until(lease.downgrade()).await.unwrap();
     assert_eq!((held().await.token, held().await.share), (Some(token), LockMode::UPGRADEABLE));
     lease.release().await.unwrap();
 }
 
-#[tokio::test]
+/// A store that a claim reaches after its client has given up on it.
+#[derive(Debug)]
+struct Detour {
+    faults: Arc<FaultStore>,
+    claims: Mutex<Vec<Claim>>,
+}
+
+impl Detour {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { faults: paused::fault_store(), claims: Mutex::default() })
+    }
+
+    fn hold_next_claim(&self) {
+        self.claims.lock().unwrap().clear();
+        self.faults.next(Op::Claim, InjectedFault::Silent, 1);
+    }
+
+    /// Delivers the claim that was held. It must be less than 5 s old, or the store refuses it for its age alone.
+    async fn deliver(&self) {
+        let claim = self.claims.lock().unwrap().remove(0);
+        drop(self.faults.store().claim(&claim).await);
+    }
+}
+
+display_inner!(Detour);
+
+#[async_trait]
+impl leasehold_core::wrapper::Wrapper for Detour {
+    fn inner(&self) -> &dyn Store {
+        &*self.faults
+    }
+
+    async fn claim(&self, claim: &Claim) -> leasehold::Result<ClaimStatus> {
+        self.claims.lock().unwrap().push(claim.clone());
+        Store::claim(&*self.faults, claim).await
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> leasehold::Result<ClaimStatus> {
+        Store::claim(self, claim).await
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn late_downgrade_request_is_ignored() {
-    let clients = clients();
-    let client = Leasehold::builder().timeout(ms(50)).store(clients.store.clone());
-    let mut lease = client.rwlock("x").upgradeable().acquire().await.unwrap();
+    let store = Detour::new();
+    let lock = paused::builder().timeout(ms(500)).store(store.clone()).rwlock("x");
+    let mut lease = lock.upgradeable().acquire().await.unwrap();
     lease.upgrade().await.unwrap();
-    clients.store.inject(Op::Claim, Fault::ArriveLate(400), 1);
+    store.hold_next_claim();
     // The retry, in the background, gets a response while the first request is still in flight.
     assert!(lease.downgrade().await.unwrap_err().outcome_unknown());
-    until("the downgrade is repeated", async || {
-        clients.store.inner.inspect(lease.name()).await.unwrap().holders[0].share == LockMode::UPGRADEABLE
-    })
-    .await;
+    sleep(secs(1)).await;
+    let share = store.inspect(lease.name()).await.unwrap().holders[0].share;
+    assert_eq!(share, LockMode::UPGRADEABLE, "the downgrade is repeated");
     lease.upgrade().await.unwrap();
-    until("the late request has arrived", async || clients.store.late_arrivals() == 1).await;
-    assert!(!clients.lets_readers_in().await, "a late downgrade let a reader in beside the writer");
+    store.deliver().await;
+    assert!(
+        lock.read().try_acquire().await.unwrap().is_none(),
+        "a late downgrade let a reader in beside the writer"
+    );
     lease.check().unwrap();
     lease.release().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn late_upgrade_request_is_undone() {
-    let clients = clients();
-    let client = Leasehold::builder().timeout(ms(50)).store(clients.store.clone());
-    let mut lease = client.rwlock("x").upgradeable().acquire().await.unwrap();
-    clients.store.inject(Op::Claim, Fault::ArriveLate(400), 1);
+    let store = Detour::new();
+    let lock = paused::builder().timeout(ms(500)).store(store.clone()).rwlock("x");
+    let mut lease = lock.upgradeable().acquire().await.unwrap();
+    store.hold_next_claim();
     assert!(lease.upgrade_within(ms(10)).await.is_err());
-    until("the late request has arrived", async || clients.store.late_arrivals() == 1).await;
-    until("new readers get in", async || clients.lets_readers_in().await).await;
+    sleep(secs(1)).await;
+    store.deliver().await;
+    assert!(lock.read().try_acquire().await.unwrap().is_some(), "new readers get in");
     lease.check().unwrap();
     lease.release().await.unwrap();
 }
 
 #[tokio::test]
 async fn conversions_under_store_failure() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let mut lease = clients.here.upgradeable().acquire().await.unwrap();
     let before = lease.token();
-    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
-        clients.store.inject(Op::Claim, fault, ALWAYS);
-        let error = lease.upgrade().await.unwrap_err();
+    for fault in FAILURES {
+        clients.store.always(Op::Claim, fault);
+        let error = sim.until(lease.upgrade()).await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
-        let error = lease.upgrade_within(ms(30)).await.unwrap_err();
+        let error = sim.until(lease.upgrade_within(ms(30))).await.unwrap_err();
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
         assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
-        clients.store.inject(Op::Claim, Fault::None, 0);
-        until("the upgrade is cancelled in the store", async || clients.lets_readers_in().await).await;
+        clients.store.heal();
+        sim.advance(DEFAULT_TIMEOUT * 2).await;
+        assert!(clients.lets_readers_in().await, "the upgrade is cancelled in the store");
     }
-    lease.upgrade().await.unwrap();
-    clients.store.inject(Op::Claim, Fault::Refuse, ALWAYS);
-    assert!(matches!(lease.downgrade().await, Err(Error::Store(_))));
+    sim.until(lease.upgrade()).await.unwrap();
+    clients.store.always(Op::Claim, InjectedFault::Refused);
+    assert!(matches!(sim.until(lease.downgrade()).await, Err(Error::Store(_))));
     assert_eq!(lease.share(), LockMode::UPGRADEABLE, "a downgrade takes effect locally at once");
-    clients.store.inject(Op::Claim, Fault::None, 0);
-    until("the downgrade continues in the background", async || clients.lets_readers_in().await).await;
+    clients.store.heal();
+    sim.advance(DEFAULT_TIMEOUT * 2).await;
+    assert!(clients.lets_readers_in().await, "the downgrade continues in the background");
     lease.release().await.unwrap();
 }
 
 #[tokio::test]
 async fn cancelled_upgrade_unblocks_readers() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     for read in [false, true] {
-        for polls in 0..=MAX_POLLS {
-            for method in 0..5 {
+        for steps in 0..=MAX_STEPS {
+            for method in 0..3 {
                 let reader = if read { Some(clients.there.read().acquire().await.unwrap()) } else { None };
                 let mut lease = clients.here.upgradeable().acquire().await.unwrap();
                 let before = lease.token();
                 let completed = match method {
-                    0 => drop_after(polls, lease.upgrade()).await.is_some(),
-                    1 => drop_after(polls, lease.upgrade_within(ms(4))).await.is_some(),
-                    2 => drop_after(polls, lease.try_upgrade()).await.is_some(),
-                    3 => drop_unpolled(lease.upgrade()).await,
-                    _ => drop_unpolled(lease.try_upgrade()).await,
+                    0 => poll_and_drop(&sim, steps, lease.upgrade()).await.is_some(),
+                    1 => poll_and_drop(&sim, steps, lease.upgrade_within(ms(4))).await.is_some(),
+                    _ => poll_and_drop(&sim, steps, lease.try_upgrade()).await.is_some(),
                 };
                 // If the upgrade completed, the lease is exclusive.
                 if completed && lease.share() == LockMode::EXCLUSIVE {
                     lease.downgrade().await.unwrap();
                 }
-                until("new readers get in", async || clients.lets_readers_in().await).await;
+                settle(&sim).await;
+                assert!(clients.lets_readers_in().await, "new readers get in");
                 assert!(lease.check().unwrap() >= before);
                 assert_eq!(lease.share(), LockMode::UPGRADEABLE);
                 lease.release().await.unwrap();
                 drop(reader);
-                until("nothing is left", async || is_free(&clients.other, "x").await).await;
+                settle(&sim).await;
+                assert!(is_free(&clients.other, "x").await, "nothing is left");
             }
         }
     }
@@ -387,51 +461,38 @@ async fn cancelled_upgrade_unblocks_readers() {
 
 #[tokio::test]
 async fn cancelled_downgrade_completes_and_cancelled_acquire_leaves_nothing() {
-    let clients = clients();
-    for polls in 0..=MAX_POLLS {
+    let sim = Sim::new();
+    let clients = clients(&sim);
+    for steps in 0..=MAX_STEPS {
         let mut writer = clients.here.write().acquire().await.unwrap();
-        drop(drop_after(polls, writer.downgrade()).await);
-        if polls > 0 {
-            until("readers get in", async || clients.lets_readers_in().await).await;
+        drop(poll_and_drop(&sim, steps, writer.downgrade()).await);
+        if steps > 0 {
+            settle(&sim).await;
+            assert!(clients.lets_readers_in().await, "readers get in");
         }
         writer.release().await.unwrap();
         for lock in [clients.here.read(), clients.here.upgradeable(), clients.here.write()] {
             let reader = clients.there.read().acquire().await.unwrap();
-            drop(drop_after(polls, lock.acquire()).await);
-            drop(drop_after(polls, lock.acquire_within(ms(4))).await);
-            drop(drop_after(polls, lock.try_acquire()).await);
-            drop_unpolled(lock.acquire()).await;
+            drop(poll_and_drop(&sim, steps, lock.acquire()).await);
+            drop(poll_and_drop(&sim, steps, lock.acquire_within(ms(4))).await);
+            drop(poll_and_drop(&sim, steps, lock.try_acquire()).await);
             reader.release().await.unwrap();
-            until("nothing is left", async || is_free(&clients.other, "x").await).await;
+            settle(&sim).await;
+            assert!(is_free(&clients.other, "x").await, "nothing is left");
         }
     }
 }
 
 #[tokio::test]
 async fn close_cancels_a_pending_upgrade() {
-    let clients = clients();
+    let sim = Sim::new();
+    let clients = clients(&sim);
     let _reader = clients.there.read().acquire().await.unwrap();
     let lease = clients.here.upgradeable().acquire().await.unwrap();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
-    let Clients { client, .. } = &clients;
-    client.clone().close().await.unwrap();
+    settle(&sim).await;
+    assert!(!clients.lets_readers_in().await, "the acquire is waiting");
+    clients.client.clone().close().await.unwrap();
     assert!(clients.lets_readers_in().await);
-    assert!(upgrade.await.unwrap().0.is_err());
-    let id = clients
-        .other
-        .inspect("x")
-        .await
-        .unwrap()
-        .holders
-        .iter()
-        .find(|h| h.share == LockMode::UPGRADEABLE)
-        .unwrap()
-        .id;
-    clients
-        .store
-        .inner
-        .release(&leasehold::LockName::parse("x").unwrap(), id, ReleaseMode::Open)
-        .await
-        .unwrap();
+    assert!(sim.until(upgrade).await.unwrap().0.is_err());
 }

@@ -3,19 +3,23 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::common::{TTL, is_free, ms, until};
-use leasehold::{Code, Error, Leasehold, Lock, MemoryStore};
-use leasehold_conformance::drop_after;
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::Sim;
+use leasehold::{Code, Error, Leasehold, Lock};
+
+use crate::support::simulated::{poll_and_drop, settle};
+use crate::support::{is_free, ms, secs};
 
 #[tokio::test]
 async fn limits_permits_and_gives_distinct_tokens() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let lock = client.semaphore("smtp", 3);
     let one = lock.acquire().await.unwrap();
     let two = lock.clone().permits(2).acquire().await.unwrap();
     assert_ne!(one.token(), two.token());
     assert!(lock.try_acquire().await.unwrap().is_none());
-    let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else {
+    let Err(Error::TimedOut { busy, .. }) = sim.until(lock.acquire_within(ms(20))).await else {
         panic!("no permit is free")
     };
     assert!(busy.holder.is_some());
@@ -24,12 +28,12 @@ async fn limits_permits_and_gives_distinct_tokens() {
     let two = lock.clone().permits(2).try_acquire().await.unwrap().expect("both permits are free");
     assert!(client.lock("smtp").try_acquire().await.unwrap().is_none(), "a mutex excludes permits");
     drop((one, two));
-    client.lock("smtp").acquire_within(TTL).await.unwrap().release().await.unwrap();
+    sim.until(client.lock("smtp").acquire_within(secs(1))).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
 async fn invalid_permit_counts_are_rejected() {
-    let client = Leasehold::memory();
+    let client = Sim::new().client();
     let wrong = async |lock: Lock| match lock.try_acquire().await {
         Err(Error::Config(error)) => error,
         other => panic!("{other:?}"),
@@ -52,65 +56,65 @@ async fn invalid_permit_counts_are_rejected() {
 
 #[tokio::test]
 async fn dead_holders_permits_return_after_the_ttl() {
-    let store = Arc::new(MemoryStore::new());
-    let dies = Leasehold::builder().store(store.clone());
-    let lives = Leasehold::builder().store(store.clone());
-    let smtp = |client: &Leasehold, permits| client.semaphore("smtp", 3).permits(permits).ttl(TTL);
+    let sim = Sim::new();
+    let dies = sim.host("dies");
+    let lives = sim.host("lives");
+    let smtp = |client: &Leasehold, permits| client.semaphore("smtp", 3).permits(permits);
     // Simulate a killed process: no renewals and no release.
     smtp(&dies, 2).acquire().await.unwrap().keep();
     assert!(smtp(&lives, 2).try_acquire().await.unwrap().is_none());
-    let all = smtp(&lives, 3).acquire_within(TTL * 5).await.expect("the permits expired");
+    let all = sim.until(smtp(&lives, 3).acquire_within(DEFAULT_TTL * 2)).await.expect("the permits expired");
     all.release().await.unwrap();
     assert!(is_free(&lives, "smtp").await);
 }
 
 #[tokio::test]
 async fn large_request_is_not_starved() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let stop = Arc::new(AtomicBool::new(false));
     let few: Vec<_> = (0..4)
         .map(|_| {
             let lock = client.semaphore("x", 3);
             let stop = stop.clone();
+            let sim = sim.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::SeqCst) {
-                    lock.run(async |_| tokio::time::sleep(ms(5)).await).await.unwrap();
+                    lock.run(async |_| sim.sleep(ms(50)).await).await.unwrap();
                 }
             })
         })
         .collect();
     for _ in 0..3 {
-        let all = client
-            .semaphore("x", 3)
-            .permits(3)
-            .acquire_within(TTL * 5)
-            .await
-            .expect("the large request is granted");
+        sim.advance(ms(120)).await;
+        let lock = client.semaphore("x", 3).permits(3);
+        let all = sim.until(lock.acquire_within(secs(3))).await.expect("the large request is granted");
         all.release().await.unwrap();
     }
     stop.store(true, Ordering::SeqCst);
     for task in few {
-        task.await.unwrap();
+        sim.until(task).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
-    let store = Arc::new(MemoryStore::new());
-    let client = Leasehold::builder().store(store.clone());
-    let other = Leasehold::builder().store(store);
+    let sim = Sim::new();
+    let client = sim.client();
+    let other = sim.host("b");
     for full in [false, true] {
-        for polls in 0..8 {
+        for steps in 0..16 {
             let full =
                 if full { Some(other.semaphore("x", 3).permits(2).acquire().await.unwrap()) } else { None };
             let lock = client.semaphore("x", 3).permits(2);
-            drop(drop_after(polls, lock.acquire()).await);
-            drop(drop_after(polls, lock.try_acquire()).await);
-            drop(drop_after(polls, lock.acquire_within(ms(5))).await);
+            drop(poll_and_drop(&sim, steps, lock.acquire()).await);
+            drop(poll_and_drop(&sim, steps, lock.try_acquire()).await);
+            drop(poll_and_drop(&sim, steps, lock.acquire_within(ms(5))).await);
             if let Some(full) = full {
                 full.release().await.unwrap();
             }
-            until("nothing is left", async || is_free(&other, "x").await).await;
+            settle(&sim).await;
+            assert!(is_free(&other, "x").await, "nothing is left");
         }
     }
 }

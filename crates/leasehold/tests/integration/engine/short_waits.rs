@@ -1,25 +1,28 @@
 //! Any wait, however short, makes one complete attempt.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{ms, wait_until_free};
-use leasehold::sim::{FaultStore, InjectedFault, Sim};
-use leasehold::{Error, Leasehold, MemoryStore, OnceOutcome, Op};
+use leasehold::sim::{InjectedFault, Sim};
+use leasehold::{Error, OnceOutcome, Op};
+
+use crate::support::real_time::wait_until;
+use crate::support::simulated::settle;
+use crate::support::{is_free, ms};
 
 const ZERO: Duration = Duration::ZERO;
 
-/// A client whose store takes longer to answer than the waits in these tests.
-fn slow_client() -> Leasehold {
-    let wire = FaultStore::around(Arc::new(MemoryStore::new()));
-    wire.delay(ms(20));
-    Leasehold::builder().store(Arc::new(wire))
+/// Its store takes longer to answer than the waits in these tests.
+fn slow_sim() -> Sim {
+    let sim = Sim::new();
+    sim.delay(ms(20));
+    sim
 }
 
 #[tokio::test]
 async fn a_short_wait_takes_a_free_lock_of_every_kind() {
     for wait in [ZERO, ms(1)] {
-        let client = slow_client();
+        let sim = slow_sim();
+        let client = sim.client();
         let locks = [
             client.lock("plain"),
             client.lock("fair").fair(),
@@ -29,44 +32,53 @@ async fn a_short_wait_takes_a_free_lock_of_every_kind() {
             client.scope("me").lock("scoped"),
         ];
         for lock in locks {
-            lock.run_within(wait, async |_| ()).await.unwrap();
+            sim.until(lock.run_within(wait, async |_| ())).await.unwrap();
         }
-        client.lock_all(["a", "b"]).run_within(wait, async |_| ()).await.unwrap();
-        client.lock("old").and(client.lock("new")).run_within(wait, async |_| ()).await.unwrap();
-        assert!(client.lock("open").fail_open().acquire_within(wait).await.unwrap().lease().is_some());
-        let once = client.once("once").run_within(wait, async |_| Ok::<_, ()>(())).await.unwrap();
+        sim.until(client.lock_all(["a", "b"]).run_within(wait, async |_| ())).await.unwrap();
+        sim.until(client.lock("old").and(client.lock("new")).run_within(wait, async |_| ())).await.unwrap();
+        assert!(
+            sim.until(client.lock("open").fail_open().acquire_within(wait)).await.unwrap().lease().is_some()
+        );
+        let once = sim.until(client.once("once").run_within(wait, async |_| Ok::<_, ()>(()))).await.unwrap();
         assert!(matches!(once, OnceOutcome::Ran(Ok(()))), "{once:?}");
-        let mut reader = client.rwlock("upgraded").upgradeable().acquire_within(wait).await.unwrap();
-        reader.upgrade_within(wait).await.unwrap();
+        let mut reader =
+            sim.until(client.rwlock("upgraded").upgradeable().acquire_within(wait)).await.unwrap();
+        sim.until(reader.upgrade_within(wait)).await.unwrap();
     }
 }
 
 #[test]
 fn a_blocking_zero_wait_takes_a_free_lock() {
-    let client = leasehold::blocking::Leasehold::from(slow_client());
-    client.lock("x").acquire_within(ZERO).unwrap().release().unwrap();
+    let sim = slow_sim();
+    let lock = leasehold::blocking::Leasehold::from(sim.client()).lock("x");
+    let acquire = std::thread::spawn(move || lock.acquire_within(ZERO));
+    wait_until("the claim is sent", || sim.faults(&sim.client()).requests(Op::Claim) > 0);
+    pollster::block_on(sim.advance(ms(20)));
+    acquire.join().unwrap().unwrap().check().unwrap();
 }
 
 #[tokio::test]
 async fn a_zero_wait_takes_a_lock_that_this_client_has_just_dropped() {
-    let lock = slow_client().lock("x");
+    let sim = slow_sim();
+    let lock = sim.client().lock("x");
     for _ in 0..5 {
-        drop(lock.acquire_within(ZERO).await.unwrap());
+        drop(sim.until(lock.acquire_within(ZERO)).await.unwrap());
     }
 }
 
 #[tokio::test]
 async fn a_zero_wait_on_a_held_lock_leaves_no_queue_entry() {
-    let store = Arc::new(MemoryStore::new());
-    let holder = Leasehold::builder().store(store.clone());
-    let other = Leasehold::builder().store(store);
+    let sim = Sim::new();
+    let holder = sim.client();
+    let other = sim.host("b");
     let lease = holder.lock("x").acquire().await.unwrap();
     for client in [&holder, &other] {
-        let error = client.lock("x").acquire_within(ZERO).await.unwrap_err();
+        let error = sim.until(client.lock("x").acquire_within(ZERO)).await.unwrap_err();
         assert!(matches!(error, Error::TimedOut { waited: ZERO, .. }), "{error}");
     }
     lease.release().await.unwrap();
-    wait_until_free(&other, "x").await;
+    settle(&sim).await;
+    assert!(is_free(&other, "x").await, "nothing is left");
 }
 
 #[tokio::test]

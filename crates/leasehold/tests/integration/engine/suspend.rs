@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use leasehold::{Clock, Error, Leasehold};
 use leasehold_core::MemoryStore;
-use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 const WAIT: Duration = Duration::from_secs(600);
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_wait_whose_deadline_passed_during_suspend_ends_after_the_resume() {
     for is_holder_local in [true, false] {
         let start = Instant::now();
@@ -24,20 +23,17 @@ async fn a_wait_whose_deadline_passed_during_suspend_ends_after_the_resume() {
         });
         let store = Arc::new(MemoryStore::with_clock(clock.clone()));
         let connect = || Leasehold::builder().on_local_set().clock(clock.clone()).store(store.clone());
-        let test = async {
-            let client = connect();
-            let holder = if is_holder_local { client.clone() } else { connect() };
-            let _lease = holder.lock("x").ttl(WAIT * 6).acquire().await.unwrap();
-            let lock = client.lock("x");
-            let suspend = async {
-                sleep(SECOND * 5).await;
-                has_resumed.store(true, Ordering::SeqCst);
-                Instant::now()
-            };
-            let (result, resumed_at) = tokio::join!(lock.acquire_within(WAIT), suspend);
-            assert!(matches!(result, Err(Error::TimedOut { .. })), "{result:?}");
-            assert!(resumed_at.elapsed() < SECOND * 2, "local holder: {is_holder_local}");
+        let client = connect();
+        let holder = if is_holder_local { client.clone() } else { connect() };
+        let _lease = holder.lock("x").ttl(WAIT * 6).acquire().await.unwrap();
+        let lock = client.lock("x");
+        let suspend = async {
+            sleep(SECOND * 5).await;
+            has_resumed.store(true, Ordering::SeqCst);
+            Instant::now()
         };
-        LocalSet::new().run_until(test).await;
+        let (result, resumed_at) = tokio::join!(lock.acquire_within(WAIT), suspend);
+        assert!(matches!(result, Err(Error::TimedOut { .. })), "{result:?}");
+        assert!(resumed_at.elapsed() < SECOND * 2, "local holder: {is_holder_local}");
     }
 }

@@ -1,35 +1,34 @@
 //! Handing a live lease to another owner: between clients, and between processes.
 
-use std::sync::Arc;
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::{InjectedFault, Sim};
+use leasehold::{Error, LeaseTicket, LostReason, Op};
 
-use crate::engine::common::{Fault, FaultyStore, TTL, ms, poll_and_drop, until};
-use leasehold::{Error, LeaseTicket, Leasehold, LostReason, MemoryStore, Op};
-
-fn clients() -> (Arc<FaultyStore>, Leasehold, Leasehold) {
-    let store = Arc::new(FaultyStore::new());
-    let client = || Leasehold::builder().timeout(TTL).store(store.clone());
-    (store.clone(), client(), client())
-}
+use crate::support::real_time::block_engine;
+use crate::support::simulated::{poll_and_drop, settle};
+use crate::support::{FAILURES, ms};
 
 #[tokio::test]
 async fn transfer_raises_the_token_and_never_frees_the_lock() {
-    let (_, old_owner, new_owner) = clients();
-    let lease = old_owner.lock("x").ttl(TTL).note("moving").acquire().await.unwrap();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
+    let lease = old_owner.lock("x").note("moving").acquire().await.unwrap();
     let cancelled = lease.cancelled();
     let old = lease.token();
     let given = lease.hand_over().await.unwrap();
     assert!(cancelled.is_cancelled(), "the old owner's work is cancelled");
     // The lock stays held for as long as the handover is pending.
-    tokio::time::sleep(TTL * 3).await;
+    sim.advance(DEFAULT_TTL * 3).await;
     assert!(new_owner.lock("x").try_acquire().await.unwrap().is_none());
     let ticket = LeaseTicket::from_bytes(&given.ticket().to_bytes()).unwrap();
     let lease = new_owner.take_over(ticket.clone()).await.unwrap();
     assert!(lease.check().unwrap() > old);
-    assert_eq!((lease.owner_id(), lease.ttl()), (new_owner.owner().id().as_str(), TTL));
+    assert_eq!((lease.owner_id(), lease.ttl()), (new_owner.owner().id().as_str(), DEFAULT_TTL));
     let holders = new_owner.inspect("x").await.unwrap().holders;
     assert_eq!((holders.len(), holders[0].note.text()), (1, Some("moving")));
-    given.taken().await.unwrap();
-    tokio::time::sleep(TTL * 2).await;
+    sim.until(given.taken()).await.unwrap();
+    sim.advance(DEFAULT_TTL * 2).await;
     lease.check().expect("the new owner renews the lease");
     assert!(matches!(old_owner.take_over(ticket).await, Err(Error::Lost(_))), "a ticket can be used once");
     lease.check().unwrap();
@@ -39,7 +38,9 @@ async fn transfer_raises_the_token_and_never_frees_the_lock() {
 
 #[tokio::test]
 async fn hand_over_invalidates_the_old_lease() {
-    let (_, old_owner, new_owner) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
     let me = old_owner.scope("me");
     let lease = me.lock("x").acquire().await.unwrap();
     let again = me.lock("x").acquire().await.unwrap();
@@ -53,46 +54,54 @@ async fn hand_over_invalidates_the_old_lease() {
     );
     let taken = new_owner.take_over(given.ticket().clone()).await.unwrap();
     drop(again);
-    given.taken().await.unwrap();
+    sim.until(given.taken()).await.unwrap();
     taken.check().unwrap();
     taken.release().await.unwrap();
 }
 
 #[tokio::test]
 async fn transferred_lease_is_not_handed_off_locally() {
-    let (_, old_owner, new_owner) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
     // Queue several tasks before the grant, so that the claim reserves tokens for all of them.
     let blocker = new_owner.lock("x").acquire().await.unwrap();
+    let resume = block_engine(&old_owner).await;
     let mut waits = tokio::task::JoinSet::new();
     for _ in 0..3 {
         let lock = old_owner.lock("x");
         waits.spawn(async move { lock.acquire().await.unwrap() });
     }
-    until("they wait", async || !new_owner.inspect("x").await.unwrap().waiters.is_empty()).await;
-    tokio::time::sleep(ms(50)).await;
+    tokio::task::yield_now().await;
+    resume.await;
+    sim.advance(ms(1)).await;
+    assert!(!new_owner.inspect("x").await.unwrap().waiters.is_empty(), "they wait");
     blocker.release().await.unwrap();
-    let lease = waits.join_next().await.unwrap().unwrap();
+    let lease = sim.until(waits.join_next()).await.unwrap().unwrap();
     lease.ensure(lease.ttl() / 2).await.unwrap();
     let given = lease.hand_over().await.unwrap();
     let taken = new_owner.take_over(given.ticket().clone()).await.unwrap();
     // The old owner drops the handover before it learns of the takeover.
     drop(given);
-    tokio::time::sleep(ms(100)).await;
+    sim.advance(ms(100)).await;
     assert!(waits.try_join_next().is_none(), "a transferred lease was handed off locally");
     taken.check().unwrap();
     taken.release().await.unwrap();
-    while let Some(lease) = waits.join_next().await {
+    while let Some(lease) = sim.until(waits.join_next()).await {
         drop(lease.unwrap());
     }
 }
 
 #[tokio::test]
 async fn dropped_hand_over_releases_the_lease() {
-    let (_, old_owner, new_owner) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
     let given = old_owner.lock("x").acquire().await.unwrap().hand_over().await.unwrap();
     let ticket = given.ticket().clone();
     drop(given);
-    until("the lock is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
+    settle(&sim).await;
+    assert!(new_owner.inspect("x").await.unwrap().holders.is_empty(), "the lock is free");
     assert!(matches!(new_owner.take_over(ticket).await, Err(Error::Lost(_))));
     assert!(
         new_owner.inspect("x").await.unwrap().holders.is_empty(),
@@ -102,15 +111,21 @@ async fn dropped_hand_over_releases_the_lease() {
 
 #[tokio::test]
 async fn expired_hand_over_is_lost() {
-    let (store, old_owner, _) = clients();
-    let given = old_owner.lock("x").ttl(TTL).acquire().await.unwrap().hand_over().await.unwrap();
-    store.inject(Op::Renew, Fault::Refuse, u32::MAX);
-    assert!(matches!(given.taken().await, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired));
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let store = sim.faults(&old_owner);
+    let given = old_owner.lock("x").acquire().await.unwrap().hand_over().await.unwrap();
+    store.always(Op::Renew, InjectedFault::Refused);
+    assert!(
+        matches!(sim.until(given.taken()).await, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired)
+    );
 }
 
 #[tokio::test]
 async fn take_over_needs_a_hand_over_ticket() {
-    let (_, old_owner, new_owner) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
     let lease = old_owner.lock("x").acquire().await.unwrap();
     let error = new_owner.take_over(lease.ticket().await.unwrap()).await.unwrap_err();
     assert!(matches!(error, Error::Config(_)) && error.help().unwrap().contains("hand_over"), "{error}");
@@ -126,7 +141,8 @@ async fn take_over_needs_a_hand_over_ticket() {
 
 #[tokio::test]
 async fn a_lost_lease_cannot_be_handed_over() {
-    let (_, old_owner, _) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
     let lease = old_owner.lock("x").acquire().await.unwrap();
     old_owner.break_lease("x", lease.token()).await.unwrap();
     assert!(lease.ensure(lease.ttl()).await.is_err());
@@ -135,46 +151,55 @@ async fn a_lost_lease_cannot_be_handed_over() {
 
 #[tokio::test]
 async fn take_over_retries_lost_replies() {
-    let (store, old_owner, new_owner) = clients();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
+    let store = sim.faults(&new_owner);
     let given = old_owner.lock("x").acquire().await.unwrap().hand_over().await.unwrap();
-    store.inject(Op::Claim, Fault::LoseReply, 3);
-    let lease = new_owner.take_over(given.ticket().clone()).await.unwrap();
+    store.next(Op::Claim, InjectedFault::ReplyLost, 3);
+    let lease = sim.until(new_owner.take_over(given.ticket().clone())).await.unwrap();
     lease.check().unwrap();
     assert_eq!(new_owner.inspect("x").await.unwrap().holders.len(), 1);
-    given.taken().await.unwrap();
+    sim.until(given.taken()).await.unwrap();
     lease.release().await.unwrap();
 }
 
 #[tokio::test]
 async fn failed_take_over_leaves_nothing() {
-    let (store, old_owner, new_owner) = clients();
-    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
-        let given = old_owner.lock("x").acquire_within(TTL * 10).await.unwrap().hand_over().await.unwrap();
-        store.inject(Op::Claim, fault, u32::MAX);
-        let error = new_owner.take_over(given.ticket().clone()).await.unwrap_err();
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
+    let store = sim.faults(&new_owner);
+    for fault in FAILURES {
+        let given = old_owner.lock("x").attempt().await.unwrap().hand_over().await.unwrap();
+        store.always(Op::Claim, fault);
+        let error = sim.until(new_owner.take_over(given.ticket().clone())).await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
-        store.inject(Op::Claim, Fault::None, 0);
+        store.heal();
         drop(given);
-        until("the lock is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
+        settle(&sim).await;
+        assert!(new_owner.inspect("x").await.unwrap().holders.is_empty(), "the lock is free");
     }
 }
 
 #[tokio::test]
 async fn cancellation_leaves_nothing() {
-    let store = Arc::new(MemoryStore::new());
-    let old_owner = Leasehold::builder().store(store.clone());
-    let new_owner = Leasehold::builder().store(store);
-    for polls in 0..5 {
-        let name = format!("x:{polls}");
+    let sim = Sim::new();
+    let old_owner = sim.client();
+    let new_owner = sim.host("b");
+    for steps in 0..10 {
+        let name = format!("x:{steps}");
         // Drop the old owner's future.
         let lease = old_owner.lock(&name).acquire().await.unwrap();
-        poll_and_drop(polls, lease.hand_over()).await;
-        until("the lock is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
+        poll_and_drop(&sim, steps, lease.hand_over()).await;
+        settle(&sim).await;
+        assert!(new_owner.inspect(&name).await.unwrap().holders.is_empty(), "the lock is free");
         // Drop the new owner's future, then the old owner's wait.
         let given = old_owner.lock(&name).acquire().await.unwrap().hand_over().await.unwrap();
-        poll_and_drop(polls, new_owner.take_over(given.ticket().clone())).await;
-        poll_and_drop(polls, given.taken()).await;
-        until("the lock is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
+        poll_and_drop(&sim, steps, new_owner.take_over(given.ticket().clone())).await;
+        poll_and_drop(&sim, steps, given.taken()).await;
+        settle(&sim).await;
+        assert!(new_owner.inspect(&name).await.unwrap().holders.is_empty(), "the lock is free");
     }
 }
 
@@ -185,8 +210,7 @@ mod processes {
     use std::io::{BufRead, BufReader, Write};
     use std::process::{Command, Stdio};
 
-    use super::*;
-    use leasehold::Token;
+    use leasehold::{LeaseTicket, Leasehold, Token};
 
     const URL: &str = "LEASEHOLD_TEST_TAKER";
 

@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, until};
 use futures_util::FutureExt;
-use leasehold::{Clock, Error, Event, Leasehold, Ledger, MemoryStore, Observer, Op};
+use leasehold::config::DEFAULT_TTL;
+use leasehold::sim::Sim;
+use leasehold::{Clock, Error, Event, Leasehold, MemoryStore, Observer, Op};
+use tokio::time::sleep;
 
-const LONG_TTL: Duration = Duration::from_secs(2);
-
-/// Panics without running the panic hook, which may spend seconds on a backtrace.
-fn fail() -> ! {
-    std::panic::resume_unwind(Box::new("user code has failed"))
-}
+use crate::support::log::Log;
+use crate::support::panicking::{PanickingStore, fail};
+use crate::support::real_time::{TIMEOUT, block_engine, wait_until};
+use crate::support::{ms, paused, secs};
 
 #[derive(Debug)]
 struct Panics;
@@ -41,45 +41,46 @@ impl Observer for Blocks {
     }
 }
 
-impl leasehold::AsyncLedger<()> for Blocks {
-    fn run(self, _: &dyn Ledger) -> futures_util::future::BoxFuture<'_, Result<(), Error>> {
-        self.0.lock().unwrap().recv().unwrap_err();
-        async { Ok(()) }.boxed()
+/// Loses one lease, then holds another for longer than its TTL, then loses that too.
+async fn assert_renews_and_reports(client: &Leasehold, advance: impl AsyncFn(Duration)) {
+    let first = client.lock("first").max_hold(secs(1)).acquire().await.unwrap();
+    advance(secs(1)).await;
+    first.lost().await;
+    let lease = client.lock("second").acquire().await.unwrap();
+    for _ in 0..3 {
+        advance(DEFAULT_TTL / 2).await;
+        wait_until("the lease is renewed", || lease.remaining() > DEFAULT_TTL / 2);
     }
+    client.break_lease("second", lease.check().unwrap()).await.unwrap().unwrap();
+    advance(DEFAULT_TTL / 2).await;
+    lease.lost().await;
 }
 
-/// Loses one lease, then holds another for longer than its ttl, then loses that too.
-async fn assert_renews_and_reports(client: &Leasehold) {
-    let first = client.lock("first").max_hold(ms(50)).acquire().await.unwrap();
-    first.lost().await;
-    let lease = client.lock("second").ttl(LONG_TTL).acquire().await.unwrap();
-    tokio::time::sleep(LONG_TTL + ms(200)).await;
-    client.break_lease("second", lease.check().unwrap()).await.unwrap().unwrap();
-    tokio::time::timeout(LONG_TTL * 10, lease.lost()).await.unwrap();
+/// Observers run on a thread of their own only outside a simulation, so this client has just a frozen clock.
+async fn assert_survives(observer: impl Observer + 'static, afterwards: impl FnOnce()) {
+    let log = Arc::new(Log::default());
+    let builder = Leasehold::builder().observer(Arc::new(observer)).observer(log.clone());
+    let client = builder.clock(Clock::frozen()).memory();
+    assert_renews_and_reports(&client, async |time| client.clock().advance(time)).await;
+    afterwards();
+    wait_until("both losses are seen", || log.count(|event| matches!(event, Event::Lost { .. })) == 2);
 }
 
 #[tokio::test]
 async fn an_observer_that_panics_stops_neither_renewals_nor_other_observers() {
-    let log = Arc::new(Log::default());
-    let client = Leasehold::builder().observer(Arc::new(Panics)).observer(log.clone()).memory();
-    assert_renews_and_reports(&client).await;
-    until("both losses are seen", async || log.count(|event| matches!(event, Event::Lost { .. })) == 2).await;
+    assert_survives(Panics, || ()).await;
 }
 
 #[tokio::test]
 async fn an_observer_that_blocks_stops_no_renewals_and_gets_its_events_later() {
-    let log = Arc::new(Log::default());
     let (unblock, blocked) = mpsc::channel();
-    let builder = Leasehold::builder().observer(Arc::new(Blocks(Mutex::new(blocked))));
-    let client = builder.observer(log.clone()).memory();
-    assert_renews_and_reports(&client).await;
-    drop(unblock);
-    until("both losses are seen", async || log.count(|event| matches!(event, Event::Lost { .. })) == 2).await;
+    assert_survives(Blocks(Mutex::new(blocked)), || drop(unblock)).await;
 }
 
 #[tokio::test]
 async fn a_waker_that_panics_stops_no_renewals() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let waker = Waker::from(Arc::new(Panics));
     let mut context = Context::from_waker(&waker);
     let lease = client.lock("lost").max_hold(ms(200)).acquire().await.unwrap();
@@ -94,36 +95,38 @@ async fn a_waker_that_panics_stops_no_renewals() {
     for future in &mut futures {
         _ = future.as_mut().poll(&mut context);
     }
-    assert_renews_and_reports(&client).await;
+    assert_renews_and_reports(&client, async |time| sim.advance(time).await).await;
     assert!(token.is_cancelled());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_store_call_that_panics_is_retried() {
-    let store = Arc::new(FaultyStore::new());
-    let client = Leasehold::builder().store(store.clone());
+    let store = Arc::new(PanickingStore::new(paused::store()));
+    let client = paused::builder().store(store.clone());
     for op in [Op::Claim, Op::Renew, Op::Release] {
-        store.inject(op, Fault::Panic, 1);
+        store.arm(op);
     }
-    assert_renews_and_reports(&client).await;
+    assert_renews_and_reports(&client, sleep).await;
 }
 
 #[tokio::test]
 async fn a_loss_is_reported_while_the_engine_thread_is_blocked() {
-    let client = Leasehold::memory();
-    let lease = client.lock("lease").ttl(TTL).acquire().await.unwrap();
-    let term = client.election("term").ttl(TTL).campaign().await.unwrap();
-    let set = client.lock_all(["a", "b"]).ttl(TTL).acquire().await.unwrap();
+    // Only leases on the system clock have a timer outside the engine.
+    let client = Leasehold::builder().store(Arc::new(MemoryStore::new()));
+    let lease = client.lock("lease").acquire().await.unwrap();
+    let term = client.election("term").campaign().await.unwrap();
+    let set = client.lock_all(["a", "b"]).acquire().await.unwrap();
+    let resume = block_engine(&client).await;
+    // The rest of their time passes in real time.
+    client.clock().advance(term.remaining().saturating_sub(ms(200)));
     let set_lost = set.cancelled();
-    let (unblock, blocked) = mpsc::channel::<()>();
-    let blocking = client.with_ledger(Blocks(Mutex::new(blocked)));
-    let reported = async {
-        let all = async { tokio::join!(lease.lost(), term.ends(), set_lost.cancelled()) };
-        let reported = tokio::time::timeout(TTL * 20, all).await;
-        drop(unblock);
-        reported
-    };
-    tokio::join!(blocking, reported).1.unwrap();
+    let all = async { tokio::join!(lease.lost(), term.ends(), set_lost.cancelled()) };
+    // The timeout comes first, because a last poll would find the leases expired without a wake-up.
+    tokio::select! {
+        biased;
+        () = sleep(TIMEOUT) => panic!("the losses are not reported"),
+        _ = all => resume.await,
+    }
 }
 
 #[tokio::test]
@@ -145,7 +148,7 @@ async fn when_an_engine_task_dies_all_leases_are_lost_and_acquires_fail() {
     armed.store(true, Ordering::SeqCst);
     // Wakes the watchdog.
     clock.advance(ms(1));
-    tokio::time::timeout(TTL * 20, lease.lost()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, lease.lost()).await.unwrap();
     let error = client.lock("y").fail_open().acquire().await.unwrap_err();
     assert!(matches!(error, Error::Store(_)) && error.to_string().contains("panicked"), "{error}");
     client.lock_all(["a", "b"]).acquire().await.unwrap_err();

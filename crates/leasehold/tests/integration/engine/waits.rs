@@ -7,7 +7,8 @@ use futures_util::future::{join, join_all};
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, OnceOutcome, Op};
 
-use crate::engine::common::{ms, queued, timed};
+use crate::support::ms;
+use crate::support::simulated::{queued, timed};
 
 const WAIT: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,12 +6,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{join_all, select};
+use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Code, Error, Idempotent, Leasehold, Ledger as _, MarkerKind, OnceOutcome, Op};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{DAY, HOUR, World, name};
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free};
+use crate::support::is_free;
+use crate::support::ledger::client_with_ledger_faults;
+use crate::support::simulated::settle;
 
 async fn call<T: Serialize + DeserializeOwned>(handle: &Idempotent, value: T) -> leasehold::Result<T> {
     handle.run(async |_| Ok::<_, ()>(value)).await.map(Result::unwrap)
@@ -40,7 +43,8 @@ async fn concurrent_callers_share_the_first_success() {
 
 #[tokio::test]
 async fn a_key_is_busy_only_for_its_own_callers() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let work = async |_: &leasehold::Lease| {
         for wait in [Duration::ZERO, Duration::from_millis(20)] {
             let client = client.clone();
@@ -49,7 +53,7 @@ async fn a_key_is_busy_only_for_its_own_callers() {
         }
         call(&client.idempotent("b").wait(Duration::ZERO), 3).await
     };
-    assert_eq!(client.idempotent("a").run(work).await.unwrap().unwrap(), 3);
+    assert_eq!(sim.until(client.idempotent("a").run(work)).await.unwrap().unwrap(), 3);
 }
 
 #[tokio::test]
@@ -83,7 +87,7 @@ async fn another_fingerprint_is_refused_and_only_its_hash_is_stored() {
 
 #[tokio::test]
 async fn a_result_that_cannot_be_stored_still_marks_the_key() {
-    let client = Leasehold::memory();
+    let client = Sim::new().client();
     let large = "x".repeat(64 << 10);
     assert_eq!(call(&client.idempotent("large"), large.clone()).await.unwrap(), large);
     let not_json = BTreeMap::from([((1, 2), 3)]);
@@ -122,23 +126,25 @@ async fn the_first_caller_gets_what_a_replay_gets() {
 
 #[tokio::test]
 async fn work_that_outlives_its_lease_is_finished_and_marked() {
-    let store = Arc::new(FaultyStore::new());
-    let charge = Leasehold::builder().store(store.clone()).idempotent("a").ttl(TTL);
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
+    let charge = client.idempotent("a");
     let work = async |lease: &leasehold::Lease| {
-        store.inject(Op::Renew, Fault::Refuse, ALWAYS);
+        store.always(Op::Renew, InjectedFault::Refused);
         lease.lost().await;
         Ok::<_, ()>(1)
     };
-    assert_eq!(charge.run(work).await.unwrap(), Ok(1));
-    assert_eq!(call(&charge, 2).await.unwrap(), 1);
+    assert_eq!(sim.until(charge.run(work)).await.unwrap(), Ok(1));
+    assert_eq!(sim.until(call(&charge, 2)).await.unwrap(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn the_caller_gets_its_value_although_the_marker_cannot_be_written() {
-    let store = Arc::new(FaultyStore::new());
-    let charge = Leasehold::builder().timeout(TTL).store(store.clone()).idempotent("a").ttl(TTL);
+    let (store, client) = client_with_ledger_faults();
+    let charge = client.idempotent("a");
     let work = async |_: &leasehold::Lease| {
-        store.inject(Op::Ledger, Fault::Refuse, ALWAYS);
+        store.always(Op::Ledger, InjectedFault::Refused);
         Ok::<_, ()>(1)
     };
     assert_eq!(charge.run(work).await.unwrap(), Ok(1));
@@ -146,7 +152,8 @@ async fn the_caller_gets_its_value_although_the_marker_cannot_be_written() {
 
 #[tokio::test]
 async fn a_cancelled_call_stores_nothing() {
-    let client = Leasehold::memory();
+    let sim = Sim::new();
+    let client = sim.client();
     let charge = client.idempotent("a");
     let (started, has_started) = tokio::sync::oneshot::channel();
     let hangs = charge.run(async |_| {
@@ -154,7 +161,8 @@ async fn a_cancelled_call_stores_nothing() {
         std::future::pending::<Result<u8, ()>>().await
     });
     select(Box::pin(hangs), has_started).await;
-    wait_until_free(&client, "a").await;
+    settle(&sim).await;
+    assert!(is_free(&client, "a").await, "nothing is left");
     assert_eq!(call(&charge, 2).await.unwrap(), 2);
 }
 

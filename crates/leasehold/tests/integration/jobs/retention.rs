@@ -3,6 +3,8 @@
 use leasehold::{Builder, Leasehold};
 
 use super::{DAY, HOUR, World, fail, succeed};
+use crate::support::real_time::wait_until;
+use crate::support::secs;
 
 fn pruner(world: &World, customize: impl FnOnce(Builder) -> Builder) -> Leasehold {
     customize(Leasehold::builder().clock(world.clock.clone()).history_rules(&world.config))
@@ -89,13 +91,9 @@ async fn a_client_removes_old_history_in_the_background() {
     world.clock.advance(3 * DAY);
     let client = pruner(&world, |builder| builder.history_keep(2 * DAY));
     assert_eq!(succeed(&client.job("order:2")).await, "ran");
-    for waited in 0.. {
-        assert!(waited < 10_000, "the record is still there");
-        if world.outcomes("order:1").await.is_empty() {
-            break;
-        }
-        world.clock.advance(std::time::Duration::from_secs(5));
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-    }
+    wait_until("the old record is removed", || {
+        world.clock.advance(secs(5));
+        pollster::block_on(world.outcomes("order:1")).is_empty()
+    });
     assert_eq!(world.outcomes("order:2").await, ["ok"]);
 }

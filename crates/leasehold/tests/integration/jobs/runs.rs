@@ -9,6 +9,7 @@ use leasehold::jobs::replace;
 use leasehold::{Error, JobOutcome, Ledger as _, LostReason, MarkerKind, OnceOutcome, Skip};
 
 use super::{DAY, HOUR, MINUTE, World, fail, label, name, succeed};
+use crate::support::real_time::wait_until;
 
 const PARSE_ERROR: &str = "failed core::num::error::ParseIntError";
 
@@ -50,7 +51,7 @@ async fn a_panic_and_a_cancellation_are_failed_runs() {
         std::future::pending::<Result<(), ()>>().await
     });
     futures_util::future::select(Box::pin(hangs), has_started).await;
-    crate::engine::common::until("the record", async || world.outcomes("a").await.len() == 2).await;
+    wait_until("the run is recorded", || pollster::block_on(world.outcomes("a")).len() == 2);
     assert_eq!(world.outcomes("a").await[1], "failed cancelled");
     assert_eq!(succeed(&job).await, "ran");
 }
