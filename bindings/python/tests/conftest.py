@@ -3,14 +3,16 @@ import os
 import subprocess
 import sys
 import textwrap
-import time
 import uuid
 
 import pytest
+from support import TIMEOUT
+from support import until as until
 
 import leasehold
 
-TIMEOUT = 60
+# In seconds: a TTL or time limit that a test waits out, and that a stall of a busy machine does not reach.
+SHORT = 5
 
 
 @pytest.fixture(autouse=True)
@@ -73,14 +75,6 @@ def output(process):
     text, _ = process.communicate(timeout=TIMEOUT)
     assert process.returncode == 0, text
     return text.split()
-
-
-def until(condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not (value := condition()):
-        assert time.monotonic() < deadline, "the condition never became true"
-        time.sleep(0.005)
-    return value
 
 
 def is_free(client, name):

@@ -9,7 +9,7 @@ import sys
 import threading
 
 import pytest
-from conftest import TIMEOUT, is_free, output, until
+from conftest import SHORT, TIMEOUT, is_free, output, until
 
 import leasehold
 from leasehold import AlreadyDone, InProgress, Ran
@@ -225,7 +225,7 @@ def test_a_loss_is_recorded_whatever_a_blocking_job_does_next(client, cli, histo
         assert run.lost.wait(TIMEOUT)
         then()
 
-    job = client.job("x", period=PERIOD, ttl="3s", wait=TIMEOUT)
+    job = client.job("x", period=PERIOD, ttl=SHORT, wait=TIMEOUT)
     with pytest.raises(leasehold.LeaseLost):
         job.run_with_lease(lambda run: work(run, int))
     with pytest.raises(ZeroDivisionError):
@@ -252,13 +252,13 @@ def test_a_run_lasts_until_a_returned_future_is_done(client, url, history):
 
 
 def test_at_most_tells_a_blocking_job_to_stop(client, history):
-    job = client.job("x", period=PERIOD, at_most="2s")
+    job = client.job("x", period=PERIOD, at_most=SHORT)
     with pytest.raises(leasehold.LeaseLost) as lost:
         job.run_with_lease(lambda run: run.lost.wait(TIMEOUT) and sys.exit(0))
     assert (lost.value.reason, history(), job.forget()) == ("held_too_long", [("at_most", None)], False)
 
 
-@pytest.mark.parametrize(("options", "reason"), [({"at_most": "2s"}, "held_too_long"), ({"ttl": "3s"}, "broken")])
+@pytest.mark.parametrize(("options", "reason"), [({"at_most": SHORT}, "held_too_long"), ({"ttl": SHORT}, "broken")])
 def test_a_loss_cancels_an_async_job(url, cli, history, options, reason):
     async def work(run):
         if reason == "broken":

@@ -81,11 +81,12 @@ def test_releasing_inside_the_block_and_with_a_cooldown(client):
     assert lost.value.reason == "released"
 
 
-def test_fair_waiters_are_served_in_order(client, url):
+def test_fair_waiters_are_served_in_order(leasehold_sim):
+    client = leasehold_sim.client()
     order, threads = [], []
 
     def wait(number):
-        with leasehold.connect(url) as waiter, waiter.lock("x", fair=True):
+        with leasehold_sim.client(f"waiter-{number}").lock("x", fair=True):
             order.append(number)
 
     with client.lock("x"):

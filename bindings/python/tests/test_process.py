@@ -5,7 +5,7 @@ import os
 import signal
 
 import pytest
-from conftest import TIMEOUT, is_free, output, until
+from conftest import SHORT, TIMEOUT, is_free, output, until
 
 import leasehold
 
@@ -87,8 +87,8 @@ def test_a_child_uses_the_client_but_not_the_leases_of_its_parent(python, fork):
                 except leasehold.ForkedLease:
                     print("refused")
             print(lease.state, scope.lock("parent").try_acquire())
-            with client.lock("child", ttl="2s"):
-                time.sleep(3)
+            with client.lock("child", ttl={SHORT}):
+                time.sleep({SHORT + 1})
                 print(client.inspect("child").holders[0].pid == os.getpid())
             sys.exit()
         print(os.wait()[1], *client.list(), lease.state)

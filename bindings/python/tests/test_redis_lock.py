@@ -312,6 +312,7 @@ def test_an_unreachable_server_is_an_error_of_redis_py(kind):
         with pytest.raises(redis.TimeoutError):
             kind(client, "job").acquire(blocking=False)
         server.process.kill()
+        server.process.wait()
         with pytest.raises(redis.ConnectionError):
             kind(client, "job").acquire()
 

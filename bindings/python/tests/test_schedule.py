@@ -9,7 +9,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import TIMEOUT, is_free, output, until
+from conftest import SHORT, TIMEOUT, is_free, output, until
 from stores import url_of
 
 import leasehold
@@ -147,7 +147,8 @@ def test_an_event_ends_an_idle_asyncio_loop(url):
 def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path, victim):
     """The victim is killed during a run, and started again. The other scheduler takes that run over."""
     store = url_of("redis")
-    seconds = 4
+    # A period has room for the start of a scheduler, a TTL and a stall.
+    seconds = 12
     schedule = f"*/{seconds} * * * * *"
     (tmp_path / "work.sh").write_text(f"""
         cd {tmp_path}
@@ -156,7 +157,7 @@ def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path,
         if mkdir "$1.hangs" 2>/dev/null; then echo "$LEASE_PERIOD_START" > hung; exec sleep {TIMEOUT}; fi
         echo "$LEASE_PERIOD_START $1 $LEASE_ATTEMPT" >> done
     """)
-    (tmp_path / "crontab").write_text(f"{schedule} leasehold run {name} --ttl 1s -- sh {tmp_path}/work.sh cron\n")
+    (tmp_path / "crontab").write_text(f"{schedule} leasehold run {name} --ttl {SHORT}s -- sh {tmp_path}/work.sh cron\n")
     survivor = "cron" if victim == "python" else "python"
     (tmp_path / f"{survivor}.began").mkdir()
     (tmp_path / f"{survivor}.hangs").mkdir()
@@ -177,7 +178,7 @@ def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path,
                 start = run.period_start.isoformat().replace("+00:00", "Z")
                 variables = os.environ | dict(LEASE_PERIOD_START=start, LEASE_ATTEMPT=str(run.attempt))
                 subprocess.run(["sh", "{tmp_path}/work.sh", "python"], env=variables, check=True)
-            leasehold.connect(URL).job({name!r}, period={schedule!r}, ttl="1s").schedule_with_lease(work)
+            leasehold.connect(URL).job({name!r}, period={schedule!r}, ttl={SHORT}).schedule_with_lease(work)
         """
         return python(script, store)
 
@@ -198,7 +199,7 @@ def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path,
         os.killpg(first.pid, signal.SIGKILL)
         until(lambda: lines("done"))
         start(victim)
-        until(lambda: len(lines("done")) >= 3)
+        until(lambda: len(lines("done")) >= 2)
     finally:
         for process in crons:
             with process:

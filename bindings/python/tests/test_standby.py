@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 import pytest
-from conftest import TIMEOUT, output, until
+from conftest import SHORT, TIMEOUT, output, until
 
 import leasehold
 from leasehold import Client, JobOptions, JobRun, Ran
@@ -91,12 +91,21 @@ def after_interrupt() -> NoReturn:
         raise OSError("the cleanup has failed")
 
 
-def exit_on_signal() -> None:
-    previous = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(1))
+def raise_signal(number: signal.Signals, handler: Any) -> None:
+    previous = signal.signal(number, handler)
     try:
-        signal.raise_signal(signal.SIGUSR1)
+        signal.raise_signal(number)
     finally:
-        signal.signal(signal.SIGUSR1, previous)
+        signal.signal(number, previous)
+
+
+def interrupt() -> None:
+    """A shell starts a background job with SIGINT ignored."""
+    raise_signal(signal.SIGINT, signal.default_int_handler)
+
+
+def exit_on_signal() -> None:
+    raise_signal(signal.SIGUSR1, lambda *_: sys.exit(1))
 
 
 def test_a_plain_exit_is_raised_at_once_and_uses_a_retry(client: Client) -> None:
@@ -107,7 +116,7 @@ def test_a_plain_exit_is_raised_at_once_and_uses_a_retry(client: Client) -> None
         job.run_with_lease(fail)
 
 
-@pytest.mark.parametrize("stop", [lambda: signal.raise_signal(signal.SIGINT), exit_on_signal, after_interrupt])
+@pytest.mark.parametrize("stop", [interrupt, exit_on_signal, after_interrupt])
 def test_a_stop_is_not_retried_and_uses_no_retry(client: Client, stop: Callable[[], None]) -> None:
     job = client.job("x", **RETRIES)
     with pytest.raises((KeyboardInterrupt, SystemExit, OSError)):
@@ -162,7 +171,7 @@ def test_asyncio_retries_a_run_that_at_most_has_cancelled(url: str) -> None:
 
     async def main() -> None:
         async with leasehold.aio.Client(url) as client:
-            assert await client.job("x", at_most="3s", **RETRIES).run_with_lease(work) == Ran(3)
+            assert await client.job("x", at_most=SHORT, **RETRIES).run_with_lease(work) == Ran(3)
 
     asyncio.run(main())
 
