@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { ConfigError } from "leasehold";
 
-import { breakLease, clientOf, REDIS, uniqueName, untilQueued } from "./support.mjs";
+import { breakLease, clientOf, REDIS, SHORT, uniqueName, untilQueued } from "./support.mjs";
 
 test("a candidate leads once the leader has resigned", async (t) => {
   const name = uniqueName();
@@ -32,7 +32,7 @@ test("a leader that loses its term stops, and campaigns again", async (t) => {
     }
     return terms;
   };
-  assert.equal(await clientOf(t, REDIS).election(uniqueName(), { ttl: "3s" }).lead(work), 2);
+  assert.equal(await clientOf(t, REDIS).election(uniqueName(), { ttl: SHORT }).lead(work), 2);
 });
 
 test("a leader's error resigns, and is passed on", async (t) => {

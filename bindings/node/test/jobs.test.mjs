@@ -2,7 +2,19 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
-import { clientOf, command, logged, REDIS, runScript, startScript, STORES, uniqueName, until } from "./support.mjs";
+import {
+  clientOf,
+  command,
+  failingServer,
+  logged,
+  REDIS,
+  runScript,
+  SHORT,
+  startScript,
+  STORES,
+  uniqueName,
+  until,
+} from "./support.mjs";
 
 /** A period that does not end during a test. */
 const period = "365d";
@@ -49,7 +61,7 @@ test("work that returns after an abort has not done the job", async (t) => {
 
 test("a standby takes over from a host that dies", async (t) => {
   const name = uniqueName();
-  const options = { period, ttl: "2s", standby: "2m" };
+  const options = { period, ttl: SHORT, standby: "2m" };
   const { child, nextLine } = startScript(
     t,
     `await connect(${JSON.stringify(REDIS)}).job("${name}", ${JSON.stringify(options)}).run(async (run) => {
@@ -113,7 +125,7 @@ test("a schedule is refused for a wrong password, but starts during an outage", 
   url.password = "wrong";
   const refused = clientOf(t, url, { timeout: "30s" }).job("report", { period });
   await assert.rejects(refused.schedule(assert.fail), { name: "StoreError", code: "LH0103" });
-  const down = clientOf(t, "redis://127.0.0.1:1", { timeout: "200ms" }).job("report", { period });
+  const down = clientOf(t, `redis://${await failingServer(t)}`, { timeout: "200ms" }).job("report", { period });
   await (await down.schedule(assert.fail)).stop();
 });
 

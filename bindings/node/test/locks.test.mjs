@@ -6,7 +6,19 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { BusyError, ConfigError, connect, LeaseLostError, StoreError } from "leasehold";
 
-import { breakLease, clientOf, isFree, REDIS, stall, STORES, uniqueName, until, untilQueued } from "./support.mjs";
+import {
+  breakLease,
+  clientOf,
+  failingServer,
+  isFree,
+  REDIS,
+  SHORT,
+  stall,
+  STORES,
+  uniqueName,
+  until,
+  untilQueued,
+} from "./support.mjs";
 
 for (const [store, url] of Object.entries(STORES)) {
   test(`two clients exclude each other on ${store}, with rising tokens`, async (t) => {
@@ -67,7 +79,7 @@ test("busy, lost and unreachable have their own classes and codes", async (t) =>
   assert.ok(lost instanceof LeaseLostError);
   assert.deepEqual([lost.code, lost.reason], ["LH0031", "broken"]);
 
-  const down = clientOf(t, "redis://:hunter2@127.0.0.1:1", { timeout: "200ms" });
+  const down = clientOf(t, `redis://:hunter2@${await failingServer(t)}`, { timeout: "200ms" });
   const unreachable = await down
     .lock(name)
     .acquire()
@@ -78,7 +90,7 @@ test("busy, lost and unreachable have their own classes and codes", async (t) =>
 });
 
 test("a loss aborts the signal, and outranks the work's own result", async (t) => {
-  const lock = clientOf(t, REDIS).lock(uniqueName(), { ttl: "3s" });
+  const lock = clientOf(t, REDIS).lock(uniqueName(), { ttl: SHORT });
   const awaitLoss = async (lease) => {
     await Promise.all([once(lease.signal, "abort"), breakLease(REDIS, lease)]);
     assert.ok(lease.signal.reason instanceof LeaseLostError);
@@ -92,11 +104,11 @@ test("a loss aborts the signal, and outranks the work's own result", async (t) =
 test("check sees the end of maxHold while the loop is still blocked", async (t) => {
   const work = (lease) => {
     const { signal } = lease;
-    stall(1200);
+    stall(SHORT + 500);
     assert.equal(signal.aborted, false);
     lease.check();
   };
-  const lock = clientOf(t).lock("x", { ttl: "500ms", maxHold: "600ms" });
+  const lock = clientOf(t).lock("x", { maxHold: SHORT });
   await assert.rejects(lock.run(work), { name: "LeaseLostError", reason: "held_too_long", hint: /maxHold/ });
 });
 

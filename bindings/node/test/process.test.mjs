@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 
-import { clientOf, isFree, REDIS, runScript, startScript, temporaryDirectory, uniqueName } from "./support.mjs";
+import { clientOf, isFree, REDIS, runScript, SHORT, startScript, temporaryDirectory, uniqueName } from "./support.mjs";
 
 const CLIENT = `const client = connect(${JSON.stringify(REDIS)});`;
 
@@ -13,10 +13,9 @@ test("a holder keeps its lock while its event loop is blocked for three TTLs", a
   const { nextLine } = startScript(
     t,
     `${CLIENT}
-    await client.lock("${name}", { ttl: "2s" }).run((lease) => {
+    await client.lock("${name}", { ttl: ${SHORT} }).run((lease) => {
       console.log("held");
-      const end = Date.now() + 6000;
-      while (Date.now() < end);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${3 * SHORT});
       lease.check();
       console.log(Date.now());
     });`,
@@ -47,7 +46,7 @@ test("a release that has begun reaches the store before process.exit", async (t)
 
 test("a loss is logged, and is no unhandled rejection", async () => {
   const { stdout, stderr } = await runScript(`
-    const lease = await connect("memory:").lock("import", { ttl: "200ms", maxHold: "300ms" }).acquire();
+    const lease = await connect("memory:").lock("import", { maxHold: ${SHORT} }).acquire();
     const timer = setInterval(() => {}, 1000);
     lease.signal.addEventListener("abort", () => clearInterval(timer));
     process.on("exit", () => console.log(lease.signal.reason.reason));`);

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -17,6 +19,8 @@ import { connect, setLogger } from "leasehold";
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 export const EXECUTABLE = process.env.LEASEHOLD_TEST_EXECUTABLE;
 const TIME_LIMIT = 120_000;
+/** A TTL or time limit that a test waits out, and that a stall of a busy machine does not reach. */
+export const SHORT = 5000;
 
 /** The URLs of the running servers, by store. */
 export const STORES = Object.fromEntries(
@@ -41,6 +45,14 @@ export function temporaryDirectory(t) {
   const directory = mkdtempSync(join(tmpdir(), "leasehold-node-"));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   return directory;
+}
+
+/** Returns the address of a server that closes each connection. */
+export async function failingServer(t) {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  return `127.0.0.1:${server.address().port}`;
 }
 
 /** Waits until a condition returns something truthy, and returns that. */

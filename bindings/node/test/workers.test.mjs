@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { clientOf, isFree, REDIS, runScript, startScript, uniqueName, until } from "./support.mjs";
+import { clientOf, isFree, REDIS, runScript, SHORT, startScript, uniqueName, until } from "./support.mjs";
 
 /** A worker that holds, waits for or keeps taking a lock, and reports once it does. */
 const WORKER = `
   const { parentPort, workerData: { url, name, role } } = require("node:worker_threads");
   const client = require("leasehold").connect(url);
-  const options = { ttl: "2s" };
+  const options = { ttl: ${SHORT} };
   const hold = (lease) => {
     parentPort.postMessage("ready");
     return new Promise((resolve) => lease.signal.addEventListener("abort", resolve));
@@ -64,7 +64,7 @@ test("200 terminated workers cause no crash, and leave no lock beyond its TTL", 
   await gate.release();
   // The process lives on, so its engine could still renew them.
   for (const name of [gate.name, ...Array.from({ length: 200 }, (_, at) => `${prefix}:${at}`)]) {
-    await observer.lock(name).run({ wait: "5s" }, () => {});
+    await observer.lock(name).run({ wait: 4 * SHORT }, () => {});
   }
   const exited = new Promise((resolve) => child.on("exit", resolve));
   child.stdin.end();
@@ -75,7 +75,7 @@ test("a terminated worker's lease lasts for its TTL, and other threads keep thei
   const name = uniqueName();
   const { stdout } = await runScript(`${START}
     const client = connect(url);
-    await client.lock("${name}:main", { ttl: "2s" }).run(async (own) => {
+    await client.lock("${name}:main", { ttl: ${SHORT} }).run(async (own) => {
       await (await start("${name}", "lock")).terminate();
       console.log((await client.inspect("${name}")).holders.length);
       await client.lock("${name}").run(() => own.check());
