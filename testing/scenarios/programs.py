@@ -15,6 +15,13 @@ DRIVERS = Path(__file__).parent / "drivers"
 EXECUTABLE = os.environ["LEASEHOLD_TEST_EXECUTABLE"]
 HARNESS = os.environ["LEASEHOLD_TEST_HARNESS"]
 JAVA_CLASSES = os.environ["LEASEHOLD_TEST_JAVA_CLASSES"]
+_HOLD_WRITE_LOCK = """
+import sqlite3, sys
+file = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)
+file.execute("BEGIN IMMEDIATE")
+print("locked")
+input()
+"""
 
 
 def compile_java(source: Path, directory: Path) -> list[str]:
@@ -85,6 +92,16 @@ class Program(contextlib.AbstractContextManager["Program"]):
 
     def stderr(self) -> str:
         return self._errors.read_text(errors="replace")
+
+    def halt(self, number: signal.Signals, store: str) -> None:
+        """Sends SIGSTOP or SIGKILL between two of the process's writes to this store, and waits for its effect."""
+        with contextlib.ExitStack() as meanwhile:
+            if store.startswith("sqlite:"):
+                # A process that froze inside a transaction would block the whole file.
+                command = [sys.executable, "-S", "-u", "-c", _HOLD_WRITE_LOCK, store.removeprefix("sqlite:")]
+                meanwhile.enter_context(Program(command, {}, self._events.parent)).expect("locked")
+            self.process.send_signal(number)
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def crash(self) -> None:
         """Kills the process and its descendants, so that none of them can react to the death of another."""

@@ -3,9 +3,7 @@
 import contextlib
 import functools
 import json
-import os
 import signal
-import sys
 import time
 import uuid
 from collections.abc import Mapping, Sequence
@@ -22,14 +20,6 @@ from support import TIMEOUT, Processes, until
 from typing_extensions import Unpack
 
 import leasehold
-
-_HOLD_WRITE_LOCK = """
-import sqlite3, sys
-file = sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None)
-file.execute("BEGIN IMMEDIATE")
-print("locked")
-input()
-"""
 
 
 def finish(call: Call, ending: Ending) -> tuple[list[int], str]:
@@ -70,7 +60,6 @@ class Scene:
         self._outer_run: list[str] = []
         self.directory = directory
         self.name = f"scenario-{uuid.uuid4().hex[:12]}"
-        self.other = cleanup.enter_context(leasehold.connect(store.patient_url, timeout=TIMEOUT))
         self._relay = cleanup.enter_context(Relay(store.url)) if is_relayed else None
         self._processes = cleanup.enter_context(Processes(directory))
         self._serve = functools.cache(functools.partial(self._processes.serve, store=""))
@@ -85,6 +74,10 @@ class Scene:
     def relay(self) -> Relay:
         assert self._relay, "a row of table_jobs.py has no relay"
         return self._relay
+
+    @functools.cached_property
+    def other(self) -> leasehold.Client:
+        return self._cleanup.enter_context(leasehold.connect(self._store.patient_url, timeout=TIMEOUT))
 
     @functools.cached_property
     def redis(self) -> redis.Redis:
@@ -181,23 +174,18 @@ class Scene:
         # A login can take longer than the waiter's entry lasts.
         options["connected"] = True
         call = self.prepare(kind, **options)
+        if kind in ("try", "only_one") and self._store.has("redis"):
+            # A plain try must come before the entry expires. On a slow link, that takes 7 s instead of 2.
+            link = self._cleanup.enter_context(Relay(self._store.patient_url))
+            link.before_request = lambda: time.sleep(0.85)
+            flags = (*flags, f"--store={link.url}")
         lease = self.hold()
         waiter = self._launch([EXECUTABLE, "run", "-vv", "--fair", "--wait=forever", *flags, self.name, "--", "true"])
         # By its second request, a waiter on ZooKeeper has marked its node.
         until(lambda: waiter.stderr().count(f"request to acquire {self.name}: ok") >= 2)
-        self._stop(waiter, death)
+        waiter.halt(death, self._store.url)
         lease.release()
         return self.begin(call).outcome()
-
-    def _stop(self, program: Program, death: signal.Signals) -> None:
-        with contextlib.ExitStack() as meanwhile:
-            if self._store.name == "sqlite":
-                # A process that froze inside a transaction would block the whole file.
-                path = self._store.url.removeprefix("sqlite:")
-                writer = Program([sys.executable, "-S", "-u", "-c", _HOLD_WRITE_LOCK, path], {}, self.directory)
-                meanwhile.enter_context(writer).expect("locked")
-            program.process.send_signal(death)
-            os.waitid(os.P_PID, program.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def nest(self, *flags: str) -> None:
         """Makes the next call under a `leasehold run` of the same lock. An HTTP client can only call during one."""

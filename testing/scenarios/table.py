@@ -47,7 +47,9 @@ def wait_in_lasting_outage(scene: Scene, **options: Unpack[Options]) -> str:
 
 @row("unreachable")
 def a_timeout_argument_ends_a_wait_in_an_outage(scene: Scene) -> object:
-    return wait_in_lasting_outage(scene, wait=10 * MINUTE, url=scene.relay.url, timeout=3 * SECOND)
+    return wait_in_lasting_outage(
+        scene, wait=10 * MINUTE, url=scene.relay.url, timeout=DEFAULT_TIMEOUT_SECONDS * SECOND
+    )
 
 
 @row("unreachable")
@@ -58,13 +60,14 @@ def a_timeout_in_the_environment_ends_a_wait_in_an_outage(scene: Scene) -> objec
 
 @row("unreachable")
 def a_configured_timeout_ends_a_wait_in_an_outage(scene: Scene) -> object:
-    scene.configure(top='timeout = "3s"')
+    scene.configure(top=f'timeout = "{DEFAULT_TIMEOUT_SECONDS}s"')
     return wait_in_lasting_outage(scene, wait=10 * MINUTE)
 
 
 @row("unreachable")
 def a_wait_that_ends_in_an_outage_reports_the_outage(scene: Scene) -> object:
-    return wait_in_lasting_outage(scene, wait=6 * SECOND)
+    """The wait has time for the steps before the outage."""
+    return wait_in_lasting_outage(scene, wait=15 * SECOND)
 
 
 @row("unreachable")
@@ -156,8 +159,8 @@ def an_invalid_name_is_refused(scene: Scene) -> object:
 
 @row("released", Differs(HTTP, "lost", "The client renews, unless it uses `hold`."))
 def a_lease_is_renewed(scene: Scene) -> object:
-    call = scene.enter("lock", ttl=4 * SECOND)
-    time.sleep(4.5)
+    call = scene.enter("lock", ttl=6 * SECOND)
+    time.sleep(6.5)
     return call.end()
 
 

@@ -189,7 +189,7 @@ def a_job_that_loses_its_lease_is_not_done(scene: Scene) -> object:
 
 @row(("stopped", ["at_most"], False))
 def a_job_that_passes_at_most_is_not_done(scene: Scene) -> object:
-    scene.configure('at_most = "2s"')
+    scene.configure('at_most = "5s"')
     outcome = scene.enter("job", period=PERIOD).end("await_loss")
     return outcome, scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
 
@@ -244,6 +244,8 @@ def only_a_job_with_a_period_or_a_limit_is_listed(scene: Scene) -> object:
 
 def states_once_overdue(scene: Scene) -> object:
     """Returns what `jobs --check` reports once the job is overdue, and the state under a pause."""
+    # Each poll starts a process, so the limit passes first.
+    time.sleep(1)
     until(lambda: scene.job_state() == "overdue")
     reported = [(job["state"], job["failed"]) for job in scene.cli("jobs", "--check", scene.name)]
     scene.pause()

@@ -206,9 +206,9 @@ def key_on_fail(scene: Scene) -> object:
 
 @row("stopped", Differs(HTTP, "lost", "This client does not renew, so its lease expires at the limit."))
 def key_at_most(scene: Scene) -> object:
-    scene.configure('at_most = "2s"')
+    scene.configure('at_most = "5s"')
     call = scene.enter("job")
-    time.sleep(4)
+    time.sleep(8)
     return call.end()
 
 

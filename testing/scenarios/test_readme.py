@@ -29,13 +29,15 @@ ROUNDS = [
 Tokens = dict[str, Future[list[int]]]
 
 
-def play_round(programs: dict[str, Program], stalls: dict[str, signal.Signals], other: leasehold.Client) -> list[int]:
+def play_round(
+    programs: dict[str, Program], stalls: dict[str, signal.Signals], other: leasehold.Client, url: str
+) -> list[int]:
     """Frees the lock while its first waiters are stalled. Returns the tokens in the order of the blocks."""
     with other.lock(samples.LOCK, wait=TIMEOUT):
         for name in stalls:
             enqueue(programs[name], other)
         for name, stall in stalls.items():
-            start_stall(programs[name], stall)
+            start_stall(programs[name], stall, url)
         for name in programs.keys() - stalls.keys():
             programs[name].send("run")
     stall_ends = time.monotonic() + STALL_SECONDS
@@ -79,10 +81,12 @@ def enqueue(program: Program, other: leasehold.Client) -> None:
         until(lambda: program.process.pid in [waiter.pid for waiter in other.inspect(samples.LOCK).waiters])
 
 
-def start_stall(program: Program, stall: signal.Signals) -> None:
+def start_stall(program: Program, stall: signal.Signals, url: str) -> None:
     """Sends the signal, and waits for its handler, which could otherwise run after the block has started."""
-    program.process.send_signal(stall)
-    if stall == signal.SIGUSR1:
+    if stall == signal.SIGSTOP:
+        program.halt(stall, url)
+    else:
+        program.process.send_signal(stall)
         while (event := program.receive()) == "timed out":
             program.send("run")
         assert event == "stalled", f"{event}\n{program.stderr()}"
@@ -95,16 +99,19 @@ def tokens(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
     def contend(store: str) -> list[int]:
         url = STORES[store].url
-        environment = Processes(directory).environment | {"LEASEHOLD_STORE": url}
+        environment = Processes(directory).environment | {
+            "LEASEHOLD_STORE": url,
+            "LEASEHOLD_TIMEOUT": f"{TIMEOUT // 2}s",
+        }
         with contextlib.ExitStack() as cleanup:
             other = cleanup.enter_context(leasehold.connect(url, timeout=TIMEOUT))
             programs = {}
             for name, command in commands.items():
                 programs[name] = cleanup.enter_context(Program(command, environment, directory))
                 programs[name].expect("ready")
-            return [token for stalls in ROUNDS for token in play_round(programs, stalls, other)]
+            return [token for stalls in ROUNDS for token in play_round(programs, stalls, other, url)]
 
-    yield from start_cases(request, contend, len(NAMES))
+    yield from start_cases(request, contend)
 
 
 @pytest.mark.parametrize("store", NAMES)

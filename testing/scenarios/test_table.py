@@ -19,7 +19,6 @@ from scene import Scene
 for module in ("table", "table_jobs", "table_standby", "table_keys"):
     importlib.import_module(module)
 
-THREADS = 16
 # The front ends through which the rows of jobs run on every store.
 ON_EVERY_STORE = ("cli", "python")
 ADAPTERS = ("kubernetes", "mongodb")
@@ -50,7 +49,7 @@ def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
             scene = Scene(STORES[store], front_end, drivers, directory, cleanup, is_relayed=not TABLE.rows[row].is_job)
             return TABLE.rows[row].scenario(scene), scene.messages()
 
-    yield from start_cases(request, run, THREADS)
+    yield from start_cases(request, run)
 
 
 @pytest.mark.parametrize(("row", "front_end", "store"), list(cases()))
