@@ -1,18 +1,18 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.PAST_SHORT;
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static io.leasehold.support.Environment.newName;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofMinutes;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.leasehold.support.Warnings;
 import io.leasehold.support.WithClients;
-import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CountDownLatch;
@@ -23,8 +23,6 @@ import org.junit.jupiter.params.provider.MethodSource;
 
 /** A framework may close the client before the work that uses it has ended. */
 class CloseTest extends WithClients {
-    private static final Duration TTL = ofSeconds(2);
-
     private final String name = newName();
     private final Warnings warnings = new Warnings(name);
 
@@ -37,25 +35,25 @@ class CloseTest extends WithClients {
             mayEnd.await();
             return lease.check();
         };
-        ShedLockRun shedLock = ShedLockRun.begin(client, "shedlock", TTL, ZERO, Optional.empty()).orElseThrow();
+        ShedLockRun shedLock = ShedLockRun.begin(client, "shedlock", SHORT, ZERO, Optional.empty()).orElseThrow();
         List<Future<?>> running = List.of(
-                client.job("job").key("1").ttl(TTL).runAsync(run -> work.run(run.lease())),
-                inThread(() -> client.once("once").ttl(TTL).run(work::run)),
-                client.lock(name).ttl(TTL).runAsync(work),
+                client.job("job").key("1").ttl(SHORT).runAsync(run -> work.run(run.lease())),
+                inThread(() -> client.once("once").ttl(SHORT).run(work::run)),
+                client.lock(name).ttl(SHORT).runAsync(work),
                 inThread(() -> {
-                    try (Lease lease = client.lock("block").ttl(TTL).acquire()) {
+                    try (Lease lease = client.lock("block").ttl(SHORT).acquire()) {
                         return work.run(lease);
                     }
                 }),
                 inThread(() -> {
-                    ReentrantLeaseLock lock = client.lock("reentrant").ttl(TTL).reentrant();
+                    ReentrantLeaseLock lock = client.lock("reentrant").ttl(SHORT).reentrant();
                     lock.lock();
                     work.run(lock.lease());
                     lock.unlock();
                     return null;
                 }),
                 inThread(() -> {
-                    try (Term term = client.election("leader").ttl(TTL).campaign()) {
+                    try (Term term = client.election("leader").ttl(SHORT).campaign()) {
                         started.countDown();
                         assertThat(term.sleep(ofMinutes(10))).isFalse();
                         mayEnd.await();
@@ -65,7 +63,7 @@ class CloseTest extends WithClients {
         started.await();
         client.close();
         assertThrows(ConfigException.class, () -> client.lock("new").tryAcquire());
-        assertThrows(TimedOutException.class, () -> other.lock(name).acquire(TTL.multipliedBy(2)));
+        assertThrows(TimedOutException.class, () -> other.lock(name).acquire(PAST_SHORT));
         assertThat(other.list("")).hasSize(7);
 
         mayEnd.countDown();
@@ -96,8 +94,8 @@ class CloseTest extends WithClients {
 
     @Test
     void onlyScopedWorkOutlastsTheGracePeriod() throws Exception {
-        Lease stored = result(client.lock("stored").ttl(TTL).acquireAsync());
-        client.lock("scoped").ttl(TTL).run(lease -> {
+        Lease stored = result(client.lock("stored").ttl(SHORT).acquireAsync());
+        client.lock("scoped").ttl(SHORT).run(lease -> {
             client.close(ZERO);
             until(() -> !stored.isValid());
             return lease.check();
@@ -106,7 +104,7 @@ class CloseTest extends WithClients {
 
     @Test
     void aLeaseThatNoCodeCanReleaseEndsWithItsTtl() throws Exception {
-        result(client.lock(name).ttl(TTL).acquireAsync());
+        result(client.lock(name).ttl(SHORT).acquireAsync());
         client.close();
         until(() -> {
             System.gc();

@@ -1,9 +1,10 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.PAST_SHORT;
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static java.time.Duration.ofMinutes;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -38,8 +39,8 @@ class DeliveryTest extends WithClients {
 
     @Test
     void aLeaseThatEndsOnItsWayToTheCallerIsReleasedInstead() throws Exception {
-        Reply granted = client.lock("a").ttl(ofMinutes(10)).maxHold(ofSeconds(1)).start(Mode.WAIT, null).await();
-        Thread.sleep(1100);
+        Reply granted = client.lock("a").ttl(ofMinutes(10)).maxHold(SHORT).start(Mode.WAIT, null).await();
+        Thread.sleep(PAST_SHORT.toMillis());
         assertThrows(LeaseLostException.class, () -> LeaseLock.read(granted));
         until(() -> isFree("a"));
     }
@@ -56,7 +57,7 @@ class DeliveryTest extends WithClients {
             }
             return term;
         };
-        Election election = client.election("a").ttl(ofSeconds(3));
+        Election election = client.election("a").ttl(SHORT);
         try (Term term = isAsync
                 ? result(election.campaignAsync(new CompletableFuture<>(), breakFirst))
                 : election.campaign(breakFirst)) {

@@ -1,9 +1,10 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.PAST_SHORT;
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static java.time.Duration.ofMillis;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -66,13 +67,13 @@ class FutureTest extends WithClients {
     @Test
     void aContinuationThatBlocksDelaysNothingElse() throws Exception {
         Lease gate = other.lock("first").acquire();
-        Lease bystander = client.lock("bystander").ttl(ofSeconds(2)).acquire();
+        Lease bystander = client.lock("bystander").ttl(SHORT).acquire();
         CountDownLatch sleeping = new CountDownLatch(1);
         CountDownLatch othersDone = new CountDownLatch(1);
-        CompletableFuture<Long> slow = client.lock("first").ttl(ofSeconds(2)).acquireAsync().thenApply(first -> {
+        CompletableFuture<Long> slow = client.lock("first").ttl(SHORT).acquireAsync().thenApply(first -> {
             try {
                 sleeping.countDown();
-                Thread.sleep(6000);
+                Thread.sleep(PAST_SHORT.toMillis());
                 othersDone.await();
                 client.lock("second").acquire().release();
                 return first.check();

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
@@ -130,7 +131,7 @@ class JobRunTest extends WithClients {
 
     @Test
     void atMostInterruptsTheWorkAndClearsTheInterrupt() throws Exception {
-        Job job = client.job("x").period(PERIOD).atMost(ofSeconds(2));
+        Job job = client.job("x").period(PERIOD).atMost(SHORT);
         LeaseLostException lost = assertThrows(LeaseLostException.class, () -> job.run(run -> {
             while (!Thread.currentThread().isInterrupted()) {
                 LockSupport.park();
@@ -145,7 +146,7 @@ class JobRunTest extends WithClients {
 
     @Test
     void aLossInterruptsAnAsyncJob() throws Exception {
-        CompletableFuture<JobResult<Object>> future = client.job("x").ttl(ofSeconds(3)).runAsync(run -> {
+        CompletableFuture<JobResult<Object>> future = client.job("x").ttl(SHORT).runAsync(run -> {
             other.breakLease("x", run.check());
             Thread.sleep(Long.MAX_VALUE);
             return null;

@@ -1,11 +1,11 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static java.time.Duration.ofMillis;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -24,6 +24,9 @@ import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 
 class JobTest extends WithClients {
+    /** A period of four years, so that no test crosses its end. */
+    private static final String LEAP_DAYS = "0 0 29 2 *";
+
     @Test
     void onlyASuccessIsRemembered() throws Exception {
         Once once = client.once("migrate:42");
@@ -42,7 +45,7 @@ class JobTest extends WithClients {
         CompletableFuture<Future<OnceResult<String>>> waiter = new CompletableFuture<>();
         assertThrows(IOException.class, () -> client.once("a").run(lease -> {
             waiter.complete(inThread(() -> other.once("a").waitFor(TIMEOUT).run(second -> "second")));
-            Thread.sleep(200);
+            awaitWaiters("a", 1);
             throw new IOException();
         }));
         assertThat(result(result(waiter))).isEqualTo(new Ran<>("second"));
@@ -50,7 +53,7 @@ class JobTest extends WithClients {
 
     @Test
     void aJobThatLostItsLeaseIsNotDone() throws Exception {
-        Once once = client.once("a").ttl(ofSeconds(3));
+        Once once = client.once("a").ttl(SHORT);
         assertThrows(LeaseLostException.class, () -> once.run(lease -> {
             other.breakLease("a", lease.token());
             until(() -> !lease.isValid());
@@ -61,7 +64,7 @@ class JobTest extends WithClients {
 
     @Test
     void sharesMarkersWithTheCommand() throws Exception {
-        String period = "0 0 1 1 *";
+        String period = LEAP_DAYS;
         assertThat(client.oncePer(period, "report").zone(ZoneOffset.UTC).run(lease -> 1)).isEqualTo(new Ran<>(1));
         try (Child run = Child.cli(
                 directory, "run", "--store", url, "--once", period, "--tz", "UTC", "report", "--", "touch", "ran")) {
@@ -84,7 +87,7 @@ class JobTest extends WithClients {
 
     @Test
     void anOffsetIsTheSameZoneAsItsRegion() throws Exception {
-        Once once = client.oncePer("0 0 1 1 *", "report");
+        Once once = client.oncePer(LEAP_DAYS, "report");
         Map.of("+09:00", "Asia/Tokyo", "GMT-5", "America/Panama").forEach((offset, region) -> {
             assertDoesNotThrow(() -> once.zone(ZoneId.of(offset)).run(lease -> 1));
             assertThat(once.zone(ZoneId.of(region)).forget()).isTrue();
@@ -101,7 +104,7 @@ class JobTest extends WithClients {
         withdrawn.cancel(false);
         awaitWaiters("indexer", 0);
 
-        CompletableFuture<Term> next = other.election("indexer").ttl(ofSeconds(3)).campaignAsync();
+        CompletableFuture<Term> next = other.election("indexer").ttl(SHORT).campaignAsync();
         assertThat(first.sleep(ofMillis(50))).isTrue();
         assertThat(next).isNotDone();
         first.close();

@@ -1,8 +1,8 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.PAST_SHORT;
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
-import static java.time.Duration.ofMillis;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -43,7 +43,7 @@ class JvmTest extends WithClients {
 
     static final class WorksInItsHook {
         public static void main(String[] args) throws Exception {
-            Lease lease = Leasehold.connect(args[0]).lock("a").ttl(ofSeconds(2)).acquire();
+            Lease lease = Leasehold.connect(args[0]).lock("a").ttl(SHORT).acquire();
             Runtime.getRuntime().addShutdownHook(new Thread(() -> {
                 System.out.println("in the hook");
                 finish(lease);
@@ -55,7 +55,7 @@ class JvmTest extends WithClients {
     void aShutdownHookKeepsItsLease() throws Exception {
         try (Child child = Child.jvm(directory, WorksInItsHook.class, url)) {
             child.awaitOutput("in the hook");
-            assertHeldForThreeTtls();
+            assertHeldPastItsTtl();
             child.process().getOutputStream().close();
             assertThat(child.succeed()).contains("released");
         }
@@ -63,7 +63,7 @@ class JvmTest extends WithClients {
 
     static final class Holds {
         public static void main(String[] args) throws Exception {
-            Lease lease = Leasehold.connect(args[0]).lock("a").ttl(ofSeconds(2)).acquire();
+            Lease lease = Leasehold.connect(args[0]).lock("a").ttl(SHORT).acquire();
             System.out.println("holding");
             finish(lease);
         }
@@ -79,7 +79,7 @@ class JvmTest extends WithClients {
             child.awaitOutput("holding");
             VirtualMachine machine = attach(child.output());
             machine.suspend();
-            assertHeldForThreeTtls();
+            assertHeldPastItsTtl();
             machine.dispose();
             child.process().getOutputStream().close();
             assertThat(child.succeed()).contains("released");
@@ -91,7 +91,7 @@ class JvmTest extends WithClients {
             CompletableFuture<Throwable> uncaught = new CompletableFuture<>();
             Thread.setDefaultUncaughtExceptionHandler((thread, error) -> uncaught.complete(error));
             Leasehold client = Leasehold.connect(args[0]);
-            client.lock("a").maxHold(ofMillis(500)).acquire().onLost(lost -> {
+            client.lock("a").maxHold(SHORT).acquire().onLost(lost -> {
                 throw new IllegalStateException("from the callback");
             });
             System.out.println("caught " + uncaught.get().getMessage());
@@ -136,8 +136,8 @@ class JvmTest extends WithClients {
         System.out.println("released");
     }
 
-    private void assertHeldForThreeTtls() {
-        assertThrows(TimedOutException.class, () -> other.lock("a").acquire(ofSeconds(6)));
+    private void assertHeldPastItsTtl() {
+        assertThrows(TimedOutException.class, () -> other.lock("a").acquire(PAST_SHORT));
     }
 
     private static VirtualMachine attach(String output) throws Exception {

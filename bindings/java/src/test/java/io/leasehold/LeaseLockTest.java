@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
@@ -105,7 +106,7 @@ class LeaseLockTest extends WithClients {
     @Test
     void aLossIsReportedEverywhere() throws Exception {
         CompletableFuture<LeaseLostException> reported = new CompletableFuture<>();
-        Lease lease = client.lock("a").ttl(ofSeconds(3)).acquire().onLost(reported::complete);
+        Lease lease = client.lock("a").ttl(SHORT).acquire().onLost(reported::complete);
         assertThat(other.breakLease("a", lease.token())).isTrue();
         assertThat(result(reported).code()).isEqualTo("LH0031");
         assertThat(lease.isValid()).isFalse();
@@ -139,7 +140,7 @@ class LeaseLockTest extends WithClients {
     @Test
     void maxHoldEndsTheLease() throws Exception {
         CompletableFuture<LeaseLostException> reported = new CompletableFuture<>();
-        client.lock("a").maxHold(ofSeconds(1)).acquire().onLost(reported::complete);
+        client.lock("a").maxHold(SHORT).acquire().onLost(reported::complete);
         assertThat(result(reported).reason()).isEqualTo(Reason.HELD_TOO_LONG);
     }
 

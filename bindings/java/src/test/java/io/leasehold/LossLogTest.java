@@ -1,7 +1,7 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static java.time.Duration.ofMillis;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.leasehold.support.Await;
@@ -19,7 +19,7 @@ class LossLogTest extends WithClients {
     static final class LosesInItsHook {
         public static void main(String[] args) throws Exception {
             Leasehold client = Leasehold.connect(args[0]);
-            Lease renewed = client.lock("{renewed}").ttl(ofSeconds(3)).acquire();
+            Lease renewed = client.lock("{renewed}").ttl(SHORT).acquire();
             Lease released = client.lock("released").ttl(Duration.ofHours(1)).acquire();
             Logger root = Logger.getLogger("");
             System.out.println("handlers: " + root.getHandlers().length);
@@ -56,8 +56,8 @@ class LossLogTest extends WithClients {
             });
             Leasehold client = Leasehold.connect(args[0]);
             client.lock("deadline").acquire().setDeadline(ofMillis(1));
-            client.lock("limit").maxHold(ofSeconds(3)).acquire();
-            Lease broken = client.lock("broken").ttl(ofSeconds(3)).acquire();
+            client.lock("limit").maxHold(SHORT).acquire();
+            Lease broken = client.lock("broken").ttl(SHORT).acquire();
             Leasehold.connect(args[0]).breakLease(broken.name(), broken.token());
             Await.until(() -> logged.toString().lines().filter(line -> line.contains(" lost name=")).count() >= 3);
             System.out.print(logged);

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
@@ -56,7 +57,7 @@ class ReentrantTest extends WithClients {
 
     @Test
     void aLostLeaseCannotBeEnteredAgainButCanBeLeft() throws Exception {
-        ReentrantLeaseLock lock = client.lock("a").ttl(ofSeconds(3)).reentrant();
+        ReentrantLeaseLock lock = client.lock("a").ttl(SHORT).reentrant();
         lock.lock();
         lock.lock();
         other.breakLease("a", lock.lease().token());

@@ -1,12 +1,12 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static io.leasehold.support.Environment.newName;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofMinutes;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -74,7 +74,7 @@ class RunTest extends WithClients {
 
     @Test
     void aLossIsThrownAndInterruptsOnlyOnRequest() throws Exception {
-        LeaseLock lock = client.lock("a").maxHold(ofSeconds(1));
+        LeaseLock lock = client.lock("a").maxHold(SHORT);
         LeaseLostException lost = assertThrows(LeaseLostException.class, () -> lock.interruptOnLoss().run(lease -> {
             Thread.sleep(TIMEOUT.toMillis());
             return null;

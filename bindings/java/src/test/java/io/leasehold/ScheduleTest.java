@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
@@ -25,7 +26,7 @@ import org.junit.jupiter.api.Test;
 
 class ScheduleTest extends WithClients {
     private static Job yearly(Leasehold host) {
-        return host.job("a").period("365d").ttl(ofMillis(4000));
+        return host.job("a").period("365d").ttl(SHORT);
     }
 
     /** Returns a job whose first attempt was stopped, so that a new schedule takes it over at once. */
@@ -135,7 +136,7 @@ class ScheduleTest extends WithClients {
     void closingTheClientEndsSchedulesThatHaveNoThreads() throws Exception {
         int threads = Thread.activeCount();
         List<Schedule> schedules = IntStream.range(0, 300)
-                .mapToObj(index -> client.job("a" + index).period("monthly").schedule(run -> null)).toList();
+                .mapToObj(index -> client.job("a" + index).period("0 0 29 2 *").schedule(run -> null)).toList();
         assertThat(Thread.activeCount()).isLessThan(threads + 150);
         client.close();
         for (Schedule schedule : schedules) {

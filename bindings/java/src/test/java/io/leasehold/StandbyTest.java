@@ -1,12 +1,12 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
 import static io.leasehold.support.Await.until;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -77,7 +77,7 @@ class StandbyTest extends WithClients {
 
     @Test
     void theInterruptOfATimeLimitIsNotAStop() throws Exception {
-        JobResult<Integer> result = retrying(client, "a").atMost(ofSeconds(3)).run(run -> {
+        JobResult<Integer> result = retrying(client, "a").atMost(SHORT).run(run -> {
             Thread.sleep(run.attempt() == 1 ? Long.MAX_VALUE : 0);
             return run.attempt();
         });

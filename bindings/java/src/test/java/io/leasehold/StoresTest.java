@@ -1,10 +1,9 @@
 package io.leasehold;
 
+import static io.leasehold.support.Await.SHORT;
 import static io.leasehold.support.Await.TIMEOUT;
 import static io.leasehold.support.Await.inThread;
 import static io.leasehold.support.Await.result;
-import static java.time.Duration.ofMillis;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -78,9 +77,9 @@ class StoresTest {
     @Test
     void anOutageIsAnErrorAndThenALoss(@TempDir Path directory) throws Exception {
         try (RedisServer redis = new RedisServer(directory);
-                Leasehold client = Leasehold.builder().url(redis.url()).timeout(ofSeconds(2)).connect()) {
+                Leasehold client = Leasehold.builder().url(redis.url()).timeout(SHORT).connect()) {
             CompletableFuture<LeaseLostException> reported = new CompletableFuture<>();
-            client.lock("short").ttl(ofMillis(1500)).acquire().onLost(reported::complete);
+            client.lock("short").ttl(SHORT).acquire().onLost(reported::complete);
             Lease lasting = client.lock("long").ttl(TIMEOUT).acquire();
             redis.kill();
             StoreException error = assertThrows(StoreException.class, () -> client.lock("a").tryAcquire());

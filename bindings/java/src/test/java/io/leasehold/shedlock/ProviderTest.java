@@ -3,6 +3,8 @@ package io.leasehold.shedlock;
 import static io.leasehold.shedlock.Configurations.HOUR;
 import static io.leasehold.shedlock.Configurations.forAnHour;
 import static io.leasehold.shedlock.LeaseholdLockProvider.currentLease;
+import static io.leasehold.support.Await.PAST_SHORT;
+import static io.leasehold.support.Await.SHORT;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
@@ -99,10 +101,10 @@ class ProviderTest extends WithClients {
 
     @Test
     void theLeaseIsRenewedPastItsTtl() throws Exception {
-        provider = LeaseholdLockProvider.builder(client).ttl(ofSeconds(3)).build();
+        provider = LeaseholdLockProvider.builder(client).ttl(SHORT).build();
         SimpleLock lock = lock(Duration.ofDays(14), ZERO);
-        Thread.sleep(3500);
-        assertThat(other.inspect(name).holders().get(0).remaining()).isLessThanOrEqualTo(ofSeconds(3));
+        Thread.sleep(PAST_SHORT.toMillis());
+        assertThat(other.inspect(name).holders().get(0).remaining()).isLessThanOrEqualTo(SHORT);
         lock.unlock();
         assertThat(warnings).isEmpty();
     }
@@ -189,7 +191,7 @@ class ProviderTest extends WithClients {
 
     @Test
     void aLostLeaseIsLoggedOnceAndFailsLockExtenderButNotUnlock() throws Exception {
-        provider = LeaseholdLockProvider.builder(client).ttl(ofSeconds(3)).build();
+        provider = LeaseholdLockProvider.builder(client).ttl(SHORT).build();
         Task job = () -> {
             LockExtender.extendActiveLock(HOUR, ZERO);
             other.breakLease(name, currentLease(name).check());
@@ -238,7 +240,7 @@ class ProviderTest extends WithClients {
     @Test
     void anOutageFailsLockAndIsLoggedByUnlock() throws Exception {
         try (RedisServer redis = new RedisServer(directory);
-                Leasehold node = Leasehold.builder().url(redis.url()).timeout(ofSeconds(2)).connect()) {
+                Leasehold node = Leasehold.builder().url(redis.url()).timeout(SHORT).connect()) {
             provider = new LeaseholdLockProvider(node);
             SimpleLock lock = lock(HOUR, ZERO);
             redis.kill();

@@ -9,6 +9,10 @@ import java.util.concurrent.TimeUnit;
 /** Waits that fail after a time that only a hang reaches. */
 public final class Await {
     public static final Duration TIMEOUT = Duration.ofSeconds(60);
+    /** A TTL, time limit or timeout that a test waits out, and that a stall of a busy machine does not reach. */
+    public static final Duration SHORT = Duration.ofSeconds(5);
+    /** A lease with the short TTL lasts this long only if it is renewed. */
+    public static final Duration PAST_SHORT = SHORT.plusSeconds(1);
 
     private Await() {
     }

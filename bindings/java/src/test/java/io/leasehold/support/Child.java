@@ -37,7 +37,9 @@ public final class Child implements AutoCloseable {
 
     /** Starts a class of the tests in a new JVM. */
     public static Child jvm(Path directory, Class<?> main, String... arguments) throws IOException {
-        return new Child(directory, Map.of(), jvmCommand(List.of(), main, arguments));
+        // Each JVM would otherwise unpack its own copy.
+        String library = "-Dleasehold.library=" + Environment.executable().resolveSibling("libleasehold_java.so");
+        return new Child(directory, Map.of(), jvmCommand(List.of(library), main, arguments));
     }
 
     public static List<String> jvmCommand(List<String> flags, Class<?> main, String... arguments) {

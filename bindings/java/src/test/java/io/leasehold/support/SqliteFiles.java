@@ -21,7 +21,9 @@ final class SqliteFiles {
 
     private static Path createUntilExit() {
         try {
-            Path stores = Files.createTempDirectory("leasehold-stores");
+            // The JVM ignores this variable, which may name a directory in memory.
+            Path parent = Path.of(System.getenv().getOrDefault("TMPDIR", System.getProperty("java.io.tmpdir")));
+            Path stores = Files.createTempDirectory(parent, "leasehold-stores");
             Runtime.getRuntime().addShutdownHook(new Thread(() -> delete(stores.toFile())));
             return stores;
         } catch (IOException error) {

@@ -75,7 +75,7 @@ class LibrariesTest extends WithContext {
 
     @Test
     void theRegistryElectsALeaderAgainAfterALoss() {
-        application().withPropertyValues("leasehold.ttl=2s").run(context -> {
+        application().withPropertyValues("leasehold.ttl=5s").run(context -> {
             LockRegistryLeaderInitiator initiator =
                     new LockRegistryLeaderInitiator(context.getBean(LockRegistry.class));
             initiator.start();

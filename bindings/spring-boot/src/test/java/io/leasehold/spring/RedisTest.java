@@ -149,7 +149,7 @@ class RedisTest extends WithContext {
         assertShares(withRedisson(server + ", sslKeystoreType: PEM, sslTruststore: 'file:" + certificate + "'}"),
                 store);
         assertShares(withRedisson(server + ", sslVerificationMode: NONE}"), store);
-        withRedisson(server + "}").withPropertyValues("leasehold.timeout=1s").run(context -> assertThatThrownBy(
+        withRedisson(server + "}").withPropertyValues("leasehold.timeout=5s").run(context -> assertThatThrownBy(
                 context.getBean(Leasehold.class).lock("a")::tryAcquire).hasMessageContaining("certificate"));
         assertThat(failureOf(withRedisson(server + ", sslProtocols: [TLSv1.3]}"))).contains("restricts");
 
