@@ -1,5 +1,6 @@
 //! The parts that test `leasehold serve` and its dashboard through the real executable.
 
+use super::node::{install, npm};
 use super::programs::text;
 use super::python::{prepare, pytest, python, run_tests};
 use crate::Result;
@@ -9,6 +10,8 @@ use crate::servers::{Requirement, Tools};
 
 const TESTS: &str = "testing/http";
 const DASHBOARD: &str = "crates/server/dashboard";
+/// The stores that the tests of the default tier use.
+const DEFAULT_STORES: &str = "sqlite redis postgres";
 
 const fn tool(tool: &'static str, package: &'static str, purpose: &'static str) -> Requirement {
     Requirement { tool, package, purpose }
@@ -32,38 +35,41 @@ const PEERS: &[Requirement] = &[
 
 /// Lints the dashboard and the tests, and runs those that need no browser or proxy.
 pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
-    let npm = |args: &str| {
-        let command =
-            CommandLine::new("npm").args(args.split(' ')).prepend_path(session.context.tools().bin_dir());
-        command.current_dir(&session.context.root().join(DASHBOARD))
-    };
-    let install = npm("ci --no-audit --no-fund --ignore-scripts");
-    let lint = npm("run lint");
-    if session.run_checked(&install)? {
-        session.run_checked(&lint)?;
+    if install(session, DASHBOARD)? {
+        session.run_checked(&npm(session, DASHBOARD, "run lint"))?;
     }
-    run(session, &[CLIENTS], "requirements.txt", "not full")
+    let Some(pytest) = prepare_tests(session, &[CLIENTS], "requirements.txt")? else { return Ok(()) };
+    // Each test has servers of its own, and mostly waits for them.
+    let pytest = pytest.args(["-m", "not full", "--numprocesses=4", "--dist=worksteal"]);
+    run_tests(session, &pytest.env("LEASEHOLD_TEST_STORES", DEFAULT_STORES))
 }
 
 /// Runs the slow tests, and those with a browser, proxies, Prometheus, Schemathesis and the database tools of the recipes.
 pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
-    run(session, &[CLIENTS, PEERS], "requirements-full.txt", "full")?;
+    if let Some(pytest) = prepare_tests(session, &[CLIENTS, PEERS], "requirements-full.txt")? {
+        run_tests(session, &pytest.args(["-m", "full"]))?;
+    }
     // The alerts are tested from every front end, whose drivers are with the scenarios.
     super::scenarios::run_marked(session, "full", "")
 }
 
-fn run(session: &mut Session<'_>, tools: &[&[Requirement]], requirements: &str, marker: &str) -> Result<()> {
+/// Installs the tools and lints the tests. Returns the command that runs them, or `None` if the installation failed.
+fn prepare_tests(
+    session: &mut Session<'_>,
+    tools: &[&[Requirement]],
+    requirements: &str,
+) -> Result<Option<CommandLine>> {
     let target = session.context.target();
     let environment = target.join("http").join(requirements.trim_end_matches(".txt"));
     for tools in tools {
         session.skipped.extend_from_slice(Tools::provide_only(tools, target).missing());
     }
     if !prepare(session, &environment, &format!("{TESTS}/{requirements}"))? {
-        return Ok(());
+        return Ok(None);
     }
     for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff"] {
         session.run_checked(&python(&environment, lint).args([TESTS]))?;
     }
-    let pytest = pytest(session, &environment).args([TESTS, "-m", marker]);
-    run_tests(session, &pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold"))))
+    let pytest = pytest(session, &environment).args([TESTS]);
+    Ok(Some(pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))))
 }

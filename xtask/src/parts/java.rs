@@ -16,6 +16,8 @@ pub(super) const REPOSITORY: &str = "java/repository";
 
 const CORE: &str = "bindings/java";
 const STARTER: &str = "bindings/spring-boot";
+/// The shared servers that the starter's tests use.
+const STARTER_STORES: &str = "postgres mariadb mysql";
 
 /// The full tier tests the starter, as it was built, with this older Spring Boot too.
 const WITH_SPRING_BOOT_3: [&str; 2] = ["-Pcheck,boot-3", "surefire:test"];
@@ -80,6 +82,7 @@ fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool
         .env("LEASEHOLD_TEST_ROOT", text(root))
         .env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))
         .env("LEASEHOLD_TEST_MAVEN_REPOSITORY", text(&target.join(REPOSITORY)));
+    let test = if project == STARTER { test.env("LEASEHOLD_TEST_STORES", STARTER_STORES) } else { test };
     let outcome = session.capture(&test)?;
     let tally = tally(&outcome.output);
     session.tally += tally;

@@ -13,20 +13,36 @@ use crate::tally::Tally;
 
 const PACKAGE: &str = "bindings/node";
 
-fn npm(session: &Session<'_>, args: &str) -> CommandLine {
+pub(super) fn npm(session: &Session<'_>, package: &str, args: &str) -> CommandLine {
     CommandLine::new("npm")
         .args(args.split(' '))
         .prepend_path(session.context.tools().bin_dir())
-        .current_dir(&session.context.root().join(PACKAGE))
+        .current_dir(&session.context.root().join(package))
         .timeout(TIME_LIMIT)
+}
+
+/// Installs a package's dependencies, unless those of its lock file are there. Returns whether that succeeded.
+pub(super) fn install(session: &mut Session<'_>, package: &str) -> Result<bool> {
+    let directory = session.context.root().join(package);
+    let wanted = fs::read(directory.join("package-lock.json"))?;
+    // `npm ci` removes this with the rest of its directory.
+    let stamp = directory.join("node_modules/.installed-lock.json");
+    if fs::read(&stamp).is_ok_and(|installed| installed == wanted) {
+        return Ok(true);
+    }
+    let is_installed =
+        session.run_checked(&npm(session, package, "ci --no-audit --no-fund --ignore-scripts"))?;
+    if is_installed {
+        fs::write(stamp, wanted)?;
+    }
+    Ok(is_installed)
 }
 
 /// Compiles the package in the checkout, and gives it the workspace's own build of the library. Returns whether that
 /// succeeded.
 pub(super) fn build(session: &mut Session<'_>) -> Result<bool> {
-    let install = npm(session, "ci --no-audit --no-fund --ignore-scripts");
-    let compile = npm(session, "run build");
-    if !(build_programs(session)? && session.run_checked(&install)? && session.run_checked(&compile)?) {
+    let compile = npm(session, PACKAGE, "run build");
+    if !(build_programs(session)? && install(session, PACKAGE)? && session.run_checked(&compile)?) {
         return Ok(false);
     }
     let modules = session.context.root().join(PACKAGE).join("node_modules");
@@ -41,7 +57,7 @@ pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
     if !build(session)? {
         return Ok(());
     }
-    session.run_checked(&npm(session, "run lint"))?;
+    session.run_checked(&npm(session, PACKAGE, "run lint"))?;
     test(session, Path::new("node"))
 }
 
@@ -70,7 +86,7 @@ fn test(session: &mut Session<'_>, node: &Path) -> Result<()> {
     }
     files.sort();
     let test = with_stores(session, &text(node))
-        .args(["--test", "--test-reporter=spec"])
+        .args(["--test", "--test-reporter=spec", "--test-concurrency=3"])
         .args(files)
         .env("LEASEHOLD_TEST_EXECUTABLE", text(&session.context.target().join("debug/leasehold")));
     let outcome = session.capture(&test)?;

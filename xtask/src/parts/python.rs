@@ -34,7 +34,9 @@ impl Staged {
         }
         copy_tree(&root.join(PACKAGE), &site.join("leasehold"))?;
         std::fs::copy(target.join("debug/libleasehold_python.so"), site.join("leasehold/_native.abi3.so"))?;
-        Ok(Some(Self { environment, site }))
+        // The tests write no bytecode, so each of their many interpreters would compile the package again.
+        let compile = python(&environment, "-m compileall -q").args([text(&site)]);
+        Ok(session.run_checked(&compile)?.then_some(Self { environment, site }))
     }
 
     pub(super) fn python(&self, args: &str) -> CommandLine {
@@ -62,6 +64,8 @@ pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
         session.run_checked(&staged.python(lint))?;
     }
     let pytest = staged.pytest(session).args(["-p", "leasehold._pytest_plugin"]);
+    // The tests of one file share servers and tables.
+    let pytest = pytest.args(["--numprocesses=3", "--dist=loadfile"]);
     run_tests(session, &pytest.args(["-m", "not installed and not full"]))
 }
 

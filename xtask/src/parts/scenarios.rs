@@ -37,6 +37,8 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     }
     let tests = if only.is_some() { TABLE } else { TESTS };
     let pytest = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", stores.join(" "));
+    // The README's samples mostly wait, so they run beside the table.
+    let pytest = pytest.args(["--numprocesses=2", "--dist=loadfile"]);
     run_tests(session, &pytest.args([tests, "-m", DEFAULT_MARKER, "-k", &context.filter.join(" or ")]))
 }
 
