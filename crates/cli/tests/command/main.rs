@@ -12,7 +12,6 @@
 
 mod fixture;
 mod store;
-mod test_env;
 mod tools;
 
 mod any_server;

@@ -18,11 +18,6 @@ fn runs(store: &Fixture) -> usize {
     store.read("ran").lines().count()
 }
 
-fn write_config(store: &Fixture, text: &str) {
-    std::fs::create_dir_all(store.path(".config/leasehold")).unwrap();
-    std::fs::write(store.path(".config/leasehold/config.toml"), text).unwrap();
-}
-
 #[test]
 fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
     let store = Fixture::sqlite();
@@ -30,7 +25,7 @@ fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
     let shown: Vec<_> = shown.lines().filter_map(|line| line.split_whitespace().next()).collect();
     // The error for an unknown key lists the known ones, straight from the parser.
     for table in ["", "[run]\n", "[[lock]]\nmatch = 'a'\n"] {
-        write_config(&store, &format!("{table}unknown = 1\n"));
+        store.write_config(&format!("{table}unknown = 1\n"));
         let error = store.run(&["config", "show"]).stderr;
         let known = error.split_once("expected one of").unwrap().1.lines().next().unwrap();
         let known: Vec<_> = known.split('`').skip(1).step_by(2).collect();
@@ -44,7 +39,7 @@ fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
 #[test]
 fn a_match_with_surrounding_spaces_is_a_warning_on_sqlite() {
     let store = Fixture::sqlite();
-    write_config(&store, "[[lock]]\nmatch = 'report:* '\nonce = 'daily'\n");
+    store.write_config("[[lock]]\nmatch = 'report:* '\nonce = 'daily'\n");
     let others = [&["status", "report:a"][..], &["jobs"], &["config", "show"]].map(|args| store.run(args));
     for finished in others.into_iter().chain([job(&store, "report:a", &[])]) {
         let warning = r#"match = "report:* " has surrounding spaces, so it does not match "report:*""#;

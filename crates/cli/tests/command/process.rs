@@ -10,8 +10,9 @@ mod terminal;
 
 use std::os::unix::process::CommandExt as _;
 
-use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
-use crate::tools::kill_command;
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Finished, Fixture, Process, binary, signal};
 
 /// Starts `leasehold` in its own process group, so that a terminal that the tests run at plays no part.
 fn spawn(fixture: &Fixture, args: &[&str]) -> Process {
@@ -25,7 +26,7 @@ fn spawn_service(fixture: &Fixture, args: &[&str]) -> Process {
 
 /// Runs a shell line to its end.
 fn shell(fixture: &Fixture, line: &str) -> Finished {
-    Process::spawn(fixture.command("sh").args(["-c", line])).wait()
+    fixture.shell(line).finish()
 }
 
 fn touch(fixture: &Fixture, file: &str) {
@@ -34,7 +35,7 @@ fn touch(fixture: &Fixture, file: &str) {
 
 /// Waits until the command has written a pid to this file.
 fn pid_in(fixture: &Fixture, file: &str) -> u32 {
-    wait_until(&format!("{file} holds a pid"), || fixture.read(file).ends_with('\n'));
+    wait::until(&format!("{file} holds a pid"), || fixture.read(file).ends_with('\n'));
     fixture.read(file).trim().parse().unwrap()
 }
 
@@ -48,18 +49,6 @@ fn is_alive(pid: u32) -> bool {
     state(pid).is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 
-fn kill(signal: &str, pid: u32) {
-    assert!(kill_command().args(["-s", signal, &pid.to_string()]).status().unwrap().success());
-}
-
-fn status(fixture: &Fixture, name: &str) -> serde_json::Value {
-    serde_json::from_str(&fixture.run(&["status", name, "--json"]).stdout).unwrap()
-}
-
-fn wait_for_waiter(fixture: &Fixture, name: &str) {
-    wait_until("a waiter is queued", || status(fixture, name)["waiters"].as_array().unwrap().len() == 1);
-}
-
 fn guard_of(wrapper: u32) -> Option<u32> {
     let children = std::fs::read_to_string(format!("/proc/{wrapper}/task/{wrapper}/children")).ok()?;
     let name = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -70,8 +59,8 @@ fn guard_of(wrapper: u32) -> Option<u32> {
 /// Kills a wrapper and its guard so that neither can react to the other's death.
 fn kill_with_guard(wrapper: u32) {
     let guard = guard_of(wrapper).unwrap();
-    kill("STOP", wrapper);
-    wait_until("the wrapper is stopped", || state(wrapper) == Some('T'));
-    kill("KILL", guard);
-    kill("KILL", wrapper);
+    signal(wrapper, "STOP");
+    wait::until("the wrapper is stopped", || state(wrapper) == Some('T'));
+    signal(guard, "KILL");
+    signal(wrapper, "KILL");
 }

@@ -9,3 +9,13 @@ mod outages;
 mod redisson;
 mod secrets;
 mod store_errors;
+
+use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::redis::Redis;
+
+use crate::fixture::{Fixture, Kind};
+
+/// Starts Redis with these settings. Returns `None`, and reports a skip, if it is not installed.
+fn start(settings: Redis) -> Option<Fixture> {
+    Some(Fixture::with_server(Kind::Redis, or_skip(settings.start())?))
+}

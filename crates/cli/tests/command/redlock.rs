@@ -8,8 +8,9 @@ use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::nodes::{self, Nodes};
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::{LOGIN, Redis, query};
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, wait_until};
+use crate::fixture::Fixture;
 
 /// Three nodes and their URL. The node timeout allows for a loaded machine.
 fn three_nodes() -> Option<(Nodes, String)> {
@@ -28,7 +29,7 @@ fn a_split_vote_is_retried_until_the_job_runs() {
     let mut run = home.spawn(&["-s", &url, "run", "job", "--", "echo", "ran"]);
     // The other node has a tombstone once the run has withdrawn from it.
     let withdrawn = || !query(&nodes.servers[1], &["KEYS", "*job*:x:*"]).unwrap().starts_with("*0");
-    wait_until("the vote is lost", || withdrawn() || !run.is_running());
+    wait::until("the vote is lost", || withdrawn() || !run.is_running());
     query(&nodes.servers[0], &["DEL", "lock:job"]).unwrap();
     let finished = run.wait();
     assert_eq!((finished.code, finished.stdout.as_str()), (Some(0), "ran\n"), "{finished:?}");

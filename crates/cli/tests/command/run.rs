@@ -6,9 +6,9 @@ mod replace;
 
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::zookeeper::ZooKeeper;
-use serde_json::Value;
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use crate::fixture::{Finish as _, Fixture, Kind, Process};
 
 /// Runs until the file `finish` exists, or the test's directory is gone.
 const HOLD: &str = "touch held; while [ -e held ] && [ ! -e finish ]; do sleep 0.05; done";
@@ -17,23 +17,12 @@ const HOLD: &str = "touch held; while [ -e held ] && [ ! -e finish ]; do sleep 0
 fn hold(fixture: &Fixture, name: &str, flags: &[&str]) -> Process {
     let url = fixture.direct_url();
     let holder = fixture.spawn(&[&["run", name, "-s", &url], flags, &["-c", HOLD]].concat());
-    wait_until("the holder runs", || fixture.path("held").exists());
+    wait::until("the holder runs", || fixture.path("held").exists());
     holder
 }
 
 fn finish(fixture: &Fixture) {
-    std::fs::write(fixture.path("finish"), "").unwrap();
-}
-
-fn status(fixture: &Fixture, name: &str) -> Value {
-    let status = fixture.run(&["status", name, "--json", "-s", &fixture.direct_url()]);
-    serde_json::from_str(&status.stdout).unwrap_or_else(|_| panic!("{status:?}"))
-}
-
-fn wait_for_waiters(fixture: &Fixture, name: &str, count: usize) {
-    wait_until("the waiters are queued", || {
-        status(fixture, name)["waiters"].as_array().unwrap().len() == count
-    });
+    fixture.write("finish", "");
 }
 
 #[test]
@@ -50,10 +39,11 @@ fn a_skip_warns_if_the_lock_is_only_reserved_on_sqlite() {
     let fixture = Fixture::sqlite();
     let _holder = hold(&fixture, "b", &[]);
     let _waiter = fixture.spawn(&["run", "a", "--also", "b", "--wait", "60s", "--", "true"]);
-    wait_for_waiters(&fixture, "b", 1);
-    let skipped = fixture.run(&["run", "a", "--", "echo", "ran"]);
-    assert_eq!((skipped.code, skipped.stdout.as_str()), (Some(0), ""), "{skipped:?}");
-    assert!(skipped.stderr.contains("warning: skipped, a is reserved by "), "{skipped:?}");
+    fixture.wait_for_waiters("b", 1);
+    let skipped = fixture
+        .leasehold(&["run", "a", "--", "echo", "ran"])
+        .finish_describing(0, "warning: skipped, a is reserved by ");
+    assert_eq!(skipped.stdout, "");
     assert_eq!(fixture.run(&["run", "b", "--", "true"]).stderr, "");
 }
 
@@ -62,7 +52,7 @@ fn a_dead_waiter_does_not_make_a_run_skip_a_free_lock_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let holder = hold(&fixture, "job", &[]);
     let waiter = fixture.spawn(&["run", "job", "--fair", "--wait", "60s", "--", "true"]);
-    wait_for_waiters(&fixture, "job", 1);
+    fixture.wait_for_waiters("job", 1);
     waiter.signal("STOP");
     finish(&fixture);
     holder.wait();
@@ -76,10 +66,10 @@ fn a_command_starts_under_the_full_ttl_after_a_wait_on_redis() {
     let _holder = hold(&fixture, "job", &[]);
     let command = "touch started; while [ -e started ]; do sleep 0.05; done";
     let waiter = fixture.spawn(&["run", "job", "-vv", "--ttl", "10m", "--wait", "60s", "-c", command]);
-    wait_for_waiters(&fixture, "job", 1);
+    fixture.wait_for_waiters("job", 1);
     finish(&fixture);
-    wait_until("the waiter runs", || fixture.path("started").exists());
-    let left = status(&fixture, "job")["holders"][0]["left_ms"].as_u64();
+    wait::until("the waiter runs", || fixture.path("started").exists());
+    let left = fixture.status("job")["holders"][0]["left_ms"].as_u64();
     assert!(left > Some(400_000), "{left:?}");
     std::fs::remove_file(fixture.path("started")).unwrap();
     let waiter = waiter.wait();

@@ -5,15 +5,13 @@ mod break_lease;
 mod inspect;
 mod usage;
 
-use std::os::unix::fs::PermissionsExt as _;
+use leasehold_testbed::wait;
 
-use serde_json::Value;
-
-use crate::fixture::{Finished, Fixture, Process, wait_until};
+use crate::fixture::{Finish as _, Finished, Fixture, Process};
 
 /// Runs a shell script in which `$LH` is the binary.
 fn shell(fixture: &Fixture, script: &str) -> Finished {
-    Process::spawn(fixture.command("sh").args(["-c", script])).wait()
+    fixture.shell(script).finish()
 }
 
 /// Runs `leasehold` with a line of space-separated arguments.
@@ -32,22 +30,11 @@ fn spawn_to_files(fixture: &Fixture, line: &str) -> Process {
     Process::spawn(command.stdout(file("out")).stderr(file("err")))
 }
 
-fn status(fixture: &Fixture, name: &str) -> Value {
-    serde_json::from_str(&fixture.run(&["status", name, "--json"]).stdout).unwrap()
-}
-
 /// Holds a lock until the file `done` exists.
 fn hold(fixture: &Fixture, name: &str) -> Process {
     let holder = fixture.spawn(&["run", name, "-c", "touch up; until [ -e done ]; do sleep 0.05; done"]);
-    wait_until("the holder runs", || fixture.path("up").exists());
+    wait::until("the holder runs", || fixture.path("up").exists());
     holder
-}
-
-fn write_config(fixture: &Fixture, text: &str) {
-    let path = fixture.path(".config/leasehold/config.toml");
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
 /// Asserts the exit code, and that stdout or stderr contains the text.
@@ -59,17 +46,17 @@ fn expect(finished: &Finished, code: i32, text: &str) {
 
 #[test]
 fn run_warns_if_the_script_acquired_the_lock_in_another_store_on_sqlite() {
-    let store = crate::fixture::Fixture::sqlite();
+    let store = Fixture::sqlite();
     let script =
         r#"eval "$("$LH" -s "sqlite:$HOME/other.db" acquire a --print sh)"; "$LH" run a -- echo ran"#;
-    let run = crate::fixture::Process::spawn(store.command("sh").args(["-c", script])).wait();
+    let run = store.shell(script).finish();
     assert_eq!((run.code, run.stdout.as_str()), (Some(0), "ran\n"), "{run:?}");
     assert!(run.stderr.contains("other.db, but this run locks it in"), "{run:?}");
 }
 
 #[test]
 fn forget_names_a_marker_of_another_period_on_sqlite() {
-    let store = crate::fixture::Fixture::sqlite();
+    let store = Fixture::sqlite();
     assert_eq!(store.run(&["run", "a", "--once-key", "order-17", "--", "true"]).code, Some(0));
     let forget = store.run(&["forget", "a", "--once", "daily"]);
     assert!(forget.stdout.contains("its newest marker is order-17"), "{forget:?}");

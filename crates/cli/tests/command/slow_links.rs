@@ -7,8 +7,9 @@ use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::postgres::Postgres;
 use leasehold_testbed::servers::redis::Redis;
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, wait_until};
+use crate::fixture::{Fixture, Kind};
 
 /// The longest round trip that is supported.
 const LONGEST: Duration = Duration::from_secs(1);
@@ -30,17 +31,13 @@ fn waiter_runs_to_the_end(kind: Kind, round_trip: Duration) {
     let direct = store.direct_url();
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let holder = store.spawn(&["-s", &direct, "run", "w", "-c", hold]);
-    wait_until("the holder runs", || store.path("held").exists());
+    wait::until("the holder runs", || store.path("held").exists());
 
     store.proxy().set(Mode::Delay(round_trip / 2));
     let mut waiter =
         store.spawn(&["run", "w", "--ttl", "60s", "--wait", "50s", "--fair", "-c", "sleep 2; echo ran"]);
-    wait_until("the waiter is queued", || {
-        let status = store.run(&["-s", &direct, "status", "w", "--json"]);
-        let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
-        status["waiters"][0].is_object() || !waiter.is_running()
-    });
-    std::fs::write(store.path("done"), "").unwrap();
+    wait::until("the waiter is queued", || store.waiters("w") == 1 || !waiter.is_running());
+    store.write("done", "");
     assert_eq!(holder.wait().code, Some(0));
 
     let waiter = waiter.wait();
@@ -89,9 +86,10 @@ async fn the_library_renews_a_short_grant_before_it_returns_the_lease_on_redis()
     let far = Leasehold::connect(&store.url()).await.unwrap();
     let lock = far.lock("w").ttl(Duration::from_secs(60));
     let release = async {
-        while near.inspect("w").await.unwrap().waiters.is_empty() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        wait::until_async("the waiter is queued", async || {
+            !near.inspect("w").await.unwrap().waiters.is_empty()
+        })
+        .await;
         held.release().await.unwrap();
     };
     let (lease, ()) = tokio::join!(lock.acquire_within(Duration::from_secs(30)), release);

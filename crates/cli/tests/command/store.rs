@@ -3,15 +3,15 @@
 //! A new store needs a module with a [`Capabilities`] constant and a [`Driver`], and a row in [`ALL`].
 
 mod adapter;
-mod etcd;
+pub(crate) mod etcd;
 mod kubernetes;
 mod mongodb;
-mod mysql;
-mod postgres;
+pub(crate) mod mysql;
+pub(crate) mod postgres;
 pub(crate) mod redis;
 mod redlock;
 pub(crate) mod sqlite;
-mod zookeeper;
+pub(crate) mod zookeeper;
 
 use std::any::Any;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -74,7 +74,7 @@ pub(crate) fn selected() -> &'static Capabilities {
 }
 
 /// Direct access to a running store.
-pub(crate) trait Driver: Any {
+pub(crate) trait Driver: Any + Send + Sync {
     /// Its servers: none for a file, several for a quorum.
     fn servers(&self) -> &[Server];
     /// Its URL if its servers were at these addresses.

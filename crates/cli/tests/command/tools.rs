@@ -1,11 +1,9 @@
-//! Finds and runs the programs that tests need besides `leasehold`, and polls for their effects.
+//! Finds and runs the programs that tests need besides `leasehold`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use leasehold::Clock;
 use leasehold_testbed::servers::find;
 
 /// The programs that shell lines call, with one for each package that they come from.
@@ -83,22 +81,4 @@ pub(crate) fn unshare(flags: &[&str]) -> Option<Command> {
         eprintln!("skipped: {}; run as root, or enable user namespaces", error.trim());
     }
     probe.status.success().then(command)
-}
-
-/// Polls until the condition holds, and returns false if it does not in time. A condition that starts a process is
-/// polled less often, which leaves the CPU to the processes under test.
-pub(crate) fn poll(timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
-    let clock = Clock::system();
-    let start = clock.now();
-    loop {
-        let polled_at = clock.now();
-        if holds() {
-            return true;
-        }
-        if polled_at.since(start) > timeout {
-            return false;
-        }
-        let cost = clock.now().since(polled_at);
-        std::thread::sleep((3 * cost).clamp(Duration::from_millis(10), Duration::from_millis(100)));
-    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::backend::Backend;
-use crate::fixture::{binary, wait_until};
+use crate::fixture::{binary, signal};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
 
@@ -24,6 +24,7 @@ enum Feature {
 }
 
 use Feature::{Acquire, Also, AtLeast, Lead, Replace, Slots, Watch};
+use leasehold_testbed::wait;
 
 type Script = fn(&Sandbox, Feature);
 
@@ -73,7 +74,7 @@ fn spawn_job<'a>(sandbox: &'a Sandbox, feature: Feature, line: &str, tag: &str) 
 fn spawn_waiter(sandbox: &Sandbox, feature: Feature) -> Running<'_> {
     let slots = if feature == Slots { "--slots 2" } else { "" };
     let waiter = spawn_job(sandbox, feature, &format!("run NAME {slots} --wait 55s"), "waiter");
-    wait_until("the waiter is queued", || sandbox.inspect().waiters.len() == 1);
+    wait::until("the waiter is queued", || sandbox.inspect().waiters.len() == 1);
     waiter
 }
 
@@ -85,7 +86,7 @@ fn spawn_watcher(sandbox: &Sandbox) -> Running<'_> {
 
 fn wait_for_event(watcher: &Running<'_>, events: &[&str]) {
     let seen = || events.iter().any(|event| watcher.stdout().contains(&format!("\"event\":\"{event}\"")));
-    wait_until(&format!("watch reports one of {events:?}"), seen);
+    wait::until(&format!("watch reports one of {events:?}"), seen);
 }
 
 /// The job `first`, running under the feature with the lock fully taken.
@@ -138,7 +139,7 @@ impl<'a> Scenario<'a> {
         }
         // The background process of `acquire --while-pid` releases after the script has ended.
         let settles = matches!(feature, Acquire | AtLeast) || outcomes == KILLED;
-        wait_until("the lock is free", || {
+        wait::until("the lock is free", || {
             let lock = sandbox.inspect();
             !settles || (lock.holders.is_empty() && lock.closed.is_none())
         });
@@ -206,7 +207,7 @@ fn second(sandbox: &Sandbox, feature: Feature) {
         }
         Lead | Acquire => {
             let second = spawn(sandbox, feature, "second");
-            wait_until("the second is queued", || sandbox.inspect().waiters.len() == 1);
+            wait::until("the second is queued", || sandbox.inspect().waiters.len() == 1);
             sandbox.stop("all");
             scenario.first().exits(0);
             second.exits(0);
@@ -242,8 +243,7 @@ fn outage(sandbox: &Sandbox, feature: Feature) {
 fn command_killed(sandbox: &Sandbox, feature: Feature) {
     let mut scenario = Scenario::new(sandbox, feature);
     let waiter = spawn_waiter(sandbox, feature);
-    let killed = crate::tools::kill_command().args(["-s", "KILL", sandbox.read("first.pid").trim()]).status();
-    assert!(killed.unwrap().success());
+    signal(sandbox.read("first.pid").trim().parse().unwrap(), "KILL");
     sandbox.stop("waiter");
     waiter.exits(0);
     sandbox.stop("first");

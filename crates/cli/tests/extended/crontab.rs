@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::wait;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::{binary, wait_until};
+use crate::fixture::{binary, noon_zone};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
 
@@ -48,14 +49,12 @@ fn start_host(sandbox: &Sandbox, host: usize) -> Running<'_> {
     let home = sandbox.path(&format!("host{host}"));
     std::fs::create_dir(&home).unwrap();
     std::os::unix::fs::symlink(binary(), home.join("leasehold")).unwrap();
-    // A zone in which it is about noon, so that the day does not change during the test.
-    let offset = jiff::Timestamp::now().as_second() / 3600 % 24 - 12;
     let mut command = sandbox.command("sh");
     command
         .args(["-c", &line.replace(SCRIPT, &format!("sh job host{host}"))])
         .env("PATH", format!("{}:{}", home.display(), crate::tools::path().display()))
         .env("HOME", &home)
-        .env("TZ", format!("Etc/GMT{offset:+}"))
+        .env("TZ", noon_zone())
         .env("LEASEHOLD_NAMESPACE", &sandbox.name);
     if sandbox.store != Store::Sqlite {
         command.env("LEASEHOLD_SCOPE", scope);
@@ -70,14 +69,14 @@ fn runs_once(sandbox: &Sandbox, job: Job, round_trip: Duration) {
         sandbox.stop("all");
     }
     let mut hosts: Vec<_> = (0..5).map(|host| start_host(sandbox, host)).collect();
-    wait_until("four hosts skip and one starts the job, or all end", || {
+    wait::until("four hosts skip and one starts the job, or all end", || {
         let running = hosts.iter_mut().map(|host| usize::from(host.process.is_running())).sum::<usize>();
         running <= sandbox.logged("start")
     });
     if job == Job::EndsInOutage {
         sandbox.outage(|| {
             sandbox.stop("all");
-            wait_until("the job ends", || sandbox.logged("end") == sandbox.logged("start"));
+            wait::until("the job ends", || sandbox.logged("end") == sandbox.logged("start"));
             std::thread::sleep(Duration::from_secs(3));
         });
         sandbox.set_links(link);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use leasehold_testbed::faults::proxy::{Fault, Mode};
+use leasehold_testbed::wait;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::{Finished, wait_until};
+use crate::fixture::Finished;
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
 
@@ -84,7 +85,7 @@ fn count_requests(sandbox: &Sandbox, held: bool) -> u64 {
     let holder = held.then(|| sandbox.hold());
     let run = start_run(sandbox, Duration::from_secs(50));
     if let Some(holder) = holder {
-        wait_until("the run waits", || is_waiting(sandbox));
+        wait::until("the run waits", || is_waiting(sandbox));
         holder.release().unwrap();
     }
     run.exits(0);
@@ -101,7 +102,7 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
     let elapsed = stopwatch();
     let mut fault_at = None;
     let mut released = Duration::ZERO;
-    wait_until("the run ends", || {
+    wait::until("the run ends", || {
         for (proxy, since) in pending.iter_mut().filter(|(proxy, _)| !proxy.has_pending_fault()) {
             let since = *since.get_or_insert_with(&elapsed);
             fault_at = fault_at.max(Some(since));
@@ -156,7 +157,7 @@ fn block_sqlite(sandbox: &Sandbox, stage: &str, lasting: bool) {
     let start = || start_run(sandbox, if lasting { WAIT } else { Duration::from_secs(40) });
     let early = (stage != "start").then(start);
     match stage {
-        "wait" => wait_until("the run waits", || is_waiting(sandbox)),
+        "wait" => wait::until("the run waits", || is_waiting(sandbox)),
         "end" => sandbox.wait_for_start("run"),
         _ => {}
     }
@@ -164,7 +165,7 @@ fn block_sqlite(sandbox: &Sandbox, stage: &str, lasting: bool) {
         let mut run = early.unwrap_or_else(start);
         let elapsed = stopwatch();
         sandbox.stop("all");
-        wait_until("the outage ends", || {
+        wait::until("the outage ends", || {
             !run.process.is_running() || (!lasting && elapsed() > Duration::from_secs(1))
         });
         assert!(elapsed() < TTL + TIMEOUT + SLACK, "the run took {:?}", elapsed());
@@ -215,18 +216,9 @@ fn check_leftovers(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
         // A request that was held back needs a moment to take effect.
         std::thread::sleep(Duration::from_millis(300));
     }
-    let elapsed = stopwatch();
-    loop {
-        let late = elapsed() > Duration::from_secs(3);
+    let is_clean = wait::within(Duration::from_secs(3), || {
         let left = sandbox.inspect();
-        if left.holders.is_empty() && left.waiters.is_empty() {
-            return;
-        }
-        assert!(
-            !late,
-            "left without a warning: {} holders, {} waiters",
-            left.holders.len(),
-            left.waiters.len()
-        );
-    }
+        left.holders.is_empty() && left.waiters.is_empty()
+    });
+    assert!(is_clean, "left without a warning: {:?}", sandbox.inspect());
 }

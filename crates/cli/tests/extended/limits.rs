@@ -1,7 +1,9 @@
 //! Every duration and count at zero, at its minimum and at its maximum, on a free lock and on a held one.
 
+use leasehold_testbed::wait;
+
 use crate::backend::{Backend, Store};
-use crate::fixture::wait_until;
+use crate::fixture::binary;
 use crate::runner::Case;
 use crate::sandbox::{Sandbox, stopwatch};
 
@@ -106,7 +108,7 @@ fn cases(backend: &Backend) -> Vec<Case> {
 }
 
 fn check(sandbox: &Sandbox, line: &str, held: bool, expected: &str) {
-    let binary = crate::fixture::binary().into_string().unwrap();
+    let binary = binary().into_string().unwrap();
     let expand =
         |line: &str| line.replace("MAX", MAX).replace("JOB", "-- sh job limit").replace("LH", &binary);
     sandbox.stop("all");
@@ -117,7 +119,7 @@ fn check(sandbox: &Sandbox, line: &str, held: bool, expected: &str) {
         // A watcher and a Redlock client do not queue, so they get two seconds in which to end wrongly.
         let queues = sandbox.store != Store::Redlock && !line.starts_with("watch");
         let elapsed = stopwatch();
-        wait_until("the command waits or exits", || {
+        wait::until("the command waits or exits", || {
             waited = if queues { !sandbox.inspect().waiters.is_empty() } else { elapsed().as_secs() >= 2 };
             waited || !run.process.is_running()
         });

@@ -23,9 +23,6 @@ mod backend;
 mod combinations;
 mod crontab;
 mod faults;
-#[expect(dead_code, reason = "shared with other test targets")]
-#[path = "../command/fixture.rs"]
-mod fixture;
 mod limits;
 mod old_and_new;
 mod runner;
@@ -33,8 +30,15 @@ mod sandbox;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../compat/service.rs"]
 mod service;
-#[expect(dead_code, reason = "shared with other test targets")]
-#[path = "../command/tools.rs"]
-mod tools;
 #[path = "../compat/version.rs"]
 mod version;
+
+#[path = "../command"]
+#[expect(dead_code, unused_imports, reason = "shared with other test targets")]
+mod shared {
+    pub(crate) mod fixture;
+    pub(crate) mod store;
+    pub(crate) mod tools;
+}
+
+use shared::{fixture, tools};

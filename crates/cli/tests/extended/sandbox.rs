@@ -10,10 +10,11 @@ use std::time::Duration;
 use leasehold::blocking::{Lease, Leasehold};
 use leasehold::{Clock, Snapshot};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
+use leasehold_testbed::wait;
 use serde_json::Value;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
+use crate::fixture::{Finished, Fixture, Process, binary};
 
 pub(crate) struct Sandbox {
     pub(crate) store: Store,
@@ -162,7 +163,7 @@ impl Sandbox {
     }
 
     pub(crate) fn wait_for_start(&self, tag: &str) {
-        wait_until(&format!("job {tag} starts"), || self.logged(&format!("start {tag} ")) > 0);
+        wait::until(&format!("job {tag} starts"), || self.logged(&format!("start {tag} ")) > 0);
     }
 
     /// Lets the job with this tag end, or every job for `all`.

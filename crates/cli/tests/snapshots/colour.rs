@@ -1,6 +1,6 @@
 //! Colour: used at a terminal unless disabled, and never changes the text.
 
-use crate::test_env::{TestEnv, stdout};
+use crate::fixture::{Finish as _, Fixture};
 use crate::tools::has;
 use crate::transcript::Transcript;
 
@@ -9,11 +9,11 @@ fn colour_follows_settings_and_keeps_the_text() {
     if !has("script") {
         return;
     }
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     drop(Transcript::new(&env));
     let output_with = |settings: &str, flags: &str| {
         let line = format!("env {settings} leasehold run report:daily {flags} --ttl 2 -- true");
-        stdout(&Transcript::at_terminal(&env, &line).output())
+        Transcript::at_terminal(&env, &line).wait().stdout
     };
     let plain = output_with("NO_COLOR=1", "");
     assert!(plain.starts_with("error[LH0003]: ") && !plain.contains('\u{1b}'), "{plain}");
@@ -27,6 +27,6 @@ fn colour_follows_settings_and_keeps_the_text() {
     for (settings, flags) in [("-u NO_COLOR", "--color never"), ("-u NO_COLOR TERM=dumb", "")] {
         assert_eq!(output_with(settings, flags), plain, "{settings} {flags}");
     }
-    let always = env.shell("\"$LH\" run a --color always --busy fail -s nowhere -- true").output().unwrap();
-    assert!(always.stderr.starts_with(b"\x1b"), "{always:?}");
+    let always = env.shell("\"$LH\" run a --color always --busy fail -s nowhere -- true").finish();
+    assert!(always.stderr.starts_with('\u{1b}'), "{always:?}");
 }

@@ -3,12 +3,12 @@
 use leasehold_testbed::servers::redis::{Redis, url};
 use leasehold_testbed::servers::{Server, or_skip};
 
-use crate::test_env::TestEnv;
+use crate::fixture::Fixture;
 use crate::transcript::Transcript;
 
 #[test]
 fn usage_errors() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let mut transcript = Transcript::new(&env);
     for line in [
         "leasehold run report:daily --ttl 2m ./report.sh --fast",
@@ -35,16 +35,21 @@ fn store_errors() {
     };
     let Some(other) = start(&[]) else { return };
     let Some(secure) = or_skip(Redis { tls: true, ..Redis::default() }.start()) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let mut transcript = Transcript::new(&env);
     let quorum = format!(
-        "redlock+redis://{},{},127.0.0.2:1,127.0.0.2:2,127.0.0.2:3?restart_delay=0s",
+        "redlock+redis://{},{},127.0.0.2:1,127.0.0.2:2,127.0.0.2:3?restart_delay=0s&node_timeout=3s",
         primary.address(),
         other.address()
     );
-    for store in ["redis://127.0.0.1:1", &format!("redis://{}", secure.address()), &url(&replica), &quorum] {
-        let line = format!("leasehold run report:daily --store {store} --timeout 1s -- ./report.sh");
-        transcript.write(&line, &Transcript::start(&env, &line).output());
+    // Side by side, because an outage takes the whole timeout.
+    let runs = ["redis://127.0.0.1:1", &format!("redis://{}", secure.address()), &url(&replica), &quorum]
+        .map(|store| {
+            let line = format!("leasehold run report:daily --store '{store}' -- ./report.sh");
+            (Transcript::start(&env, &line), line)
+        });
+    for (run, line) in runs {
+        transcript.write(&line, &run.wait());
     }
     transcript.run("leasehold run report:daily --scope fleet -- ./report.sh");
     transcript.assert_snapshot("store_trouble");

@@ -3,10 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
 #[path = "../command"]
-#[expect(dead_code, reason = "shared with other test targets")]
+#[expect(dead_code, unused_imports, reason = "shared with other test targets")]
 mod shared {
+    pub(crate) mod fixture;
     pub(crate) mod store;
-    pub(crate) mod test_env;
     pub(crate) mod tools;
 }
 
@@ -21,4 +21,4 @@ mod table;
 mod transcript;
 mod wait;
 
-use shared::{store, test_env, tools};
+use shared::{fixture, tools};

@@ -1,13 +1,13 @@
 //! Manual operations on leases: acquire, pause, break and forget.
 
+use crate::fixture::Fixture;
 use crate::run::start_holder;
-use crate::test_env::TestEnv;
 use crate::tools::has;
 use crate::transcript::{Transcript, UNTIL_DONE, write_script};
 
 #[test]
 fn script_acquires_renews_and_releases() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let mut transcript = Transcript::new(&env);
     let script = "vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
 eval \"$vars\"
@@ -26,10 +26,10 @@ fn pause_break_and_forget() {
     if !has("script") {
         return;
     }
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized().at_noon();
     let mut transcript = Transcript::new(&env);
     write_script(&env, "report.sh", UNTIL_DONE);
-    drop(Transcript::start(&env, "leasehold run report:weekly -- true").output());
+    drop(Transcript::start(&env, "leasehold run report:weekly -- true").wait());
     let holder = start_holder(&env, "leasehold run report:daily --ttl 2m -- ./report.sh", "report:daily");
     transcript.run("leasehold pause 'report:*' --for 2h --note 'ledger migration'");
     transcript.run_at_terminal("leasehold run report:weekly -- ./report.sh");
@@ -47,7 +47,7 @@ fn pause_break_and_forget() {
     transcript.assert_snapshot("break");
 
     let mut transcript = Transcript::new(&env);
-    drop(Transcript::start(&env, "leasehold run report:daily --once daily -- true").output());
+    drop(Transcript::start(&env, "leasehold run report:daily --once daily -- true").wait());
     transcript.run_at_terminal("leasehold run report:daily --once daily -- ./report.sh");
     transcript
         .run("leasehold forget report:daily --once daily")

@@ -7,12 +7,12 @@ use leasehold::Code;
 use snapbox::Data;
 use snapbox::data::DataFormat;
 
-use crate::test_env::{TestEnv, stdout};
+use crate::fixture::Fixture;
 
-fn output(env: &TestEnv, args: &str) -> String {
-    let output = env.leasehold(args.split_whitespace()).output().unwrap();
-    assert!(output.status.success(), "{args}: {output:?}");
-    stdout(&output).lines().map(|line| format!("{}\n", line.trim_end())).collect()
+fn output(env: &Fixture, args: &str) -> String {
+    let output = env.run(&Vec::from_iter(args.split_whitespace()));
+    assert!(output.code == Some(0), "{args}: {output:?}");
+    output.stdout.lines().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
 fn block(text: &str) -> String {
@@ -30,7 +30,7 @@ fn assert_page(name: &str, title: &str, source: &str, body: &str) {
 
 #[test]
 fn commands() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     // There is a man page for every visible subcommand.
     std::fs::create_dir(env.path("man")).unwrap();
     output(&env, "man --dir man");
@@ -56,7 +56,7 @@ fn is_global(paragraph: &str, main: &str) -> bool {
 
 #[test]
 fn configuration() {
-    let text = output(&TestEnv::sqlite(), "explain config");
+    let text = output(&Fixture::sqlite().initialized(), "explain config");
     // The text is Markdown, except for its title and its example.
     let text = text.strip_prefix("Configuration\n\n").unwrap();
     let (keys, example) = text.split_once("## Example\n\n").unwrap();
@@ -69,7 +69,7 @@ fn configuration() {
 fn explain_has_the_tested_redis_acl() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/stores/redis.md");
     let page = std::fs::read_to_string(file).unwrap();
-    let text = output(&TestEnv::sqlite(), "explain LH0201");
+    let text = output(&Fixture::sqlite().initialized(), "explain LH0201");
     assert_eq!(acl_words(&text, "\n\n"), acl_words(&page, "```"));
 }
 
@@ -81,7 +81,7 @@ fn acl_words<'a>(text: &'a str, end: &str) -> Vec<&'a str> {
 
 #[test]
 fn errors() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let mut body = block(&output(&env, "explain exit-codes"));
     for code in Code::ALL {
         let text = output(&env, &format!("explain {code}"));

@@ -1,6 +1,8 @@
 //! The messages of `run`: on first use, on a busy lock, when overdue, and on losing the lease.
 
-use crate::test_env::{Running, TestEnv, code, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Fixture, Process};
 use crate::tools::has;
 use crate::transcript::{Transcript, UNTIL_DONE, write_script};
 
@@ -23,11 +25,10 @@ pub(crate) fn non_root_prefix() -> Option<&'static str> {
 #[test]
 fn first_run() {
     let Some(prefix) = non_root_prefix().filter(|_| has("script")) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let mut transcript = Transcript::new(&env);
     let mut typed = |line: &str| {
-        let output =
-            Transcript::at_terminal(&env, &format!("env -u LEASEHOLD_STORE {prefix}{line}")).output();
+        let output = Transcript::at_terminal(&env, &format!("env -u LEASEHOLD_STORE {prefix}{line}")).wait();
         transcript.write(line, &output);
     };
     typed("leasehold run demo -- sleep 0.1");
@@ -39,40 +40,42 @@ fn busy_lock() {
     if !has("script") {
         return;
     }
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     write_script(&env, "report.sh", UNTIL_DONE);
     env.write("done", "");
     let mut transcript = Transcript::new(&env);
     let line = "leasehold run report:daily -- ./report.sh";
     // Record one run, so that the history has a typical duration.
-    drop(Transcript::start(&env, line).output());
+    drop(Transcript::start(&env, line).wait());
     std::fs::remove_file(env.path("done")).unwrap();
     let _holder = start_holder(&env, "leasehold run report:daily --ttl 2m -- ./report.sh", "report:daily");
-    transcript.run_at_terminal(line).note("").note("# without a terminal").run(line);
-    transcript.run("leasehold run report:daily --busy fail -- ./report.sh");
+    let skipped = Transcript::terminal(&env, line).finish_describing(0, "usual run");
+    transcript.write(line, &skipped).note("").note("# without a terminal").run(line);
+    let line = "leasehold run report:daily --busy fail -- ./report.sh";
+    transcript.write(line, &Transcript::shell(&env, line).finish_describing(75, "is held by"));
     transcript.assert_snapshot("busy");
 }
 
 /// Starts a run and waits until it holds the lock.
-pub(crate) fn start_holder(env: &TestEnv, line: &str, name: &str) -> Running {
+pub(crate) fn start_holder(env: &Fixture, line: &str, name: &str) -> Process {
     let _ = std::fs::remove_file(env.path("up"));
     let running = Transcript::start(env, line);
-    wait_until("the command has started", || env.read("up") == "up\n");
+    wait::until("the command has started", || env.read("up") == "up\n");
     assert!(!env.is_free(name));
     running
 }
 
 #[test]
 fn overdue_warning() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     write_script(&env, "report.sh", UNTIL_DONE);
     env.write("done", "");
     let mut transcript = Transcript::new(&env);
-    drop(Transcript::start(&env, "leasehold run report:daily -- ./report.sh").output());
+    drop(Transcript::start(&env, "leasehold run report:daily -- ./report.sh").wait());
     std::fs::remove_file(env.path("done")).unwrap();
     let _holder = start_holder(&env, "leasehold run report:daily --ttl 2m -- ./report.sh", "report:daily");
     for _ in 0..2 {
-        drop(Transcript::start(&env, "leasehold run report:daily -- ./report.sh").output());
+        drop(Transcript::start(&env, "leasehold run report:daily -- ./report.sh").wait());
     }
     transcript.run("leasehold run report:daily --overdue 10ms -- ./report.sh");
     transcript.run("leasehold run report:daily --overdue 10ms -- ./report.sh");
@@ -81,22 +84,20 @@ fn overdue_warning() {
 
 #[test]
 fn lost_lease() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     write_script(&env, "report.sh", "echo up > up; exec sleep 60");
     let mut transcript = Transcript::new(&env);
-    let line = "leasehold run report:daily --ttl 3s --timeout 300ms -- ./report.sh";
+    let line = "leasehold run report:daily --ttl 15s --timeout 2s -- ./report.sh";
     let running = start_holder(&env, line, "report:daily");
     let blocked = env.store.block();
-    let mut output = running.output();
+    let mut output = running.wait();
     drop(blocked);
-    assert_eq!(code(output.status), 79, "{output:?}");
+    assert_eq!(output.exit_code(), 79, "{output:?}");
     // The lost lease expires while the run closes the store, so the last warning depends on timing.
-    let text = String::from_utf8(output.stdout).unwrap();
-    output.stdout =
-        text.split_inclusive('\n').filter(|line| !line.contains("may remain")).collect::<String>().into();
+    output.stdout = output.stdout.split_inclusive('\n').filter(|line| !line.contains("may remain")).collect();
     transcript.write(line, &output);
     let running = start_holder(&env, line, "report:daily");
     env.store.delete_leases();
-    transcript.note("").note("# somebody deletes it from the store").write(line, &running.output());
+    transcript.note("").note("# somebody deletes it from the store").write(line, &running.wait());
     transcript.assert_snapshot("lost");
 }

@@ -2,15 +2,16 @@
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
-use std::process::Output;
+use std::process::Command;
 use std::sync::LazyLock;
 
+use leasehold_testbed::wait;
 use regex::Regex;
 use snapbox::Data;
 use snapbox::data::DataFormat;
 
+use crate::fixture::{Finished, Fixture, Process, binary};
 use crate::table;
-use crate::test_env::{BINARY, Running, TestEnv, code, spawn_in_terminal, wait_until};
 
 /// Patterns for values that vary, and their placeholders. Applied in order.
 static PLACEHOLDERS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
@@ -26,6 +27,7 @@ static PLACEHOLDERS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         (r"\b[0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?Z", "[TIME]"),
         (r"\b[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}", "[TIME]"),
         (r"[0-9]{4}-[0-9]{2}-[0-9]{2}", "[DAY]"),
+        (r"Etc/GMT[+-][0-9]+", "[ZONE]"),
         (
             r"\b[0-9]+h[0-9]{2}m\b|\b[0-9]+m[0-9]{2}s\b|\b[0-9]+\.[0-9]s\b|\b[0-9]+(:[0-9]{2}){1,2}\b",
             "[DURATION]",
@@ -55,57 +57,66 @@ pub(crate) fn normalize(text: &str) -> String {
 
 /// A transcript of commands and their output in one test environment.
 pub(crate) struct Transcript<'a> {
-    env: &'a TestEnv,
+    env: &'a Fixture,
     text: String,
 }
 
 impl<'a> Transcript<'a> {
     /// Creates an empty page, and links `leasehold` into the test's `bin` directory.
-    pub(crate) fn new(env: &'a TestEnv) -> Self {
+    pub(crate) fn new(env: &'a Fixture) -> Self {
         std::fs::create_dir_all(env.path("bin")).unwrap();
         // The link exists already if another page shares this environment.
-        let _ = symlink(BINARY, env.path("bin/leasehold"));
+        let _ = symlink(binary(), env.path("bin/leasehold"));
         Self { env, text: String::new() }
     }
 
     /// Runs and records a line without a terminal, as a script or cron would.
     pub(crate) fn run(&mut self, line: &str) -> &mut Self {
-        let output = Self::start(self.env, line).output();
+        let output = Self::start(self.env, line).wait();
         self.write(line, &output)
     }
 
     /// Starts a line in the background, without a terminal. Record its output with [`write`](Self::write).
-    pub(crate) fn start(env: &TestEnv, line: &str) -> Running {
-        Running::spawn(env.shell(&format!("PATH=$HOME/bin:$PATH\nexec 2>&1\n{line}")))
+    pub(crate) fn start(env: &Fixture, line: &str) -> Process {
+        Process::spawn(&mut Self::shell(env, line))
+    }
+
+    /// The command that runs a line without a terminal.
+    pub(crate) fn shell(env: &Fixture, line: &str) -> Command {
+        env.shell(&format!("PATH=$HOME/bin:$PATH\nexec 2>&1\n{line}"))
     }
 
     /// Runs and records a line at a terminal.
     pub(crate) fn run_at_terminal(&mut self, line: &str) -> &mut Self {
-        let output = Self::at_terminal(self.env, line).output();
+        let output = Self::at_terminal(self.env, line).wait();
         self.write(line, &output)
     }
 
     /// Runs and records a line that prompts, and types the answer.
     pub(crate) fn answer_prompt(&mut self, line: &str, question: &str, answer: &str) -> &mut Self {
         let mut running = Self::at_terminal(self.env, line);
-        let shown = || std::fs::read(self.env.path("typescript")).unwrap_or_default();
-        wait_until(question, || String::from_utf8_lossy(&shown()).contains(question));
+        wait::until(question, || self.env.read("typescript").contains(question));
         running.type_in(answer);
-        let output = running.output();
+        let output = running.wait();
         self.write(line, &output)
     }
 
     /// Starts a line in the background, at a terminal.
-    pub(crate) fn at_terminal(env: &TestEnv, line: &str) -> Running {
-        spawn_in_terminal(env, &format!("PATH=$HOME/bin:$PATH; exec {line}"))
+    pub(crate) fn at_terminal(env: &Fixture, line: &str) -> Process {
+        Process::spawn(&mut Self::terminal(env, line))
+    }
+
+    /// The command that runs a line at a terminal.
+    pub(crate) fn terminal(env: &Fixture, line: &str) -> Command {
+        env.terminal(&format!("PATH=$HOME/bin:$PATH; exec {line}"))
     }
 
     /// Records a command, its output, and its exit code unless that is 0.
-    pub(crate) fn write(&mut self, line: &str, output: &Output) -> &mut Self {
-        let text = String::from_utf8(output.stdout.clone()).unwrap().replace("\r\n", "\n");
+    pub(crate) fn write(&mut self, line: &str, output: &Finished) -> &mut Self {
+        let text = output.stdout.replace("\r\n", "\n");
         self.note(&format!("$ {line}"));
         self.note(text.trim_end_matches('\n'));
-        match code(output.status) {
+        match output.exit_code() {
             0 => self,
             code => self.note(&format!("exit {code}")),
         }
@@ -136,7 +147,7 @@ impl<'a> Transcript<'a> {
 }
 
 /// Writes an executable shell script to the test's directory.
-pub(crate) fn write_script(env: &TestEnv, name: &str, lines: &str) {
+pub(crate) fn write_script(env: &Fixture, name: &str, lines: &str) {
     let path = env.write(name, &format!("#!/bin/sh\n{lines}\n"));
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
 }

@@ -1,19 +1,21 @@
 //! Output while waiting: the progress line at a terminal, plain lines otherwise, and the timeout message.
 
+use leasehold_testbed::wait;
+
+use crate::fixture::{Fixture, Process};
 use crate::run::start_holder;
-use crate::test_env::{Running, TestEnv, wait_until};
 use crate::tools::has;
 use crate::transcript::{Transcript, UNTIL_DONE, write_script};
 
 /// Sets up a lock with one waiter and a holder that has a note.
-fn contended_env() -> (TestEnv, [Running; 2]) {
-    let env = TestEnv::sqlite();
+fn contended_env() -> (Fixture, [Process; 2]) {
+    let env = Fixture::sqlite().initialized();
     write_script(&env, "deploy.sh", UNTIL_DONE);
     let line = "leasehold run deploy:prod --ttl 2m --note 'job #5512 \"hotfix\"' -- ./deploy.sh";
     drop(Transcript::new(&env));
     let holder = start_holder(&env, line, "deploy:prod");
     let first = Transcript::start(&env, "exec leasehold run deploy:prod --fair --wait 5m -q -- true");
-    wait_until("the waiter is queued", || env.waiters("deploy:prod") == 1);
+    env.wait_for_waiters("deploy:prod", 1);
     (env, [holder, first])
 }
 
@@ -28,9 +30,8 @@ fn progress_line_fits_the_terminal() {
         let line = "leasehold run deploy:prod --fair --wait 5m -- ./deploy.sh";
         let mut running = Transcript::at_terminal(&env, &format!("sh -c 'stty cols {columns}; exec {line}'"));
         let mut frames = Vec::new();
-        wait_until("the progress line names the holder", || {
-            let shown = std::fs::read(env.path("typescript")).unwrap_or_default();
-            let shown = String::from_utf8_lossy(&shown).into_owned();
+        wait::until("the progress line names the holder", || {
+            let shown = env.read("typescript");
             // Each frame overwrites the previous one and clears the rest of the line.
             frames = shown
                 .split('\r')
@@ -48,8 +49,8 @@ fn progress_line_fits_the_terminal() {
             transcript.note(&format!("$ {line}")).note(&format!("⠼{text}"));
         }
         running.type_in("\u{3}");
-        drop(running.output());
-        wait_until("the waiter has left the queue", || env.waiters("deploy:prod") == 1);
+        drop(running.wait());
+        wait::until("the waiter has left the queue", || env.waiters("deploy:prod") == 1);
     }
     transcript.assert_snapshot("waiting");
 }

@@ -3,31 +3,30 @@
 use std::time::Duration;
 
 use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::wait;
 
-use super::network::proxies;
-use crate::test_env::{Running, TestEnv, code, wait_until};
+use crate::fixture::{Fixture, Process};
 
 /// How long the store is back before the lease would end.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 fn job_is_not_repeated(outage: Mode) {
-    let Some(env) = TestEnv::any_server() else { return };
-    let (network, url) = proxies(&env);
-    let flags = ["-s", &url, "--ttl", "9s", "--once-key", "k"];
-    let holder = env.start(&flags, "echo first >> runs; until [ -e done ]; do sleep 0.02; done");
+    let Some(env) = Fixture::any_server().map(Fixture::proxied) else { return };
+    let flags = ["--ttl", "9s", "--once-key", "k"];
+    let holder = env.hold(&flags, "echo first >> runs; until [ -e done ]; do sleep 0.02; done");
     // The outage spares the waiter, which therefore takes the lock as soon as the lease ends.
     let args = ["run", "demo", "--once-key", "k", "--wait", "1m", "--", "sh", "-c", "echo second >> runs"];
-    let waiter = Running::spawn(env.leasehold(args));
-    wait_until("the second run waits", || env.waiters("demo") == 1);
+    let waiter = Process::spawn(env.leasehold(&args).env("LEASEHOLD_STORE", env.direct_url()));
+    wait::until("the second run waits", || env.waiters("demo") == 1);
     env.wait_for_renewal("demo");
-    network.iter().for_each(|proxy| proxy.set(outage));
+    env.proxies.iter().for_each(|proxy| proxy.set(outage));
     env.write("done", "");
     // A store that does not report the time left may show a whole TTL, long after the renewal.
     std::thread::sleep(env.remaining("demo").min(Duration::from_millis(8500)).saturating_sub(HEAD_START));
-    network.iter().for_each(|proxy| proxy.set(Mode::Pass));
-    let outputs = [holder.output(), waiter.output()];
+    env.proxies.iter().for_each(|proxy| proxy.set(Mode::Pass));
+    let outputs = [holder.wait(), waiter.wait()];
     assert_eq!(env.read("runs"), "first\n", "{outputs:?}");
-    assert!(outputs.iter().all(|output| code(output.status) == 0), "{outputs:?}");
+    assert!(outputs.iter().all(|output| output.exit_code() == 0), "{outputs:?}");
 }
 
 #[test]

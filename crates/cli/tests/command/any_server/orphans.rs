@@ -1,26 +1,28 @@
 //! On a server store, killing `run` and its guard together also kills the command's process group. For a
 //! process that left the group, the only guarantees are the TTL and a higher token for the next holder.
 
+use leasehold_testbed::wait;
+
 use crate::any_store::guard::{alive, guard_of};
 use crate::any_store::kill_points::{KillOnDrop, test_processes};
 use crate::any_store::lease_socket::{body, send};
-use crate::test_env::{Running, TestEnv, code, signal, stderr, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture, now, signal};
 
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
-    let Some(env) = TestEnv::any_server() else { return };
+    let Some(env) = Fixture::any_server() else { return };
     let _cleanup = KillOnDrop(&env);
     let script = "echo $LEASE_SOCK > sock; setsid sh -c 'echo $$ > pid; exec sleep 600' & wait";
-    let running = env.start(&["--ttl", "9s"], script);
-    wait_until("the pids are written", || env.read("pid").ends_with('\n'));
+    let running = env.hold(&["--ttl", "9s"], script);
+    wait::until("the pids are written", || env.read("pid").ends_with('\n'));
     let escaped: u32 = env.read("pid").trim().parse().unwrap();
     let guard = guard_of(&running).expect("run has a guard");
     let args = ["run", "demo", "-w30s", "--", "sh", "-c", "date +%s%3N; echo $LEASE_TOKEN"];
-    let waiter = Running::spawn(env.leasehold(args));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let waiter = env.spawn(&args);
+    env.wait_for_waiters("demo", 1);
     // This gives a lower bound on the expiry: the lease may be renewed once more.
-    let requested_at = jiff::Timestamp::now().as_millisecond();
+    let requested_at = now().as_millisecond();
     let lease = body(&send(env.read("sock").trim_end().as_ref(), b"GET /lease HTTP/1.1\r\n\r\n"));
     let min_expiry = requested_at + lease["left_ms"].as_i64().unwrap();
     // Stop `run` first, so that neither process can react to the other's death.
@@ -34,9 +36,9 @@ fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
     } else {
         min_expiry
     };
-    let output = waiter.output();
-    assert_eq!(code(output.status), 0, "{output:?}");
-    let text = stdout(&output);
+    let output = waiter.wait();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    let text = &output.stdout;
     let (started, next) = text.trim().split_once('\n').unwrap();
     let started: i64 = started.parse().unwrap();
     // Allow for rounding: timestamps are in whole milliseconds, and the remaining time has the store's
@@ -54,13 +56,13 @@ fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn a_skip_for_a_dead_holder_warns() {
-    let Some(env) = TestEnv::any_server() else { return };
-    let running = env.start(&["--once", "daily"], "exec sleep 600");
+    let Some(env) = Fixture::any_server() else { return };
+    let running = env.hold(&["--once", "daily"], "exec sleep 600");
     let guard = guard_of(&running).expect("run has a guard");
     signal(running.pid(), "STOP");
     signal(guard, "KILL");
     drop(running);
-    let output = env.leasehold(["run", "demo", "--once", "daily", "--", "false"]).output().unwrap();
-    let text = stderr(&output);
-    assert!(code(output.status) == 0 && text.contains("is gone") && text.contains("--standby"), "{output:?}");
+    let output =
+        env.leasehold(&["run", "demo", "--once", "daily", "--", "false"]).finish_describing(0, "is gone");
+    assert!(output.stderr.contains("--standby"), "{output:?}");
 }

@@ -1,37 +1,33 @@
 //! Checks 13 and 24: `break` ends another holder's lease only when given its token.
 
-use std::time::Duration;
+use crate::fixture::{Finish as _, Finished, Fixture};
 
-use crate::test_env::{
-    BINARY, Running, TestEnv, code, signal, spawn_in_terminal, stderr, stdout, timed, wait_until,
-};
-
-fn token(env: &TestEnv) -> u64 {
+fn token(env: &Fixture) -> u64 {
     env.status("demo")["token"].as_u64().unwrap()
 }
 
-fn break_lease(env: &TestEnv, token: u64, flags: &[&str]) -> std::process::Output {
+fn break_lease(env: &Fixture, token: u64, flags: &[&str]) -> Finished {
     let token = token.to_string();
-    let args = ["break", "demo", "--token", &token, "--yes"];
-    env.leasehold(args.iter().copied().chain(flags.iter().copied())).output().unwrap()
+    env.run(&[&["break", "demo", "--token", &token, "--yes"], flags].concat())
 }
 
 #[test]
 fn check_24_stale_token_changes_nothing() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let output = break_lease(&env, 4100, &[]);
-    assert_eq!(code(output.status), 75, "{output:?}");
-    let text = stderr(&output);
+    assert_eq!(output.exit_code(), 75, "{output:?}");
+    let text = &output.stderr;
     assert!(
         text.starts_with("error[LH0061]: token 4100 no longer holds the lock (demo is not held); nothing")
     );
 
-    let mut holder = env.start(&["--ttl", "6s"], "while [ ! -e done ]; do sleep 0.02; done");
+    let mut holder =
+        env.hold(&["--ttl", "6s", "--grace", "500ms"], "while [ ! -e done ]; do sleep 0.02; done");
     let current = token(&env);
     for old in [current - 1, current + 1, 1] {
         let output = break_lease(&env, old, &[]);
-        assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
-        let text = stderr(&output);
+        assert_eq!((output.exit_code(), output.stdout.len()), (75, 0), "{output:?}");
+        let text = &output.stderr;
         let start = format!("error[LH0061]: token {old} no longer holds the lock (now {current}, ");
         assert!(text.starts_with(&start), "{text}");
         assert!(text.contains("; nothing was done\n"), "{text}");
@@ -40,29 +36,31 @@ fn check_24_stale_token_changes_nothing() {
     assert_eq!(token(&env), current);
     assert!(holder.is_running());
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
 }
 
 #[test]
 fn check_13_break_stops_the_command_at_its_next_renewal() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let script = "trap 'touch received; exit 0' TERM; while :; do sleep 0.02; done";
-    let holder = env.start(&["--ttl", "12s"], script);
+    let holder = env.hold(&["--ttl", "9s"], script);
     let broken = token(&env);
     let output = break_lease(&env, broken, &["--note", "hung on NFS"]);
-    assert_eq!(code(output.status), 0, "{output:?}");
-    let text = stdout(&output);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    let text = &output.stdout;
     let rest = text
         .strip_prefix(&format!("ended the lease on demo; the next token is {} or higher", broken + 1))
         .unwrap();
     assert!(output.stderr.is_empty(), "{output:?}");
     assert!(rest.starts_with("; recorded as broken by ") && rest.ends_with(" (\"hung on NFS\")\n"), "{text}");
-    let ((), took) = timed(|| wait_until("TERM arrives", || env.path("received").exists()));
-    // The next renewal is due within a third of the ttl. Another third allows for a loaded machine.
-    assert!(took < Duration::from_secs(8), "{took:?}");
-    let output = holder.output();
-    assert_eq!(code(output.status), 79, "{output:?}");
-    assert!(stderr(&output).contains("error[LH0031]: lost demo (token "), "{output:?}");
+    let output = holder.wait();
+    assert_eq!(output.exit_code(), 79, "{output:?}");
+    assert!(output.stderr.contains("error[LH0031]: lost demo (token "), "{output:?}");
+    assert!(
+        output.stderr.contains("stopping the command, the lease is lost: "),
+        "not at the deadline: {output:?}"
+    );
+    assert!(env.path("received").exists(), "{output:?}");
 
     let records = env.store.records("demo");
     let (_, text) = records.iter().find(|(kind, _)| kind == "event").unwrap();
@@ -72,20 +70,20 @@ fn check_13_break_stops_the_command_at_its_next_renewal() {
         (&"broken".into(), &broken.into(), &"hung on NFS".into())
     );
     assert!(text["user"].is_string() && text["host"].is_string(), "{text}");
-    let history = stdout(&env.leasehold(["history", "demo"]).output().unwrap());
+    let history = env.run(&["history", "demo"]).stdout;
     let by = format!("broken by {}@{}", text["user"].as_str().unwrap(), text["host"].as_str().unwrap());
     assert!(history.contains(&by), "{history}");
 }
 
 #[test]
 fn breaks_a_script_lease() {
-    let env = TestEnv::new();
-    let output = env.leasehold(["acquire", "demo"]).output().unwrap();
-    let taken = stdout(&output);
-    assert_eq!(code(break_lease(&env, token(&env), &["--json"]).status), 0);
-    let mut check = env.leasehold(["check"]);
-    let output = check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", taken.trim()).output().unwrap();
-    assert_eq!(code(output.status), 79, "{output:?}");
+    let env = Fixture::any_store();
+    let output = env.run(&["acquire", "demo"]);
+    let taken = &output.stdout;
+    assert_eq!(break_lease(&env, token(&env), &["--json"]).exit_code(), 0);
+    let mut check = env.leasehold(&["check"]);
+    let output = check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", taken.trim()).finish();
+    assert_eq!(output.exit_code(), 79, "{output:?}");
     assert!(env.is_free("demo"));
 }
 
@@ -94,16 +92,16 @@ fn prompts_for_the_name_at_a_terminal() {
     if !crate::tools::has("script") {
         return;
     }
-    let env = TestEnv::new();
-    let mut holder = env.start(&["--ttl", "1m"], "while :; do sleep 0.02; done");
+    let env = Fixture::any_store();
+    let mut holder = env.hold(&["--ttl", "1m"], "while :; do sleep 0.02; done");
     let confirm = |typed: &str| {
-        let mut running: Running = spawn_in_terminal(&env, &format!("exec {BINARY} break demo"));
+        let mut running = env.spawn_in_terminal("exec $LH break demo");
         running.type_in(typed);
-        running.output()
+        running.wait()
     };
     let output = confirm("demi\n");
-    let text = stdout(&output);
-    assert_eq!(code(output.status), 64, "{text}");
+    let text = &output.stdout;
+    assert_eq!(output.exit_code(), 64, "{text}");
     for part in [
         &format!("pid {}, sh) for ", holder.pid()),
         &format!(", token {}", token(&env)),
@@ -114,13 +112,13 @@ fn prompts_for_the_name_at_a_terminal() {
     ] {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
-    signal(holder.pid(), "STOP");
-    let text = stdout(&confirm("demi\n"));
-    signal(holder.pid(), "CONT");
+    env.freeze(holder.pid());
+    let text = confirm("demi\n").stdout;
+    holder.signal("CONT");
     assert!(text.contains(&format!("process {} is stopped; ", holder.pid())), "{text}");
     assert!(holder.is_running() && !env.is_free("demo"));
     let output = confirm("demo\n");
-    assert_eq!(code(output.status), 0, "{}", stdout(&output));
-    assert!(stdout(&output).contains("; the next token is "), "{}", stdout(&output));
+    assert_eq!(output.exit_code(), 0, "{}", output.stdout);
+    assert!(output.stdout.contains("; the next token is "), "{}", output.stdout);
     assert!(env.is_free("demo"));
 }

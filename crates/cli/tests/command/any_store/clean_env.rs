@@ -1,42 +1,39 @@
 //! Check 23: `run` works with an empty environment and opens nothing in the current directory.
 
-use std::process::Command;
-
-use crate::test_env::{BINARY, TestEnv, code, stderr, stdout};
-use crate::tools::{has, unshare};
+use crate::fixture::{Finish as _, Fixture, binary};
+use crate::tools::has;
 
 #[test]
 fn check_23_runs_with_an_empty_environment() {
-    let env = TestEnv::uninitialized();
-    let mut command = env.leasehold(["run", "demo", "-s", &env.url(), "--", "env"]);
+    let env = Fixture::selected();
+    let mut command = env.leasehold(&["run", "demo", "-s", &env.url(), "--", "env"]);
     command.env_clear().env("PATH", crate::tools::path()).env("HOME", env.path(""));
     // Otherwise the socket goes in the state directory, which is system-wide for root.
     command.env("XDG_RUNTIME_DIR", env.path(""));
-    let output = command.output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
-    assert!(stdout(&output).contains("LEASE_TOKEN="), "{output:?}");
+    let output = command.finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    assert!(output.stdout.contains("LEASE_TOKEN="), "{output:?}");
 }
 
 /// Simulates a cron job on a host with a system-wide configuration. Reports a skip if the configuration
 /// directory cannot be replaced for one process.
 #[test]
 fn check_23_runs_with_only_the_system_config() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let url = env.url();
     env.write("etc/leasehold/config.toml", &format!("store = 'main'\n[stores.main]\nurl = '{url}'\n"));
-    let Some(mut command) = unshare(&["--mount"]) else { return };
+    let Some(mut command) = env.unshare(&["--mount"]) else { return };
     let script = "mount --bind etc /etc || exit 99; exec env -i PATH=\"$PATH\" HOME=\"$HOME\" \
                   XDG_RUNTIME_DIR=\"$HOME\" \"$LH\" run demo -- sh -c 'echo $LEASE_TOKEN'";
     command.args(["sh", "-c", script]);
-    env.configure(&mut command);
-    let output = command.env_remove("LEASEHOLD_STORE").env("LH", BINARY).output().unwrap();
-    let text = stderr(&output);
-    if code(output.status) == 99 {
+    let output = command.env_remove("LEASEHOLD_STORE").finish();
+    let text = &output.stderr;
+    if output.exit_code() == 99 {
         eprintln!("skipped: nothing may be mounted here ({}); run as root", text.trim());
         return;
     }
-    assert_eq!((code(output.status), text.as_str()), (0, ""), "{output:?}");
-    assert!(stdout(&output).trim().parse::<u64>().is_ok(), "{output:?}");
+    assert_eq!((output.exit_code(), text.as_str()), (0, ""), "{output:?}");
+    assert!(output.stdout.trim().parse::<u64>().is_ok(), "{output:?}");
     assert!(!env.store.records("demo").is_empty(), "the run used another store");
 }
 
@@ -45,7 +42,7 @@ fn check_23_opens_nothing_in_the_current_directory() {
     if !has("strace") {
         return;
     }
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let cwd = env.path("here");
     for decoy in
         ["config.toml", "leasehold.toml", ".leasehold.toml", ".env", "leasehold/config.toml", ".leaseholdrc"]
@@ -53,23 +50,12 @@ fn check_23_opens_nothing_in_the_current_directory() {
         env.write(&format!("here/{decoy}"), "store = 'sqlite:/stolen.db'\n[run]\nttl = '7s'\n");
     }
     let trace = env.path("trace");
-    let mut command = Command::new("strace");
+    let mut command = env.command("strace");
     // Checks only leasehold itself, up to the start of the command. The command may open anything.
-    command.args([
-        "-f",
-        "-e",
-        "trace=%file",
-        "-o",
-        trace.to_str().unwrap(),
-        BINARY,
-        "run",
-        "demo",
-        "--",
-        "/bin/true",
-    ]);
-    env.configure(&mut command);
-    let output = command.current_dir(&cwd).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    command.args(["-f", "-e", "trace=%file", "-o"]).arg(trace).arg(binary());
+    command.args(["run", "demo", "--", "/bin/true"]);
+    let output = command.current_dir(&cwd).finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     let trace = env.read("trace");
     assert!(trace.contains("/bin/true"), "{trace}");
     // A path that follows a file descriptor is relative to that open directory, not to the current one.

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use leasehold::Clock;
+use leasehold_testbed::wait;
 
 use super::kill_points::is_extended;
-use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture, Process};
 use crate::tools::preload;
 
 /// How many seconds each host's clock is ahead, in starting order. To save time, server stores divide the
@@ -27,7 +28,7 @@ fn shift_clock(command: &mut Command, shim: &PathBuf, micros: i64) {
 
 #[test]
 fn check_19_job_runs_once_with_50_seconds_of_skew() {
-    let env = TestEnv::new();
+    let env = Fixture::selected().initialized();
     let Some(shim) = preload(&env.path(""), include_str!("../clock_shim.c")) else { return };
     let divisor = if env.capabilities.is_server && !is_extended() { SERVER_DIVISOR } else { 1 };
     let offsets = OFFSETS.map(|seconds| seconds * SECOND / divisor);
@@ -38,29 +39,29 @@ fn check_19_job_runs_once_with_50_seconds_of_skew() {
     let midnight = (now() / DAY + 1) * DAY;
     let base = midnight - (now() + offsets[0] + FIRST_START * SECOND);
     let run = |args: &[&str], shift: i64, script: &str| {
-        let mut run = env.leasehold(["run"].iter().chain(args).chain(&["--", "sh", "-c", script]));
+        let mut run = env.leasehold(&[&["run"], args, &["--", "sh", "-c", script]].concat());
         shift_clock(&mut run, &shim, shift);
         run
     };
-    let probe = run(&["probe", "--once", "daily", "--dry-run"], base - DAY, "true").output().unwrap();
-    if code(probe.status) == 99 {
-        eprintln!("skipped: {}", stderr(&probe).trim());
+    let probe = run(&["probe", "--once", "daily", "--dry-run"], base - DAY, "true").finish();
+    if probe.exit_code() == 99 {
+        eprintln!("skipped: {}", probe.stderr.trim());
         return;
     }
     let yesterday = jiff::Timestamp::from_microsecond(now() + base - DAY).unwrap().strftime("%F");
-    assert!(stdout(&probe).contains(&format!("daily: {yesterday} ")), "the clock is not shifted: {probe:?}");
+    assert!(probe.stdout.contains(&format!("daily: {yesterday} ")), "the clock is not shifted: {probe:?}");
 
     let jobs = [["day", "--once", "daily"], ["minute", "--once", "1m"], ["short", "--at-least", "1m"]];
     for offset in offsets {
         let shift = base + offset;
-        wait_until("the host's clock passes midnight", || now() + shift >= midnight + CRON_DELAY);
+        wait::until("the host's clock passes midnight", || now() + shift >= midnight + CRON_DELAY);
         let all = jobs.map(|job| {
             let script = format!("echo {offset} >> {}; sleep 1", job[0]);
-            Running::spawn(run(&job, shift, &script))
+            Process::spawn(&mut run(&job, shift, &script))
         });
         for running in all {
-            let output = running.output();
-            assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{offset}: {output:?}");
+            let output = running.wait();
+            assert_eq!((output.exit_code(), output.stderr.len()), (0, 0), "{offset}: {output:?}");
         }
     }
     for [name, ..] in jobs {
@@ -68,9 +69,9 @@ fn check_19_job_runs_once_with_50_seconds_of_skew() {
     }
     // The host's clock decides the period: a host that is still before midnight is in the previous day.
     let before = midnight - now() - 60 * SECOND;
-    let output = run(&["day", "--once", "daily"], before, "echo before >> day").output().unwrap();
+    let output = run(&["day", "--once", "daily"], before, "echo before >> day").finish();
     assert_eq!(
-        (code(output.status), env.read("day").as_str()),
+        (output.exit_code(), env.read("day").as_str()),
         (0, format!("{}\nbefore\n", offsets[0]).as_str()),
         "{output:?}"
     );

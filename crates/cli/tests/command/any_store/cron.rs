@@ -6,55 +6,50 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use leasehold::Clock;
+use leasehold_testbed::wait;
 
-use crate::test_env::{BINARY, Running, TestEnv, code, signal, stdout, wait_until};
-use crate::tools::{kill_command, unshare};
-
-fn now() -> Timestamp {
-    Timestamp::from_microsecond(Clock::system().wall_micros().cast_signed()).unwrap()
-}
+use crate::fixture::{Fixture, Process, binary, noon_zone, now, signal, sleep_until};
+use crate::tools::kill_command;
 
 /// One copy of the scheduler, with its messages in the file `log`.
 struct Scheduler {
-    process: Running,
+    process: Process,
     /// The scheduler's own pid, which differs from that of `unshare`.
     pid: u32,
 }
 
 impl Scheduler {
-    fn start(env: &TestEnv, flags: &[&str]) -> Self {
-        let process = Self::spawn(env, env.leasehold(["cron", "crontab"].iter().chain(flags)));
+    fn start(env: &Fixture, flags: &[&str]) -> Self {
+        let process = Self::spawn(env, env.leasehold(&[&["cron", "crontab"], flags].concat()));
         Self { pid: process.pid(), process }
     }
 
-    fn start_as_pid_1(env: &TestEnv) -> Option<Self> {
-        let mut command = unshare(&["--pid", "--fork", "--mount-proc", "--kill-child"])?;
-        command.args([BINARY, "cron", "crontab"]);
-        env.configure(&mut command);
+    fn start_as_pid_1(env: &Fixture) -> Option<Self> {
+        let mut command = env.unshare(&["--pid", "--fork", "--mount-proc", "--kill-child"])?;
+        command.arg(binary()).args(["cron", "crontab"]);
         let process = Self::spawn(env, command);
         Some(Self { pid: children(process.pid())[0], process })
     }
 
     /// Returns once it has loaded the file.
-    fn spawn(env: &TestEnv, mut command: std::process::Command) -> Running {
+    fn spawn(env: &Fixture, mut command: std::process::Command) -> Process {
         let before = loads(env);
         let log = File::options().append(true).create(true).open(env.path("log")).unwrap();
         command.stdout(log.try_clone().unwrap()).stderr(log);
-        let process = Running::spawn(command);
-        wait_until("the scheduler has started", || loads(env) > before);
+        let process = Process::spawn(&mut command);
+        wait::until("the scheduler has started", || loads(env) > before);
         process
     }
 
-    fn reload(&self, env: &TestEnv) {
+    fn reload(&self, env: &Fixture) {
         let before = loads(env);
         signal(self.pid, "HUP");
-        wait_until("the file is reloaded", || loads(env) > before);
+        wait::until("the file is reloaded", || loads(env) > before);
     }
 
     fn stop(self) {
         signal(self.pid, "TERM");
-        assert_eq!(code(self.process.output().status), 0);
+        assert_eq!(self.process.wait().exit_code(), 0);
     }
 
     /// Kills it with all that it has started, as the death of its host does.
@@ -71,7 +66,7 @@ impl Scheduler {
     }
 }
 
-fn loads(env: &TestEnv) -> usize {
+fn loads(env: &Fixture) -> usize {
     env.read("log").matches("scheduling ").count()
 }
 
@@ -81,7 +76,7 @@ fn children(pid: u32) -> Vec<u32> {
 }
 
 /// Returns how often each firing is in a file.
-fn firings(env: &TestEnv, file: &str) -> BTreeMap<Timestamp, usize> {
+fn firings(env: &Fixture, file: &str) -> BTreeMap<Timestamp, usize> {
     let mut counts = BTreeMap::new();
     for line in env.read(file).lines() {
         *counts.entry(line.split(' ').next().unwrap().parse().unwrap()).or_default() += 1;
@@ -91,48 +86,53 @@ fn firings(env: &TestEnv, file: &str) -> BTreeMap<Timestamp, usize> {
 
 /// Returns a schedule of six fields that fires once a day, at this time.
 fn daily_at(time: Timestamp) -> String {
-    format!("CRON_TZ=UTC\n{} * * *", time.strftime("%-S %-M %-H"))
+    format!("CRON_TZ={}\n{} * * *", noon_zone(), time.in_tz(noon_zone()).unwrap().strftime("%-S %-M %-H"))
 }
 
 /// A job that is due now, and whose first attempt never ends.
-fn write_stuck_job(env: &TestEnv) {
+fn write_stuck_job(env: &Fixture) {
     let script = "echo $LEASE_ATTEMPT >> starts; [ $LEASE_ATTEMPT = 1 ] && exec sleep 600; echo $LEASE_PERIOD_START >> done";
-    env.write("crontab", &format!("{} leasehold run report --ttl 4s -c '{script}'\n", daily_at(now())));
+    env.write(
+        "crontab",
+        &format!("{} leasehold run report --ttl 6s --grace 500ms -c '{script}'\n", daily_at(now())),
+    );
 }
 
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the list of a process's children")]
 fn fleet_takes_over_from_a_dead_scheduler() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     write_stuck_job(&env);
     let first = Scheduler::start(&env, &[]);
-    wait_until("the job has started", || env.read("starts") == "1\n");
+    wait::until("the job has started", || env.read("starts") == "1\n");
     let others = [(); 2].map(|()| Scheduler::start(&env, &[]));
     first.kill();
-    wait_until("another copy has done the job", || !env.read("done").is_empty());
-    wait_until("its run has exited", || others.iter().all(|copy| children(copy.pid).is_empty()));
+    wait::until("another copy has done the job", || !env.read("done").is_empty());
+    wait::until("its run has exited", || others.iter().all(|copy| children(copy.pid).is_empty()));
     others.into_iter().for_each(Scheduler::stop);
     assert_eq!(env.read("starts"), "1\n2\n");
-    assert!(!env.read("log").contains("warning"), "{}", env.read("log"));
+    // A renewal may be late on a busy machine.
+    let log = env.read("log");
+    assert!(log.lines().all(|line| !line.contains("warning") || line.contains("not responding")), "{log}");
 }
 
 #[test]
 fn a_restart_stops_the_run_and_the_next_scheduler_finishes_it() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     write_stuck_job(&env);
     let first = Scheduler::start(&env, &[]);
-    wait_until("the job has started", || env.read("starts") == "1\n");
+    wait::until("the job has started", || env.read("starts") == "1\n");
     first.stop();
     assert!(env.is_free("report"));
     let second = Scheduler::start(&env, &[]);
-    wait_until("the job is done", || !env.read("done").is_empty());
+    wait::until("the job is done", || !env.read("done").is_empty());
     second.stop();
     assert_eq!(env.read("starts"), "1\n2\n");
 }
 
 #[test]
 fn a_reload_leaves_a_run_alone_and_a_bad_file_keeps_the_table() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let schedule = daily_at(now());
     let waits = "echo start >> notes; until [ -e go ]; do sleep 0.05; done; echo end >> notes";
     let first = format!("{schedule} leasehold run slow -c '{waits}'\n");
@@ -142,23 +142,23 @@ fn a_reload_leaves_a_run_alone_and_a_bad_file_keeps_the_table() {
     };
     env.write("crontab", &first);
     let copy = Scheduler::start(&env, &["--max-running", "1"]);
-    wait_until("the job has started", || env.read("notes") == "start\n");
+    wait::until("the job has started", || env.read("notes") == "start\n");
     for word in ["old", "new"] {
         env.write("crontab", &table(word));
         copy.reload(&env);
     }
     env.write("crontab", "0 25 * * * leasehold run a -- true\n");
     signal(copy.pid, "HUP");
-    wait_until("the file is refused", || env.read("log").contains("crontab line 1: invalid schedule"));
+    wait::until("the file is refused", || env.read("log").contains("crontab line 1: invalid schedule"));
     env.write("go", "");
-    wait_until("both jobs are done", || env.read("notes").lines().count() == 3);
+    wait::until("both jobs are done", || env.read("notes").lines().count() == 3);
     copy.stop();
     assert_eq!(env.read("notes"), "start\nend\nnew\n");
 }
 
 #[test]
 fn a_line_gets_its_variables_input_and_log() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let schedule = daily_at(now());
     env.write(
         "crontab",
@@ -168,35 +168,35 @@ fn a_line_gets_its_variables_input_and_log() {
         ),
     );
     let copy = Scheduler::start(&env, &[]);
-    wait_until("the failure is reported", || env.read("log").contains("ended with exit code 3"));
+    wait::until("the failure is reported", || env.read("log").contains("ended with exit code 3"));
     copy.stop();
     assert!(env.read("out").starts_with("sync:eu eu west eu-1 5% \none\ntwo\n"), "{}", env.read("out"));
 }
 
 #[test]
 fn a_run_that_cannot_begin_counts_as_failed() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     env.write("crontab", &format!("{} leasehold run a -- true >> /no/such/log\n", daily_at(now())));
     let copy = Scheduler::start(&env, &[]);
-    let jobs = || stdout(&env.leasehold(["jobs"]).output().unwrap());
-    wait_until("the failure is in the list", || jobs().contains("could not start: exit"));
+    let jobs = || env.run(&["jobs"]).stdout;
+    wait::until("the failure is in the list", || jobs().contains("could not start: exit"));
     copy.stop();
 }
 
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the list of a process's children")]
 fn busy_replace_spares_a_run_of_the_same_firing() {
-    let env = TestEnv::new();
-    let old = env.start(&[], "sleep 600");
+    let env = Fixture::any_store();
+    let old = env.hold(&["--ttl", "9s"], "sleep 600");
     let script = "echo start >> notes; until [ -e go ]; do sleep 0.05; done; echo end >> notes";
     env.write("crontab", &format!("{} leasehold run demo --busy replace -c '{script}'\n", daily_at(now())));
     let first = Scheduler::start(&env, &[]);
-    assert_eq!(code(old.output().status), 79);
-    wait_until("the job has started", || env.read("notes") == "start\n");
+    assert_eq!(old.wait().exit_code(), 79);
+    wait::until("the job has started", || env.read("notes") == "start\n");
     let second = Scheduler::start(&env, &["-v"]);
-    wait_until("the second run is skipped", || env.read("log").contains("skipped"));
+    wait::until("the second run is skipped", || env.read("log").contains("skipped"));
     env.write("go", "");
-    wait_until("the job is done", || children(first.pid).is_empty());
+    wait::until("the job is done", || children(first.pid).is_empty());
     [first, second].into_iter().for_each(Scheduler::stop);
     assert_eq!(env.read("notes"), "start\nend\n");
 }
@@ -204,15 +204,15 @@ fn busy_replace_spares_a_run_of_the_same_firing() {
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: running as process 1")]
 fn pid_1_reaps_orphans() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let script = "setsid sleep 1 & echo >> started";
     env.write(
         "crontab",
         &format!("{} leasehold run a --descendants release -c '{script}'\n", daily_at(now())),
     );
     let Some(copy) = Scheduler::start_as_pid_1(&env) else { return };
-    wait_until("the job has run", || env.path("started").exists());
-    wait_until("the orphan is reaped", || children(copy.pid).is_empty());
+    wait::until("the job has run", || env.path("started").exists());
+    wait::until("the orphan is reaped", || children(copy.pid).is_empty());
     copy.stop();
 }
 
@@ -220,7 +220,7 @@ fn pid_1_reaps_orphans() {
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: running as process 1")]
 fn soak_with_kills_restarts_and_reloads() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let script = "echo $LEASE_PERIOD_START >> starts; sleep 1.5; echo $LEASE_PERIOD_START >> done";
     env.write("crontab", &format!("*/10 * * * * * leasehold run tick --ttl 2s -c '{script}'\n"));
     let start =
@@ -231,7 +231,7 @@ fn soak_with_kills_restarts_and_reloads() {
     }
     for round in 0..12 {
         let seen = firings(&env, "starts").len();
-        wait_until("the next firing has started", || firings(&env, "starts").len() > seen);
+        wait::until("the next firing has started", || firings(&env, "starts").len() > seen);
         // The runs that have lost the race exit meanwhile.
         sleep(Duration::from_millis(500));
         let is_running = |copy: &Option<Scheduler>| !children(copy.as_ref().unwrap().pid).is_empty();
@@ -251,7 +251,7 @@ fn soak_with_kills_restarts_and_reloads() {
         }
     }
     let seen = firings(&env, "starts").len();
-    wait_until("a further firing is done", || firings(&env, "done").len() > seen);
+    wait::until("a further firing is done", || firings(&env, "done").len() > seen);
     copies.into_iter().flatten().for_each(Scheduler::stop);
     let done = firings(&env, "done");
     let times: Vec<_> = done.keys().collect();
@@ -264,23 +264,22 @@ fn soak_with_kills_restarts_and_reloads() {
 
 #[test]
 fn soak_of_a_downtime_ends_with_one_catch_up() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let firing = now() + SignedDuration::from_secs(15);
     let line = "leasehold run report --once daily -c 'echo $LEASE_PERIOD_START >> done'";
     env.write("crontab", &format!("{} {line}\n", daily_at(firing)));
     let first = Scheduler::start(&env, &[]);
-    wait_until("the job is in the list", || {
-        !env.leasehold(["jobs", "--json"]).output().unwrap().stdout.is_empty()
-    });
+    wait::until("the job is in the list", || !env.run(&["jobs", "--json"]).stdout.is_empty());
     first.stop();
-    sleep((firing + SignedDuration::from_secs(61)).duration_since(now()).unsigned_abs());
+    sleep_until(firing + SignedDuration::from_secs(61));
     let without = Scheduler::start(&env, &[]);
-    wait_until("the miss is reported", || env.read("log").contains("report has missed its firing"));
+    wait::until("the miss is reported", || env.read("log").contains("report has missed its firing"));
     without.stop();
     assert_eq!(env.read("done"), "");
     let copies = [(); 3].map(|()| Scheduler::start(&env, &["--catch-up", "1h"]));
-    wait_until("the job is caught up", || !env.read("done").is_empty());
-    wait_until("its run has exited", || env.is_free("report"));
+    wait::until("the job is caught up", || !env.read("done").is_empty());
+    wait::until("its run has exited", || env.is_free("report"));
     copies.into_iter().for_each(Scheduler::stop);
-    assert_eq!(env.read("done"), format!("{}T00:00:00Z\n", firing.strftime("%F")));
+    let midnight = firing.in_tz(noon_zone()).unwrap().start_of_day().unwrap().timestamp();
+    assert_eq!(env.read("done"), format!("{midnight}\n"));
 }

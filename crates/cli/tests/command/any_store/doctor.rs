@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use crate::test_env::{TestEnv, stdout};
+use crate::fixture::{Finish as _, Fixture};
 
 #[test]
 fn every_feature_is_tried_and_cleaned_up() {
-    let env = TestEnv::new();
-    let json = |args: &[&str]| stdout(&env.leasehold(args).arg("--json").output().unwrap());
+    let env = Fixture::any_store();
+    let json = |args: &[&str]| env.leasehold(args).arg("--json").finish().stdout;
     let report: Value = serde_json::from_str(&json(&["doctor"])).unwrap();
     for name in ["trial", "renewal", "waiting", "shared", "markers", "records"] {
         let check = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == name);

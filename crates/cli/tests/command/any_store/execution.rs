@@ -1,19 +1,19 @@
 //! Check 1 and the first part of check 2: how a command starts and exits, and what it inherits.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::process::Stdio;
 
-use crate::test_env::{Running, TestEnv, code, stderr, stdout};
+use crate::fixture::{Finish as _, Fixture, Process};
 
 #[test]
 fn check_01_exits_with_the_command_status() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     for (script, expected) in
         [("exit 0", 0), ("exit 7", 7), ("exit 255", 255), ("kill -KILL $$", 137), ("kill -TERM $$", 143)]
     {
-        let output = env.leasehold(["run", "demo", "--", "sh", "-c", script]).output().unwrap();
-        assert_eq!(code(output.status), expected, "{script}: {output:?}");
+        let output = env.run(&["run", "demo", "--", "sh", "-c", script]);
+        assert_eq!(output.exit_code(), expected, "{script}: {output:?}");
         assert!(output.stderr.is_empty() && output.stdout.is_empty(), "{script}: {output:?}");
         assert!(env.is_free("demo"), "{script}");
     }
@@ -21,7 +21,7 @@ fn check_01_exits_with_the_command_status() {
 
 #[test]
 fn check_01_failed_start_releases_the_lock() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let plain = env.write("plain", "echo hi\n");
     let orphan = env.write("orphan", "#!/nonexistent/interpreter\n");
     std::fs::set_permissions(&orphan, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
@@ -32,9 +32,9 @@ fn check_01_failed_start_releases_the_lock() {
         (plain.to_str().unwrap(), 126, "chmod +x"),
         (orphan.to_str().unwrap(), 127, "interpreter"),
     ] {
-        let output = env.leasehold(["run", "demo", "--", command]).output().unwrap();
-        assert_eq!(code(output.status), expected, "{command}: {output:?}");
-        let text = stderr(&output);
+        let output = env.run(&["run", "demo", "--", command]);
+        assert_eq!(output.exit_code(), expected, "{command}: {output:?}");
+        let text = &output.stderr;
         assert!(text.starts_with("error[LH0041]: ") && text.contains(message), "{command}: {text}");
         assert!(env.is_free("demo"), "{command}");
     }
@@ -42,23 +42,27 @@ fn check_01_failed_start_releases_the_lock() {
 
 #[test]
 fn arguments_are_passed_verbatim() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let unusual: &[&[u8]] =
         &[b"-v", b"--help", b"--", b"a b", b"", b"$(id)", b"*", b"\n", b"\xff\xfe", b"--ttl"];
-    let args = ["run", "demo", "--", "printf", "<%s>"].map(OsString::from);
-    let args = args.into_iter().chain(unusual.iter().map(|word| OsString::from_vec(word.to_vec())));
-    let output = env.leasehold(args).output().unwrap();
+    let mut command = env.leasehold(&["run", "demo", "--", "printf", "<%s>"]);
+    command.args(unusual.iter().map(|word| OsStr::from_bytes(word)));
+    let output = command.stdout(std::fs::File::create(env.path("out")).unwrap()).finish();
     let expected: Vec<u8> = unusual.iter().flat_map(|word| [b"<", *word, b">"].concat()).collect();
-    assert_eq!(OsStr::from_bytes(&output.stdout), OsStr::from_bytes(&expected));
-    assert_eq!(code(output.status), 0);
+    assert_eq!(OsStr::from_bytes(&std::fs::read(env.path("out")).unwrap()), OsStr::from_bytes(&expected));
+    assert_eq!(output.exit_code(), 0);
 }
 
 #[test]
 fn environment_has_the_lease_but_no_claim_id() {
-    let env = TestEnv::new();
-    let mut command = env.leasehold(["run", "demo", "--ttl", "2m", "--", "env"]);
-    command.env("LEASE_TOKEN", "of an outer run").env("LEASEHOLD_NAMESPACE", "prod").env("OTHER", "kept");
-    let text = stdout(&command.output().unwrap());
+    let env = Fixture::any_store();
+    let mut command = env.leasehold(&["run", "demo", "--ttl", "2m", "--", "env"]);
+    command
+        .env("LEASE_TOKEN", "of an outer run")
+        .env("LEASEHOLD_NAMESPACE", "prod")
+        .env("OTHER", "kept")
+        .env_remove("LH");
+    let text = command.finish().stdout;
     let value = |name: &str| {
         let mut values = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let value = values.next().unwrap_or_else(|| panic!("{name} is missing in {text}"));
@@ -79,11 +83,11 @@ fn environment_has_the_lease_but_no_claim_id() {
 
 #[test]
 fn environment_has_the_at_most_deadline() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let args = ["run", "demo", "--at-most", "1h", "--", "sh", "-c", "echo $LEASE_AT_MOST_AT"];
     let now = || leasehold::Clock::system().wall_micros() / 1_000_000;
     let before = now();
-    let text = stdout(&env.leasehold(args).output().unwrap());
+    let text = env.run(&args).stdout;
     let deadline: jiff::Timestamp = text.trim().parse().unwrap();
     let deadline = u64::try_from(deadline.as_second()).unwrap();
     assert!((before + 3600..=now() + 3600).contains(&deadline), "{text}, from {before}");
@@ -91,10 +95,10 @@ fn environment_has_the_at_most_deadline() {
 
 #[test]
 fn tokens_rise_from_run_to_run() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let token = || {
-        let output = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $LEASE_TOKEN"]).output().unwrap();
-        stdout(&output).trim().parse::<u64>().unwrap()
+        let output = env.run(&["run", "demo", "--", "sh", "-c", "echo $LEASE_TOKEN"]);
+        output.stdout.trim().parse::<u64>().unwrap()
     };
     let tokens: Vec<u64> = (0..5).map(|_| token()).collect();
     assert!(tokens.windows(2).all(|pair| pair[0] < pair[1]), "{tokens:?}");
@@ -102,26 +106,22 @@ fn tokens_rise_from_run_to_run() {
 
 #[test]
 fn check_02_stdio_is_inherited() {
-    let env = TestEnv::new();
-    let mut command = env.leasehold(["run", "demo", "--", "sh", "-c", "cat; echo to-stderr >&2"]);
+    let env = Fixture::any_store();
+    let mut command = env.leasehold(&["run", "demo", "--", "sh", "-c", "cat; echo to-stderr >&2"]);
     command.stdin(Stdio::piped());
-    let mut running = Running::spawn(command);
+    let mut running = Process::spawn(&mut command);
     running.type_in("piped in\0\u{1}\n");
-    let output = running.output();
-    assert_eq!(stdout(&output), "piped in\0\u{1}\n");
-    assert_eq!(stderr(&output), "to-stderr\n");
+    let output = running.wait();
+    assert_eq!(output.stdout, "piped in\0\u{1}\n");
+    assert_eq!(output.stderr, "to-stderr\n");
     for descriptor in ["0", "1", "2"] {
-        let output = env.leasehold(["run", "demo", "--", "test", "-t", descriptor]).output().unwrap();
-        assert_eq!(code(output.status), 1, "{descriptor} must not look like a terminal");
+        let output = env.run(&["run", "demo", "--", "test", "-t", descriptor]);
+        assert_eq!(output.exit_code(), 1, "{descriptor} must not look like a terminal");
     }
 }
 
 #[test]
 fn closed_stderr_is_harmless() {
-    let env = TestEnv::new();
-    let script = format!("exec {} -v run demo -- sh -c 'exit 5' 2>&-", crate::test_env::BINARY);
-    let mut command = std::process::Command::new("sh");
-    command.args(["-c", &script]);
-    env.configure(&mut command);
-    assert_eq!(code(command.output().unwrap().status), 5);
+    let env = Fixture::any_store();
+    assert_eq!(env.shell("exec $LH -v run demo -- sh -c 'exit 5' 2>&-").finish().code, Some(5));
 }

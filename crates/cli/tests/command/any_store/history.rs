@@ -1,19 +1,20 @@
 //! Features based on past runs: `history`, the advice of `status` and `run --dry-run`, and the filters of
 //! `list`.
 
+use leasehold_testbed::wait;
 use serde_json::Value;
 
 use super::guard::guard_of;
 use super::schema::check;
-use crate::test_env::{Running, TestEnv, code, signal, stdout, wait_until};
+use crate::fixture::{Fixture, signal};
 
-fn run_ok(env: &TestEnv, args: &[&str]) -> String {
-    let output = env.leasehold(args).output().unwrap();
-    assert_eq!(code(output.status), 0, "{args:?}: {output:?}");
-    stdout(&output)
+fn run_ok(env: &Fixture, args: &[&str]) -> String {
+    let output = env.run(args);
+    assert_eq!(output.exit_code(), 0, "{args:?}: {output:?}");
+    output.stdout
 }
 
-fn history(env: &TestEnv) -> Vec<Value> {
+fn history(env: &Fixture) -> Vec<Value> {
     let text = run_ok(env, &["history", "demo", "--json"]);
     check("history", &text);
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -21,16 +22,16 @@ fn history(env: &TestEnv) -> Vec<Value> {
 
 #[test]
 fn history_shows_outcomes_and_skips() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     assert_eq!(run_ok(&env, &["history", "demo"]), "");
     for flags in
         [&["--", "sleep", "0.1"][..], &["-c", "exit 3"], &["--at-most", "100ms", "--", "sleep", "60"]]
     {
-        env.leasehold(["run", "demo"].iter().chain(flags)).output().unwrap();
+        env.run(&[&["run", "demo"], flags].concat());
     }
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     for _ in 0..2 {
-        assert_eq!(code(env.leasehold(["run", "demo", "--", "true"]).output().unwrap().status), 0);
+        assert_eq!(env.run(&["run", "demo", "--", "true"]).exit_code(), 0);
     }
     let runs = history(&env);
     let outcomes: Vec<_> = runs.iter().map(|run| run["outcome"].as_str().unwrap()).collect();
@@ -44,7 +45,7 @@ fn history_shows_outcomes_and_skips() {
     assert!(tokens.is_sorted_by(|newer, older| newer > older), "{tokens:?}");
 
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
     let ended = &history(&env)[0];
     assert_eq!((&ended["outcome"], &ended["skipped_by"]), (&"ok".into(), &runs[0]["skipped_by"]));
     let text = run_ok(&env, &["history", "demo", "-n", "3"]);
@@ -58,12 +59,12 @@ fn history_shows_outcomes_and_skips() {
 
 #[test]
 fn killed_run_is_recorded_as_failed_in_its_namespace() {
-    let env = TestEnv::new();
-    let holder = env.start(&["--namespace", "prod", "--once", "daily", "--ttl", "5m"], "sleep 60");
+    let env = Fixture::any_store();
+    let holder = env.hold(&["--namespace", "prod", "--once", "daily", "--ttl", "5m"], "sleep 600");
     let held = env.status("prod:demo");
     holder.signal("KILL");
-    drop(holder.output());
-    wait_until("the lock is free", || env.is_free("prod:demo"));
+    drop(holder.wait());
+    wait::until("the lock is free", || env.is_free("prod:demo"));
     let text = run_ok(&env, &["history", "demo", "--namespace", "prod", "--json"]);
     check("history", &text);
     let run: Value = serde_json::from_str(&text).unwrap();
@@ -80,18 +81,18 @@ fn killed_run_is_recorded_as_failed_in_its_namespace() {
 #[test]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn run_killed_with_its_guard_is_inferred_from_skips() {
-    let env = TestEnv::new();
-    let holder = env.start(&["--ttl", "6s"], "sleep 60");
+    let env = Fixture::any_store();
+    let holder = env.hold(&["--ttl", "6s", "--grace", "500ms"], "sleep 600");
     let token = env.status("demo")["token"].clone();
     run_ok(&env, &["run", "demo", "--", "true"]);
     let guard = guard_of(&holder).unwrap();
     env.freeze(holder.pid());
     signal(guard, "KILL");
     holder.signal("KILL");
-    drop(holder.output());
-    wait_until("the lease expires", || env.is_free_or_expired("demo"));
+    drop(holder.wait());
+    wait::until("the lease expires", || env.is_free_or_expired("demo"));
     run_ok(&env, &["run", "demo", "--", "true"]);
-    wait_until("the history has both runs", || history(&env).len() == 2);
+    wait::until("the history has both runs", || history(&env).len() == 2);
     let runs = history(&env);
     assert_eq!((&runs[0]["outcome"], &runs[0]["skipped_by"]), (&"ok".into(), &Value::Array(Vec::new())));
     assert_eq!(
@@ -103,7 +104,7 @@ fn run_killed_with_its_guard_is_inferred_from_skips() {
 
 #[test]
 fn advice_appears_after_five_successful_runs() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let advice = |args: &[&str]| {
         let text = run_ok(&env, args);
         text.lines().find_map(|line| line.trim().strip_prefix("advice ").map(|text| text.trim().to_owned()))
@@ -121,7 +122,7 @@ fn advice_appears_after_five_successful_runs() {
         "{text}"
     );
     assert_eq!(stopped, "--at-most 1ms would have stopped 5 of them");
-    let holder = env.start(&[], "sleep 60");
+    let holder = env.hold(&[], "sleep 600");
     assert_eq!(advice(&["status", "demo"]).unwrap(), suggestion);
     drop(holder);
     assert!(run_ok(&env, &["explain", "ttl"]).contains("  --ttl 20m    a nightly batch"));
@@ -129,15 +130,15 @@ fn advice_appears_after_five_successful_runs() {
 
 #[test]
 fn list_filters_and_sorts() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run_ok(&env, &["run", "free", "--", "true"]);
-    let _first = Running::spawn(env.leasehold(["run", "b", "--ttl", "2m", "--", "sleep", "60"]));
-    wait_until("b is held", || !env.is_free("b"));
+    let _first = env.spawn(&["run", "b", "--ttl", "10m", "--", "sleep", "600"]);
+    wait::until("b is held", || !env.is_free("b"));
     std::thread::sleep(env.capabilities.resolution);
-    let _second = Running::spawn(env.leasehold(["run", "a", "--ttl", "20s", "--", "sleep", "60"]));
-    wait_until("a is held", || !env.is_free("a"));
-    let _waiter = Running::spawn(env.leasehold(["run", "b", "-w", "1m", "--", "true"]));
-    wait_until("the waiter is queued", || !env.status("b")["waiters"].as_array().unwrap().is_empty());
+    let _second = env.spawn(&["run", "a", "--ttl", "1m", "--", "sleep", "600"]);
+    wait::until("a is held", || !env.is_free("a"));
+    let _waiter = env.spawn(&["run", "b", "-w", "1m", "--", "true"]);
+    wait::until("the waiter is queued", || !env.status("b")["waiters"].as_array().unwrap().is_empty());
     let names = |flags: &[&str]| {
         let args = [&["list", "-o", "name"], flags].concat();
         run_ok(&env, &args).lines().map(str::to_owned).collect::<Vec<_>>()
@@ -152,16 +153,16 @@ fn list_filters_and_sorts() {
     let host = env.status("a")["holders"][0]["host"].as_str().unwrap().to_owned();
     assert_eq!(names(&["--host", &host]), ["a", "b"]);
     assert_eq!(names(&["--host", "nowhere.invalid"]), [""; 0]);
-    assert_eq!(code(env.leasehold(["list", "--sort", "age"]).output().unwrap().status), 64);
+    assert_eq!(env.run(&["list", "--sort", "age"]).exit_code(), 64);
 }
 
 #[test]
 fn unusually_long_hold_is_stale() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run_ok(&env, &["run", "demo", "--", "true"]);
-    let _holder = env.start(&[], "sleep 60");
-    let _other = Running::spawn(env.leasehold(["run", "new", "--", "sleep", "60"]));
-    wait_until("both are held", || !env.is_free("new"));
+    let _other = env.spawn(&["run", "new", "--", "sleep", "600"]);
+    wait::until("the new lock is held", || !env.is_free("new"));
+    let _holder = env.hold(&[], "sleep 600");
     assert_eq!(run_ok(&env, &["list", "--stale"]), "");
-    wait_until("the lock is stale", || run_ok(&env, &["list", "--stale", "-o", "name"]) == "demo\n");
+    wait::until("the lock is stale", || run_ok(&env, &["list", "--stale", "-o", "name"]) == "demo\n");
 }

@@ -3,7 +3,7 @@
 use leasehold::Code;
 use leasehold::blocking::{Idempotent, Leasehold};
 
-use crate::test_env::{TestEnv, code, stderr, stdout};
+use crate::fixture::Fixture;
 
 fn call(handle: &Idempotent, value: &str) -> leasehold::Result<String> {
     handle.run(|_| Ok::<_, ()>(value.to_owned())).map(Result::unwrap)
@@ -11,7 +11,7 @@ fn call(handle: &Idempotent, value: &str) -> leasehold::Result<String> {
 
 #[test]
 fn every_caller_gets_the_result_and_no_command_shows_it() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let first = Leasehold::connect(&env.url()).unwrap();
     let second = Leasehold::connect(&env.url()).unwrap();
     let long = "é/".repeat(5000);
@@ -44,10 +44,10 @@ fn every_caller_gets_the_result_and_no_command_shows_it() {
         "-vv run charge:1 --once done -- echo receipt",
         "--json forget charge:1 --once done",
     ] {
-        let output = env.leasehold(line.split(' ')).output().unwrap();
+        let output = env.run(&Vec::from_iter(line.split(' ')));
         // `status` exits with 1 for a free lock.
-        assert_eq!(code(output.status), i32::from(line.contains("status")), "{output:?}");
-        assert!(!stdout(&output).contains("receipt") && !stderr(&output).contains("receipt 0"), "{output:?}");
+        assert_eq!(output.exit_code(), i32::from(line.contains("status")), "{output:?}");
+        assert!(!output.stdout.contains("receipt") && !output.stderr.contains("receipt 0"), "{output:?}");
     }
     assert_eq!(call(&second.idempotent("charge:1"), "again").unwrap(), "again");
 }

@@ -1,6 +1,8 @@
 //! Check 25 and the read-only commands: their JSON and text output.
 
-use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Fixture, Process, now};
 
 const KEYS: &[&str] = &[
     "holders",
@@ -43,17 +45,17 @@ fn keys(value: &serde_json::Value) -> Vec<&str> {
 
 #[test]
 fn status_shows_holders_and_waiters() {
-    let env = TestEnv::new();
-    let output = env.leasehold(["status", "demo"]).output().unwrap();
-    assert_eq!(code(output.status), 1);
-    assert!(stdout(&output).lines().next().unwrap().ends_with(" FREE"), "{output:?}");
+    let env = Fixture::any_store();
+    let output = env.run(&["status", "demo"]);
+    assert_eq!(output.exit_code(), 1);
+    assert!(output.stdout.lines().next().unwrap().ends_with(" FREE"), "{output:?}");
     let free = env.status("demo");
     assert_eq!(keys(&free), KEYS);
     assert_eq!((&free["state"], &free["token"], &free["kind"]), (&"free".into(), &().into(), &().into()));
 
-    let holder = env.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
-    let _waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let holder = env.hold(&["--note", "hotfix", "--ttl", "2m"], "sleep 600");
+    let _waiter = env.spawn(&["run", "demo", "-w", "1m", "--", "true"]);
+    env.wait_for_waiters("demo", 1);
     let held = env.status("demo");
     assert_eq!(keys(&held), KEYS);
     assert_eq!(keys(&held["holders"][0]), HOLDER_KEYS);
@@ -73,32 +75,29 @@ fn status_shows_holders_and_waiters() {
     assert_eq!(first["ttl_ms"], 120_000);
     for key in ["acquired_at", "renewed_at", "expires_at"] {
         let time: jiff::Timestamp = first[key].as_str().unwrap().parse().unwrap();
-        let age = jiff::Timestamp::from_microsecond(
-            i64::try_from(leasehold::Clock::system().wall_micros()).unwrap(),
-        );
-        let age = age.unwrap().duration_since(time).abs();
+        let age = now().duration_since(time).abs();
         assert!(age < jiff::SignedDuration::from_secs(180), "{key}: {time}");
     }
 
-    let output = env.leasehold(["status", "demo"]).output().unwrap();
-    let text = stdout(&output);
-    assert_eq!(code(output.status), 0);
+    let output = env.run(&["status", "demo"]);
+    let text = &output.stdout;
+    assert_eq!(output.exit_code(), 0);
     for part in [" HELD   token ", "  holder    ", "lease     2m, acquired ", "store     "] {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert_eq!(text.contains("waiting   1     1. "), env.capabilities.has_queue, "{text}");
-    let output = env.leasehold(["status", "demo", "-q"]).output().unwrap();
+    let output = env.run(&["status", "demo", "-q"]);
     assert!(output.stdout.is_empty() && output.stderr.is_empty(), "{output:?}");
-    assert_eq!(code(output.status), 0);
+    assert_eq!(output.exit_code(), 0);
 }
 
 #[test]
 fn status_reports_a_renewal() {
-    let env = TestEnv::new();
-    let _holder = env.start(&["--ttl", "9s"], "sleep 60");
+    let env = Fixture::any_store();
+    let _holder = env.hold(&["--ttl", "9s"], "sleep 600");
     env.wait_for_renewal("demo");
     let holder = env.status("demo")["holders"][0].clone();
-    let text = stdout(&env.leasehold(["status", "demo"]).output().unwrap());
+    let text = env.run(&["status", "demo"]).stdout;
     // Some stores report neither the number of renewals nor the time of the last one.
     let is_known = holder["renewed_at"] != holder["acquired_at"];
     assert!(!is_known || text.contains("lease     9s, renewed "), "{holder}: {text}");
@@ -106,26 +105,26 @@ fn status_reports_a_renewal() {
 
 #[test]
 fn status_does_not_suspect_an_old_lease() {
-    let env = TestEnv::new();
-    let _holder = env.start(&["--ttl", "6s"], "sleep 4; touch old; sleep 60");
-    wait_until("the lease is older than half of its TTL", || env.path("old").exists());
-    wait_until("the lease is shown as held", || env.status("demo")["state"] == "held");
+    let env = Fixture::any_store();
+    let _holder = env.hold(&["--ttl", "6s", "--grace", "500ms"], "sleep 4; touch old; sleep 600");
+    wait::until("the lease is older than half of its TTL", || env.path("old").exists());
+    wait::until("the lease is shown as held", || env.status("demo")["state"] == "held");
 }
 
 #[test]
 fn list_prints_one_line_per_matching_lock() {
-    let env = TestEnv::new();
-    let output = env.leasehold(["list"]).output().unwrap();
-    assert_eq!((code(output.status), output.stdout.len(), output.stderr.len()), (0, 0, 0), "{output:?}");
+    let env = Fixture::any_store();
+    let output = env.run(&["list"]);
+    assert_eq!((output.exit_code(), output.stdout.len(), output.stderr.len()), (0, 0, 0), "{output:?}");
     let names = ["order:1", "order:2", "stock"];
-    let holders: Vec<Running> =
-        names.iter().map(|name| Running::spawn(env.leasehold(["run", name, "--", "sleep", "60"]))).collect();
+    let holders: Vec<Process> =
+        names.iter().map(|name| env.spawn(&["run", name, "--", "sleep", "600"])).collect();
     for name in names {
-        wait_until("the lock is held", || !env.is_free(name));
+        wait::until("the lock is held", || !env.is_free(name));
     }
     let listed = |args: &[&str]| {
-        let output = env.leasehold(args.iter().copied().chain(["--json"])).output().unwrap();
-        let text = stdout(&output);
+        let output = env.run(&[args, &["--json"]].concat());
+        let text = &output.stdout;
         let lines: Vec<serde_json::Value> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         lines.iter().for_each(|line| assert_eq!(keys(line), KEYS));
@@ -135,7 +134,7 @@ fn list_prints_one_line_per_matching_lock() {
     assert_eq!(listed(&["ls", "order:*"]), ["order:1", "order:2"]);
     assert_eq!(listed(&["ps", "*:2", "stock"]), ["order:2", "stock"]);
     assert_eq!(listed(&["list", "none*"]), [""; 0]);
-    let text = stdout(&env.leasehold(["list"]).output().unwrap());
+    let text = env.run(&["list"]).stdout;
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("NAME     STATE  HOLDER"), "{text}");
     assert!(lines[1].starts_with("order:1  held   "), "{text}");
@@ -145,26 +144,26 @@ fn list_prints_one_line_per_matching_lock() {
 
 #[test]
 fn check_25_every_code_and_topic_is_explained() {
-    let env = TestEnv::uninitialized();
-    let index = stdout(&env.leasehold(["explain"]).output().unwrap());
+    let env = Fixture::sqlite();
+    let index = env.run(&["explain"]).stdout;
     for code in leasehold::Code::ALL {
         let code = code.to_string();
         assert!(index.contains(&code), "{code}");
-        let output = env.leasehold(["explain", &code]).output().unwrap();
-        assert!(output.status.success() && stdout(&output).starts_with(&format!("{code}: ")), "{output:?}");
+        let output = env.run(&["explain", &code]);
+        assert!(output.code == Some(0) && output.stdout.starts_with(&format!("{code}: ")), "{output:?}");
     }
     for topic in ["exit-codes", "stores", "fencing", "lead", "logging", "traces", "config"] {
         assert!(index.contains(topic));
-        assert!(stdout(&env.leasehold(["explain", topic]).output().unwrap()).len() > 300, "{topic}");
+        assert!(env.run(&["explain", topic]).stdout.len() > 300, "{topic}");
     }
-    assert!(stdout(&env.leasehold(["explain", "lh31"]).output().unwrap()).starts_with("LH0031: "));
+    assert!(env.run(&["explain", "lh31"]).stdout.starts_with("LH0031: "));
 }
 
 #[test]
 fn help_and_version_need_no_store() {
-    let env = TestEnv::uninitialized();
-    let mut first = env.leasehold([] as [&str; 0]);
-    let text = stdout(&first.env_remove("LEASEHOLD_STORE").output().unwrap());
+    let env = Fixture::sqlite();
+    let mut first = env.leasehold(&[]);
+    let text = first.env_remove("LEASEHOLD_STORE").finish().stdout;
     assert!(
         text.starts_with("leasehold · one of N servers runs it\n") && text.contains("this machine only"),
         "{text}"
@@ -174,31 +173,27 @@ fn help_and_version_need_no_store() {
         ["run", "lead", "acquire", "try", "check", "renew", "release", "list", "status", "break", "explain"];
     for command in [None].into_iter().chain(commands.map(Some)) {
         let args: Vec<_> = command.into_iter().chain(["-h"]).collect();
-        let output = env.leasehold(&args).output().unwrap();
-        assert!(output.status.success() && stderr(&output).is_empty(), "{args:?}: {output:?}");
-        assert!(stdout(&output).lines().count() <= 50, "{args:?} must fit on one screen");
+        let output = env.run(&args);
+        assert!(output.code == Some(0) && output.stderr.is_empty(), "{args:?}: {output:?}");
+        assert!(output.stdout.lines().count() <= 50, "{args:?} must fit on one screen");
     }
-    assert!(stdout(&env.leasehold(["run", "-h"]).output().unwrap()).contains("Examples:"));
-    assert!(stdout(&env.leasehold(["--version"]).output().unwrap()).starts_with("leasehold "));
+    assert!(env.run(&["run", "-h"]).stdout.contains("Examples:"));
+    assert!(env.run(&["--version"]).stdout.starts_with("leasehold "));
     assert!(!env.path("locks.db").exists(), "help must not create a store");
 }
 
 #[test]
 fn broken_pipe_is_not_an_error() {
-    let env = TestEnv::new();
-    let script = format!("{} explain | head -1", crate::test_env::BINARY);
-    let mut command = std::process::Command::new("sh");
-    command.args(["-c", &script]);
-    env.configure(&mut command);
-    let output = command.output().unwrap();
+    let env = Fixture::sqlite();
+    let output = env.shell("$LH explain | head -1").finish();
     assert!(output.stderr.is_empty(), "{output:?}");
 }
 
 #[test]
 fn status_and_list_show_when_runs_give_up() {
-    let env = TestEnv::new();
-    let _holder = env.start(&["--at-most", "2h"], "sleep 60");
-    let _waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1h", "--", "true"]));
+    let env = Fixture::any_store();
+    let _holder = env.hold(&["--at-most", "2h"], "sleep 600");
+    let _waiter = env.spawn(&["run", "demo", "-w", "1h", "--", "true"]);
     let hours = |entry: &serde_json::Value, from: &str, to: &str| {
         let time = |key: &str| entry[key].as_str()?.parse::<jiff::Timestamp>().ok();
         let seconds = time(to)?.duration_since(time(from)?).as_secs() + 60;
@@ -208,7 +203,7 @@ fn status_and_list_show_when_runs_give_up() {
         hours(&lock["holders"][0], "acquired_at", "at_most_at") == Some(2)
             && hours(&lock["waiters"][0], "since", "gives_up_at") == Some(1)
     };
-    wait_until("status shows both deadlines", || shows_both(env.status("demo")));
-    let listed = env.leasehold(["list", "--json"]).output().unwrap();
-    assert!(shows_both(serde_json::from_slice(&listed.stdout).unwrap()), "{listed:?}");
+    wait::until("status shows both deadlines", || shows_both(env.status("demo")));
+    let listed = env.run(&["list", "--json"]);
+    assert!(shows_both(serde_json::from_str(&listed.stdout).unwrap()), "{listed:?}");
 }

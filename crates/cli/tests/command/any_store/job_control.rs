@@ -2,22 +2,20 @@
 
 use std::time::Duration;
 
-use leasehold::Clock;
+use leasehold_testbed::wait;
 
-use super::guard::{alive, time_until};
-use crate::test_env::{
-    BINARY, MAX_DELAY, Running, TestEnv, code, signal, spawn_in_terminal, timed, wait_until,
-};
+use super::guard::{alive, assert_die_within};
+use crate::fixture::{Fixture, MAX_DELAY, Process, signal, timed};
 use crate::tools::has;
 
 /// Starts a command in a shell with job control and suspends it with Ctrl-Z. The command does not fork,
 /// because a shell that is stopped in the middle of a fork is not reported as stopped.
-pub(crate) fn start_suspended(env: &TestEnv, flags: &str) -> (Running, Vec<u32>) {
-    let mut shell = spawn_in_terminal(env, "exec bash --norc --noprofile -i");
+pub(crate) fn start_suspended(env: &Fixture, flags: &str) -> (Process, Vec<u32>) {
+    let mut shell = env.spawn_in_terminal("exec bash --norc --noprofile -i");
     shell.type_in(&format!(
-        "{BINARY} run demo {flags} -- sh -c 'echo $$ > up; until [ -e done ]; do :; done; echo end > end'\n"
+        "$LH run demo {flags} -- sh -c 'echo $$ > up; until [ -e done ]; do :; done; echo end > end'\n"
     ));
-    wait_until("the command has started", || env.read("up").ends_with('\n'));
+    wait::until("the command has started", || env.read("up").ends_with('\n'));
     let pid = env.read("up").trim().parse().unwrap();
     shell.type_in("\u{1a}");
     shell.type_until("echo prompt > prompt\n", "the shell has its prompt", || {
@@ -27,17 +25,11 @@ pub(crate) fn start_suspended(env: &TestEnv, flags: &str) -> (Running, Vec<u32>)
 }
 
 /// Runs `fg` and returns the line that reports its exit code.
-pub(crate) fn foreground(env: &TestEnv, mut shell: Running) -> String {
+pub(crate) fn foreground(env: &Fixture, mut shell: Process) -> String {
     shell.type_in("fg\n");
     shell.type_in("echo code $? > code\nexit\n");
-    drop(shell.output());
+    drop(shell.wait());
     env.read("code")
-}
-
-pub(crate) fn sleep_for(duration: Duration) {
-    let clock = Clock::system();
-    let start = clock.now();
-    wait_until("the delay has passed", || clock.now().since(start) >= duration);
 }
 
 #[test]
@@ -45,11 +37,10 @@ fn check_03_ctrl_z_keeps_the_lease_and_fg_resumes() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let (shell, pids) = start_suspended(&env, "--ttl 4s");
+    let env = Fixture::any_store();
+    let (shell, pids) = start_suspended(&env, "--ttl 6s --grace 500ms");
     let token = env.status("demo")["token"].clone();
-    sleep_for(Duration::from_secs(13));
-    assert!(!env.is_free("demo"));
+    env.assert_outlasts_its_ttl("demo");
     assert_eq!(env.status("demo")["token"], token, "the lease must not change");
     assert_eq!(alive(&pids), pids);
     env.write("done", "");
@@ -66,8 +57,8 @@ fn check_03_stopped_command_does_not_resume_after_lease_loss() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let (shell, _) = start_suspended(&env, "--ttl 3s");
+    let env = Fixture::any_store();
+    let (shell, _) = start_suspended(&env, "--ttl 6s --grace 500ms");
     env.store.delete_leases();
     env.write("done", "");
     assert_eq!(foreground(&env, shell), "code 79\n");
@@ -79,11 +70,10 @@ fn check_03_stopped_command_is_killed_before_the_lease_ends() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let (shell, pids) = start_suspended(&env, "-q --ttl 4s");
+    let env = Fixture::any_store();
+    let (shell, pids) = start_suspended(&env, "-q --ttl 6s --grace 500ms");
     let blocked = env.store.block();
-    let took = time_until("the command is dead", || alive(&pids).is_empty());
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    assert_die_within(&pids, Duration::from_secs(6));
     drop(blocked);
     env.write("done", "");
     assert_eq!(foreground(&env, shell), "code 79\n");
@@ -95,23 +85,21 @@ fn check_04_closing_the_terminal_sends_sighup_and_releases() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
-    shell.type_in(&format!(
-        "{BINARY} run demo -- sh -c 'trap \"echo hup >> received; exit 0\" HUP; echo $$ > up; while :; do sleep 0.05; done'\n"
-    ));
-    wait_until("the command has started", || env.read("up").ends_with('\n'));
+    let env = Fixture::any_store();
+    let mut shell = env.spawn_in_terminal("exec bash --norc --noprofile -i");
+    shell.type_in("$LH run demo -- sh -c 'trap \"echo hup >> received; exit 0\" HUP; echo $$ > up; while :; do sleep 0.05; done'\n");
+    wait::until("the command has started", || env.read("up").ends_with('\n'));
     let pid: u32 = env.read("up").trim().parse().unwrap();
     shell.signal("KILL");
-    wait_until("the command is dead", || alive(&[pid]).is_empty());
-    wait_until("the lock is free", || env.is_free("demo"));
+    wait::until("the command is dead", || alive(&[pid]).is_empty());
+    wait::until("the lock is free", || env.is_free("demo"));
     assert_eq!(env.read("received").lines().next(), Some("hup"));
 }
 
 /// Starts a waiter in a shell with job control, and suspends it with Ctrl-Z once it is queued.
-fn start_suspended_waiter(env: &TestEnv) -> Running {
-    let mut shell = spawn_in_terminal(env, "exec bash --norc --noprofile -i");
-    shell.type_in(&format!("{BINARY} run demo -w60s -- sh -c 'echo first >> order'\n"));
+fn start_suspended_waiter(env: &Fixture) -> Process {
+    let mut shell = env.spawn_in_terminal("exec bash --norc --noprofile -i");
+    shell.type_in("$LH run demo --ttl 5m -w5m -- sh -c 'echo first >> order'\n");
     wait_for_queue_helper(env);
     shell.type_in("\u{1a}");
     shell.type_until("echo prompt > prompt\n", "the shell has its prompt", || {
@@ -121,10 +109,9 @@ fn start_suspended_waiter(env: &TestEnv) -> Running {
 }
 
 /// Queues a second waiter, without a terminal.
-fn second(env: &TestEnv) -> Running {
-    let waiter =
-        Running::spawn(env.leasehold(["run", "demo", "-w60s", "--", "sh", "-c", "echo second >> order"]));
-    wait_until("the second waiter is queued", || env.waiters("demo") == 2);
+fn second(env: &Fixture) -> Process {
+    let waiter = env.spawn(&["run", "demo", "-w60s", "--", "sh", "-c", "echo second >> order"]);
+    env.wait_for_waiters("demo", 2);
     waiter
 }
 
@@ -133,12 +120,12 @@ fn ctrl_z_keeps_the_queue_position() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     let shell = start_suspended_waiter(&env);
     let second = second(&env);
     // More than twice the TTL of a queue entry that is not refreshed.
-    sleep_for(Duration::from_millis(4500));
+    std::thread::sleep(Duration::from_millis(4500));
     let status = env.status("demo");
     assert_eq!(status["waiters"].as_array().unwrap().len(), 2, "{status}");
     let waiter_pid = status["waiters"][0]["id"].as_str().unwrap().split('/').nth(1).unwrap().to_owned();
@@ -146,15 +133,15 @@ fn ctrl_z_keeps_the_queue_position() {
     assert!(stat.contains("(leasehold) T "), "the first waiter is not the stopped process: {stat}");
     let mut shell = shell;
     shell.type_in("fg\n");
-    wait_until("the waiter resumes", || {
+    wait::until("the waiter resumes", || {
         std::fs::read_to_string(format!("/proc/{waiter_pid}/stat")).unwrap().contains("(leasehold) S ")
     });
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
-    assert_eq!(code(second.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
+    assert_eq!(second.wait().exit_code(), 0);
     assert_eq!(env.read("order"), "first\nsecond\n");
     shell.type_in("echo code $? > code\nexit\n");
-    drop(shell.output());
+    drop(shell.wait());
     assert_eq!(env.read("code"), "code 0\n");
     assert!(env.is_free("demo"));
 }
@@ -164,16 +151,16 @@ fn stopped_waiter_is_passed_over_and_requeues() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     let shell = start_suspended_waiter(&env);
     let second = second(&env);
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
-    let (output, took) = timed(|| second.output());
-    assert_eq!(code(output.status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
+    let (output, took) = timed(|| second.wait());
+    assert_eq!(output.exit_code(), 0);
     assert!(took < MAX_DELAY, "the stopped waiter delayed the next by {took:?}");
-    wait_until("the lock is free", || env.is_free("demo"));
+    wait::until("the lock is free", || env.is_free("demo"));
     assert_eq!(env.read("order"), "second\n");
     assert_eq!(foreground(&env, shell), "code 0\n");
     assert_eq!(env.read("order"), "second\nfirst\n");
@@ -186,20 +173,20 @@ fn interrupted_waiter_leaves_no_entry_or_helper() {
         return;
     }
     for interrupt in ["\u{3}", "KILL"] {
-        let env = TestEnv::new();
-        let _holder = env.start(&[], "sleep 60");
-        let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
-        shell.type_in(&format!("{BINARY} run demo -w60s -- touch ran\n"));
+        let env = Fixture::any_store();
+        let _holder = env.hold(&[], "sleep 600");
+        let mut shell = env.spawn_in_terminal("exec bash --norc --noprofile -i");
+        shell.type_in("$LH run demo -w60s -- touch ran\n");
         let (pid, helper) = wait_for_queue_helper(&env);
         if interrupt == "KILL" {
             signal(pid, interrupt);
         } else {
             shell.type_in(interrupt);
         }
-        wait_until("the queue is empty", || env.waiters("demo") == 0);
-        wait_until("the queue helper exits", || alive(&[helper]).is_empty());
+        wait::until("the queue is empty", || env.waiters("demo") == 0);
+        wait::until("the queue helper exits", || alive(&[helper]).is_empty());
         shell.type_in("echo code $? > code\nexit\n");
-        drop(shell.output());
+        drop(shell.wait());
         assert_eq!(env.read("code"), if interrupt == "KILL" { "code 137\n" } else { "code 130\n" });
         assert!(!env.path("ran").exists());
     }
@@ -210,31 +197,31 @@ fn run_queues_itself_if_its_helper_is_killed() {
     if !has("script") || !has("bash") {
         return;
     }
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
-    let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
-    shell.type_in(&format!("{BINARY} run demo -w60s -- sh -c 'echo first >> order'\n"));
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
+    let mut shell = env.spawn_in_terminal("exec bash --norc --noprofile -i");
+    shell.type_in("$LH run demo -w60s -- sh -c 'echo first >> order'\n");
     let (_, helper) = wait_for_queue_helper(&env);
     signal(helper, "KILL");
-    wait_until("run has queued itself", || alive(&[helper]).is_empty() && env.waiters("demo") == 1);
+    wait::until("run has queued itself", || alive(&[helper]).is_empty() && env.waiters("demo") == 1);
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
     shell.type_in("echo code $? > code\nexit\n");
-    drop(shell.output());
+    drop(shell.wait());
     assert_eq!((env.read("code"), env.read("order")), ("code 0\n".into(), "first\n".into()));
 }
 
 /// Waits until the only waiter is queued through its helper, and returns the ids of both processes. Before that, the
 /// first attempt of `run` itself is in the queue for a moment.
-fn wait_for_queue_helper(env: &TestEnv) -> (u32, u32) {
+fn wait_for_queue_helper(env: &Fixture) -> (u32, u32) {
     let mut found = None;
-    wait_until("the queue helper has started", || {
+    wait::until("the queue helper has started", || {
         let status = env.status("demo");
         let run = status["waiters"][0]["id"].as_str().and_then(|id| id.split('/').nth(1)?.parse().ok());
         found = run.map(|run| (run, queue_helpers(run))).filter(|(_, helpers)| !helpers.is_empty());
         found.is_some()
     });
-    wait_until("the queue helper is queued", || env.waiters("demo") == 1);
+    wait::until("the queue helper is queued", || env.waiters("demo") == 1);
     let (run, helpers) = found.unwrap();
     assert_eq!(helpers.len(), 1, "expected one queue helper");
     (run, helpers[0])

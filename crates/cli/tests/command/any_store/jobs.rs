@@ -1,35 +1,36 @@
 //! `jobs`: a job is known until it is retired, and missing data is never taken for health.
 
+use leasehold_testbed::wait;
 use serde_json::{Value, json};
 
-use crate::test_env::{TestEnv, code, stderr, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture, noon_zone, now};
 
 const CONFIG: &str = ".config/leasehold/config.toml";
 
-fn run(env: &TestEnv, line: &str) -> (i32, String) {
-    let output = env.leasehold(line.split(' ')).output().unwrap();
-    (code(output.status), stdout(&output) + &stderr(&output))
+fn run(env: &Fixture, line: &str) -> (i32, String) {
+    let output = env.run(&Vec::from_iter(line.split(' ')));
+    (output.exit_code(), output.stdout + &output.stderr)
 }
 
 fn parse(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn jobs(env: &TestEnv, pattern: &str) -> Vec<Value> {
+fn jobs(env: &Fixture, pattern: &str) -> Vec<Value> {
     let (code, text) = run(env, &format!("jobs --json {pattern}"));
     assert_eq!(code, 0, "{text}");
     parse(&text)
 }
 
-fn wait_for_state(env: &TestEnv, name: &str, state: &str) {
-    wait_until(&format!("{name} is {state}"), || {
+fn wait_for_state(env: &Fixture, name: &str, state: &str) {
+    wait::until(&format!("{name} is {state}"), || {
         jobs(env, name).first().is_some_and(|job| job["state"] == state)
     });
 }
 
 #[test]
 fn lists_jobs_but_not_plain_locks_or_keys() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     for line in [
         "run report --once daily --overdue 26h -- true",
         "run broken --overdue 26h -- false",
@@ -41,7 +42,8 @@ fn lists_jobs_but_not_plain_locks_or_keys() {
     let [broken, report] = &jobs(&env, "*")[..] else { panic!("{:?}", jobs(&env, "*")) };
     assert_eq!((&broken["state"], &broken["last_failure"]["reason"]), (&json!("failed"), &json!("exit 1")));
     assert_eq!((&report["state"], &report["period"]), (&json!("ok"), &json!("daily")));
-    assert!(report["next_due_at"].as_str().unwrap().ends_with("T00:00:00Z"), "{report}");
+    let midnight = now().in_tz(noon_zone()).unwrap().tomorrow().unwrap().start_of_day().unwrap();
+    assert_eq!(report["next_due_at"], midnight.timestamp().to_string());
     let days = report["days"].as_array().unwrap();
     assert_eq!((days.len(), days.iter().filter(|day| *day == "ok").count()), (30, 1));
     assert_eq!(jobs(&env, "rep*").len(), 1);
@@ -54,7 +56,7 @@ fn lists_jobs_but_not_plain_locks_or_keys() {
 
 #[test]
 fn overdue_job_fails_the_check_unless_paused_or_retired() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run(&env, "run backup --overdue 10ms -- true");
     wait_for_state(&env, "backup", "overdue");
     let (code, text) = run(&env, "jobs --check");
@@ -77,8 +79,8 @@ fn overdue_job_fails_the_check_unless_paused_or_retired() {
 
 #[test]
 fn job_that_never_ran_or_hangs_becomes_overdue() {
-    let env = TestEnv::new();
-    let _hung = env.start(&["--overdue", "10ms"], "sleep 60");
+    let env = Fixture::any_store();
+    let _hung = env.hold(&["--overdue", "10ms"], "sleep 600");
     env.write(CONFIG, "[[lock]]\nmatch = \"never\"\noverdue = \"500ms\"\n");
     wait_for_state(&env, "demo", "overdue");
     wait_for_state(&env, "never", "overdue");
@@ -86,7 +88,7 @@ fn job_that_never_ran_or_hangs_becomes_overdue() {
 
 #[test]
 fn rule_with_a_pattern_monitors_runs_that_did_not_know_it() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run(&env, "run report:a -- true");
     env.write(CONFIG, "[[lock]]\nmatch = \"report:*\"\noverdue = \"10ms\"\n");
     wait_for_state(&env, "*", "overdue");
@@ -94,39 +96,39 @@ fn rule_with_a_pattern_monitors_runs_that_did_not_know_it() {
 
 #[test]
 fn periodic_job_without_a_limit_becomes_late() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run(&env, "run tick --once 1s -- true");
     wait_for_state(&env, "tick", "late");
     // A slower read dates the run later, which can move it into the next of these short periods.
-    wait_until("status shows it", || run(&env, "status tick").1.contains("late      due since "));
+    wait::until("status shows it", || run(&env, "status tick").1.contains("late      due since "));
     assert_eq!(run(&env, "jobs --check").0, 0);
 }
 
 #[test]
 fn covers_the_stores_of_rules_and_never_passes_an_unread_one() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let write_rules = |store: &str| {
         let near = format!("store = {:?}\n[[lock]]\nmatch = \"near\"\noverdue = \"1h\"\n", env.url());
         env.write(CONFIG, &format!("{near}[[lock]]\nmatch = \"far\"\noverdue = \"1h\"\nstore = {store:?}\n"));
     };
-    let run = |args: &[&str]| env.leasehold(args).env_remove("LEASEHOLD_STORE").output().unwrap();
+    let run = |args: &[&str]| env.leasehold(args).env_remove("LEASEHOLD_STORE").finish();
     let other = format!("sqlite:{}", env.path("other.db").display());
     write_rules(&other);
-    assert_eq!(code(run(&["jobs", "--check"]).status), 69, "the file does not exist");
+    assert_eq!(run(&["jobs", "--check"]).exit_code(), 69, "the file does not exist");
     run(&["init", "--store", &other, "--config", "/dev/null"]);
-    let found = parse(&stdout(&run(&["jobs", "--json"])));
+    let found = parse(&run(&["jobs", "--json"]).stdout);
     let found: Vec<_> =
         found.iter().map(|job| (job["name"].as_str().unwrap(), job["store"] == *other)).collect();
     assert_eq!(found, [("far", true), ("near", false)]);
-    assert_eq!(code(run(&["jobs", "--check"]).status), 0);
+    assert_eq!(run(&["jobs", "--check"]).exit_code(), 0);
 
     write_rules(&env.store.absent_url());
-    assert_eq!(code(run(&["jobs", "--check", "--timeout", "2s"]).status), 69);
+    assert_eq!(run(&["jobs", "--check", "--timeout", "2s"]).exit_code(), 69);
 }
 
 #[test]
 fn pause_and_status_name_the_jobs_that_ignore_pauses() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let client = leasehold::blocking::Leasehold::connect(&env.url()).unwrap();
     let outcome = client.once_per("daily", "p:listed").run(|_| Ok::<_, std::io::Error>(())).unwrap();
     assert!(matches!(outcome, leasehold::OnceOutcome::Ran(Ok(()))));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::time::Duration;
 
+use leasehold_testbed::wait;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::guard::{alive, guard_of};
@@ -12,8 +13,8 @@ use super::kill_points::{
     KillOnDrop, Victim, in_pid_namespace, is_extended, run_concurrently, spin_until, start_first, start_next,
     verify_no_overlap,
 };
+use crate::fixture::{Finish as _, Fixture, Process};
 use crate::store;
-use crate::test_env::{Running, TestEnv, stdout, wait_until};
 use crate::tools::{has, tool};
 
 /// Kill points per victim, in the normal and the extended test.
@@ -75,19 +76,19 @@ enum Phase {
 /// A `run` queued behind the test's own lease. Its guard already exists and waits too, so strace can attach
 /// to both in time.
 struct QueuedRun<'a> {
-    env: &'a TestEnv,
+    env: &'a Fixture,
     token: String,
-    run: Running,
+    run: Process,
     guard: u32,
 }
 
 impl<'a> QueuedRun<'a> {
-    fn new(env: &'a TestEnv, descendant_lifetime: Duration) -> Self {
-        let pidfd = env.leasehold(["acquire", "demo", "--ttl", "60s"]).output().unwrap();
-        let token = stdout(&pidfd).trim().to_owned();
+    fn new(env: &'a Fixture, descendant_lifetime: Duration) -> Self {
+        let pidfd = env.run(&["acquire", "demo", "--ttl", "60s"]);
+        let token = pidfd.stdout.trim().to_owned();
         let run = start_first(env, &["-w30s"], descendant_lifetime);
         let guard = spin_until("run has a guard", || guard_of(&run));
-        wait_until("the waiter is queued", || env.waiters("demo") == 1);
+        env.wait_for_waiters("demo", 1);
         Self { env, token, run, guard }
     }
 
@@ -111,7 +112,7 @@ impl<'a> QueuedRun<'a> {
     }
 
     /// Attaches strace to these threads. Returns `None` if that is not permitted.
-    fn attach_strace(&self, traced_threads: &[Thread], inject: Option<String>) -> Option<Running> {
+    fn attach_strace(&self, traced_threads: &[Thread], inject: Option<String>) -> Option<Process> {
         let mut strace = tool("strace");
         for thread in traced_threads {
             strace.args(["-p", &self.tid(*thread).to_string()]);
@@ -119,33 +120,33 @@ impl<'a> QueuedRun<'a> {
         strace.arg("-o").arg(self.env.path("trace"));
         strace.args(inject.iter().flat_map(|inject| ["-e", inject]));
         strace.stderr(File::create(self.env.path("stderr")).unwrap());
-        let mut strace = Running::spawn(strace);
+        let mut strace = Process::spawn(&mut strace);
         let attached = || self.env.read("stderr").matches(" attached").count() == traced_threads.len();
-        wait_until("strace attaches or fails", || attached() || !strace.is_running());
+        wait::until("strace attaches or fails", || attached() || !strace.is_running());
         attached().then_some(strace)
     }
 
     /// Releases the test's lease, so that the queued `run` acquires the lock.
     fn release_lock(&self) {
-        let mut release = self.env.leasehold(["release"]);
+        let mut release = self.env.leasehold(&["release"]);
         release.env("LEASE_NAME", "demo").env("LEASE_TOKEN", &self.token);
-        let output = release.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        let output = release.finish();
+        assert!(output.code == Some(0), "{output:?}");
     }
 }
 
 /// Returns the calls of an undisturbed run in order, from the fork of the command to the release. Returns
 /// `None` if strace cannot attach.
 fn calls() -> Option<Vec<Call>> {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let _cleanup = KillOnDrop(&env);
     let queued = QueuedRun::new(&env, DESCENDANT_LIFETIME);
     let tids: BTreeMap<u32, Thread> =
         all_threads().iter().map(|thread| (queued.tid(*thread), *thread)).collect();
     let mut strace = queued.attach_strace(&all_threads(), None)?;
     queued.release_lock();
-    wait_until("the process exits", || alive(&[queued.run.pid(), queued.guard]).is_empty());
-    wait_until("strace exits", || !strace.is_running());
+    wait::until("the process exits", || alive(&[queued.run.pid(), queued.guard]).is_empty());
+    wait::until("strace exits", || !strace.is_running());
     let trace = env.read("trace");
     let lines: Vec<(Thread, &str)> = trace
         .lines()
@@ -207,12 +208,12 @@ fn kill_at(point: &Point) -> Result<Phase, String> {
     let Point { victim, call: Call { thread, name, nth }, early } = point;
     let mut nth = *nth;
     for _ in 0..MAX_ATTEMPTS {
-        let env = TestEnv::new();
+        let env = Fixture::any_store();
         let _cleanup = KillOnDrop(&env);
         let queued = QueuedRun::new(&env, descendant_lifetime(*victim));
         let waiter = early.then(|| start_next(&env));
         if *early {
-            wait_until("the next holder is queued", || env.waiters("demo") == 2);
+            wait::until("the next holder is queued", || env.waiters("demo") == 2);
         }
         // With two victims, freeze at the call until both are killed, so that neither can react to the
         // other's death.

@@ -12,7 +12,7 @@ use super::kill_points::{
     COMMAND_DURATION, KillOnDrop, Victim, in_pid_namespace, is_extended, kill, run_concurrently, spin_until,
     start_first, start_next, verify_no_overlap,
 };
-use crate::test_env::{TestEnv, code};
+use crate::fixture::{Fixture, binary};
 
 /// Kill points per victim, in the normal and the extended test.
 const POINTS: usize = 18;
@@ -139,7 +139,7 @@ fn has_ended(pid: u32) -> bool {
 
 /// Kills at one moment. Returns the phase of the kill, or a description of the violation.
 fn kill_at(point: Point, tries: usize) -> Result<Phase, String> {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let _cleanup = KillOnDrop(&env);
     let mut running =
         start_first(&env, &[], if point.lingers { DESCENDANT_LIFETIME } else { SHORT_DESCENDANT_LIFETIME });
@@ -160,8 +160,8 @@ fn kill_at(point: Point, tries: usize) -> Result<Phase, String> {
     });
     let Some(command) = forks else {
         // On a busy machine a one-second lease can expire before the command starts, leaving nothing to kill.
-        let output = running.output();
-        return if code(output.status) == 79 && stalled >= STARVED && tries > 1 {
+        let output = running.wait();
+        return if output.exit_code() == 79 && stalled >= STARVED && tries > 1 {
             println!("{point:?}: repeated, because the machine stalled this thread for {stalled:?}");
             kill_at(point, tries - 1)
         } else {
@@ -207,7 +207,7 @@ fn kill_at(point: Point, tries: usize) -> Result<Phase, String> {
 
 /// Returns whether a process is still executing the `leasehold` binary.
 fn is_leasehold(pid: u32) -> bool {
-    std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == Path::new(crate::test_env::BINARY))
+    std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == Path::new(&binary()))
 }
 
 #[test]

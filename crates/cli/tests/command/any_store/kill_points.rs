@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold::Clock;
+use leasehold_testbed::wait;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+use crate::fixture::{Fixture, Process};
 use crate::tools::unshare;
 
 /// How many kill points run concurrently. Each spends most of its time waiting.
@@ -83,7 +84,7 @@ pub(crate) fn kill(pid: u32) {
 }
 
 /// Returns the live processes whose `HOME` is this test's directory: every `run`, guard and command.
-pub(crate) fn test_processes(env: &TestEnv) -> Vec<u32> {
+pub(crate) fn test_processes(env: &Fixture) -> Vec<u32> {
     let home = format!("HOME={}", env.path("").display());
     let home = home.trim_end_matches('/').as_bytes();
     let has_test_home = |pid: &u32| {
@@ -95,7 +96,7 @@ pub(crate) fn test_processes(env: &TestEnv) -> Vec<u32> {
 }
 
 /// Kills all of a test's processes on drop, even if the test fails.
-pub(crate) struct KillOnDrop<'a>(pub(crate) &'a TestEnv);
+pub(crate) struct KillOnDrop<'a>(pub(crate) &'a Fixture);
 
 impl Drop for KillOnDrop<'_> {
     fn drop(&mut self) {
@@ -104,33 +105,33 @@ impl Drop for KillOnDrop<'_> {
 }
 
 /// Starts the first holder with a TTL of one second. Its descendants live for `descendant_lifetime`.
-pub(crate) fn start_first(env: &TestEnv, flags: &[&str], descendant_lifetime: Duration) -> Running {
-    let args =
-        ["run", "demo", "-q", "--ttl", "1s"].iter().chain(flags).chain(&["--", "sh", "-c", FIRST_SCRIPT]);
-    let mut first = env.leasehold(args);
+pub(crate) fn start_first(env: &Fixture, flags: &[&str], descendant_lifetime: Duration) -> Process {
+    let mut first = env.leasehold(
+        &[&["run", "demo", "-q", "--ttl", "1s"], flags, &["--", "sh", "-c", FIRST_SCRIPT]].concat(),
+    );
     first
         .env("COMMAND_SECS", COMMAND_DURATION.as_secs_f64().to_string())
         .env("DESCENDANT_SECS", descendant_lifetime.as_secs_f64().to_string());
-    Running::spawn(first)
+    Process::spawn(&mut first)
 }
 
 /// Starts the next holder.
-pub(crate) fn start_next(env: &TestEnv) -> Running {
-    Running::spawn(env.leasehold(["run", "demo", "-w30s", "--", "sh", "-c", NEXT_SCRIPT]))
+pub(crate) fn start_next(env: &Fixture) -> Process {
+    env.spawn(&["run", "demo", "-w30s", "--", "sh", "-c", NEXT_SCRIPT])
 }
 
 /// Checks the state after a kill: the next holder runs alone, and no process of the first remains. Returns a
 /// description of any violation.
 pub(crate) fn verify_no_overlap(
-    env: &TestEnv,
+    env: &Fixture,
     victim: Victim,
-    mut first: Running,
-    mut next: Running,
+    mut first: Process,
+    mut next: Process,
 ) -> Result<(), String> {
     let clock = Clock::system();
     let start = clock.now();
     let mut stuck = Vec::new();
-    wait_until("the next holder has run", || {
+    wait::until("the next holder has run", || {
         // A guard that is killed between stopping the tree and killing it would leave the tree stopped and
         // the lock held: safe, but forever. Resume the tree so that the other checks run, and report it at
         // the end.
@@ -142,17 +143,17 @@ pub(crate) fn verify_no_overlap(
         }
         !next.is_running()
     });
-    let output = next.output();
+    let output = next.wait();
     if !stuck.is_empty() {
         return Err(format!("left stopped, with the lock held: {stuck:?}"));
     }
     let violations = env.read("violations");
-    if code(output.status) != 0 || !violations.is_empty() {
+    if output.exit_code() != 0 || !violations.is_empty() {
         return Err(format!("{violations:?}, {output:?}"));
     }
-    wait_until("the first holder exits", || !first.is_running());
+    wait::until("the first holder exits", || !first.is_running());
     // Wait for all processes to exit, to catch late overlaps too.
-    wait_until("all processes exit", || test_processes(env).is_empty());
+    wait::until("all processes exit", || test_processes(env).is_empty());
     let violations = env.read("violations");
     if violations.is_empty() { Ok(()) } else { Err(format!("{violations:?}")) }
 }
@@ -189,8 +190,8 @@ pub(crate) fn in_pid_namespace(test: impl FnOnce()) {
     let thread = std::thread::current();
     command.arg(std::env::current_exe().unwrap()).args(["--exact", thread.name().unwrap(), "--nocapture"]);
     let output = command.env(IN_NAMESPACE, "1").output().unwrap();
-    let printed = stdout(&output);
-    let errors = stderr(&output);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
     println!("{printed}");
     assert!(output.status.success() && printed.contains("running 1 test"), "{errors}");
     // Forwards any skip message.

@@ -2,19 +2,21 @@
 
 use std::time::Duration;
 
-use crate::test_env::{TestEnv, assert_prints_duration, code, stderr, timed, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Fixture, assert_prints_duration, timed};
 
 #[test]
 fn check_22_warns_once_per_host_and_hour_after_the_limit() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let run = |name: &str, limit: &str, shell: &str| {
         let args = ["run", name, "--overdue", limit, "--", "sh", "-c", shell];
-        let output = env.leasehold(args).output().unwrap();
-        (code(output.status), stderr(&output))
+        let output = env.run(&args);
+        (output.exit_code(), output.stderr)
     };
     let (first, took) = timed(|| run("demo", "1h", "exit 0"));
     assert_eq!(first, (0, String::new()));
-    let _holder = env.start(&["--ttl", "60s"], "sleep 60");
+    let _holder = env.hold(&["--ttl", "60s"], "sleep 600");
     assert_eq!(run("demo", "1h", "true"), (0, String::new()), "long before the limit");
     std::thread::sleep(Duration::from_millis(20) + env.capabilities.resolution);
     let mut warnings = Vec::new();
@@ -40,7 +42,7 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
     // A job that has never succeeded.
     assert_eq!(run("other", "1h", "exit 3"), (3, String::new()));
     let mut text = String::new();
-    wait_until("the job is overdue", || {
+    wait::until("the job is overdue", || {
         text = run("other", "100ms", "exit 3").1;
         !text.is_empty()
     });
@@ -54,10 +56,10 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
 
 #[test]
 fn successful_run_clears_the_warning() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let run = |shell: &str, limit: &str| {
         let args = ["run", "demo", "--overdue", limit, "--", "sh", "-c", shell];
-        stderr(&env.leasehold(args).output().unwrap())
+        env.run(&args).stderr
     };
     assert_eq!(run("exit 3", "1h"), "");
     std::thread::sleep(Duration::from_millis(20));

@@ -2,51 +2,53 @@
 
 use std::time::Duration;
 
-use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+use leasehold_testbed::wait;
 
-fn run_ok(env: &TestEnv, args: &[&str]) -> String {
-    let output = env.leasehold(args).output().unwrap();
-    assert!(output.status.success(), "{args:?}: {output:?}");
-    stdout(&output)
+use crate::fixture::Fixture;
+
+fn run_ok(env: &Fixture, args: &[&str]) -> String {
+    let output = env.run(args);
+    assert!(output.code == Some(0), "{args:?}: {output:?}");
+    output.stdout
 }
 
 #[test]
 fn pause_blocks_new_runs_and_lets_holders_finish() {
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     let text = run_ok(&env, &["pause", "de*", "--for", "2h", "--note", "ledger migration"]);
     assert!(text.starts_with("paused de* until ") && text.contains("Z: demo\n"), "{text}");
     assert!(text.contains("  demo is held by ") && text.contains("it may finish"), "{text}");
     assert_eq!(env.status("demo")["state"], "held");
     for flags in [&[][..], &["--busy", "fail"], &["--wait", "10s"], &["--once", "daily"]] {
         let args = ["run", "demo"].iter().chain(flags).chain(&["--", "touch", "ran"]).copied();
-        let output = env.leasehold(args).output().unwrap();
+        let output = env.run(&Vec::from_iter(args));
         let warns = flags.contains(&"--busy") || flags.contains(&"--wait");
-        assert_eq!((code(output.status), !output.stderr.is_empty()), (0, warns), "{output:?}");
+        assert_eq!((output.exit_code(), !output.stderr.is_empty()), (0, warns), "{output:?}");
     }
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0, "a pause must let the holder finish");
+    assert_eq!(holder.wait().exit_code(), 0, "a pause must let the holder finish");
 
-    let output = env.leasehold(["status", "demo"]).output().unwrap();
-    assert_eq!(code(output.status), 2, "{output:?}");
-    let text = stdout(&output);
+    let output = env.run(&["status", "demo"]);
+    assert_eq!(output.exit_code(), 2, "{output:?}");
+    let text = &output.stdout;
     assert!(text.contains(" PAUSED") && text.contains("paused    paused until "), "{text}");
     assert!(text.contains("(\"ledger migration\")"), "{text}");
     assert_eq!(env.status("demo")["state"], "paused");
-    let output = env.leasehold(["run", "demo", "-v", "--", "touch", "ran"]).output().unwrap();
-    assert!(stderr(&output).contains("skipped, demo is paused until "), "{output:?}");
+    let output = env.run(&["run", "demo", "-v", "--", "touch", "ran"]);
+    assert!(output.stderr.contains("skipped, demo is paused until "), "{output:?}");
     assert!(!env.path("ran").exists());
-    assert_eq!(code(env.leasehold(["run", "other", "--", "touch", "ran"]).output().unwrap().status), 0);
+    assert_eq!(env.run(&["run", "other", "--", "touch", "ran"]).exit_code(), 0);
     assert!(env.path("ran").exists(), "only matching locks are paused");
 }
 
 #[test]
 fn pause_ends_by_expiry_or_resume() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let ran = |name: &str| {
         let file = format!("ran-{name}");
-        let output = env.leasehold(["run", name, "--", "touch", &file]).output().unwrap();
-        assert_eq!(code(output.status), 0, "{output:?}");
+        let output = env.run(&["run", name, "--", "touch", &file]);
+        assert_eq!(output.exit_code(), 0, "{output:?}");
         env.path(&file).exists()
     };
     run_ok(&env, &["pause", "one", "--for", "1h"]);
@@ -61,33 +63,33 @@ fn pause_ends_by_expiry_or_resume() {
     // A later pause replaces an earlier one.
     run_ok(&env, &["pause", "two", "--for", "1h"]);
     run_ok(&env, &["pause", "two", "--for", "300ms"]);
-    wait_until("the pause is over", || ran("two"));
-    let output = env.leasehold(["pause", "two", "--for", "0"]).output().unwrap();
-    assert_eq!(code(output.status), 64, "{output:?}");
-    let output = env.leasehold(["pause", "two"]).output().unwrap();
-    assert_eq!(code(output.status), 64, "--for is required: {output:?}");
+    wait::until("the pause is over", || ran("two"));
+    let output = env.run(&["pause", "two", "--for", "0"]);
+    assert_eq!(output.exit_code(), 64, "{output:?}");
+    let output = env.run(&["pause", "two"]);
+    assert_eq!(output.exit_code(), 64, "--for is required: {output:?}");
 }
 
 #[test]
 fn queued_waiter_respects_a_new_pause() {
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
-    let waiter = Running::spawn(env.leasehold(["run", "demo", "-w30s", "--", "touch", "ran"]));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
+    let waiter = env.spawn(&["run", "demo", "-w30s", "--", "touch", "ran"]);
+    env.wait_for_waiters("demo", 1);
     run_ok(&env, &["pause", "demo", "--for", "1h"]);
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
-    assert_eq!(code(waiter.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
+    assert_eq!(waiter.wait().exit_code(), 0);
     assert!(!env.path("ran").exists());
 }
 
 #[test]
 fn pause_is_per_namespace() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run_ok(&env, &["pause", "demo", "--for", "1h", "--namespace", "prod"]);
     let run = |namespace: &str, file: &str| {
         let args = ["run", "demo", "--namespace", namespace, "--", "touch", file];
-        assert_eq!(code(env.leasehold(args).output().unwrap().status), 0);
+        assert_eq!(env.run(&args).exit_code(), 0);
         env.path(file).exists()
     };
     assert!(!run("prod", "in-prod"));
@@ -96,7 +98,7 @@ fn pause_is_per_namespace() {
 
 #[test]
 fn pause_says_when_it_matches_nothing() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     run_ok(&env, &["run", "report:daily", "--overdue", "1h", "--no-history", "--", "true"]);
     run_ok(&env, &["run", "plain", "--", "true"]);
     for (pattern, is_unknown) in [("reprot:*", true), ("reprot", true), ("report:*", false), ("plain", false)]
@@ -108,7 +110,7 @@ fn pause_says_when_it_matches_nothing() {
 
 #[test]
 fn paused_job_is_not_overdue_until_it_has_had_a_chance() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let overdue_at = || {
         let job: serde_json::Value =
             serde_json::from_str(&run_ok(&env, &["jobs", "demo", "--json"])).unwrap();
@@ -123,6 +125,6 @@ fn paused_job_is_not_overdue_until_it_has_had_a_chance() {
     assert!(overdue_at() > before + paused_for / 4, "the limit counts from the end of the pause");
 
     run_ok(&env, &["pause", "demo", "--for", "1h"]);
-    let output = env.leasehold(["run", "demo", "--overdue", "1ms", "--", "true"]).output().unwrap();
-    assert_eq!((code(output.status), stderr(&output)), (0, String::new()));
+    let output = env.run(&["run", "demo", "--overdue", "1ms", "--", "true"]);
+    assert_eq!((output.exit_code(), output.stderr), (0, String::new()));
 }

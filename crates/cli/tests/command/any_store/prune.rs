@@ -3,18 +3,18 @@
 use serde_json::Value;
 
 use super::schema::check;
-use crate::test_env::{TestEnv, code, stderr, stdout};
+use crate::fixture::Fixture;
 
-fn run_ok(env: &TestEnv, line: &str) -> String {
-    let output = env.leasehold(line.split(' ')).output().unwrap();
-    assert_eq!((code(output.status), stderr(&output).contains("warning")), (0, false), "{line}: {output:?}");
-    stdout(&output)
+fn run_ok(env: &Fixture, line: &str) -> String {
+    let output = env.run(&Vec::from_iter(line.split(' ')));
+    assert_eq!((output.exit_code(), output.stderr.contains("warning")), (0, false), "{line}: {output:?}");
+    output.stdout
 }
 
 #[test]
 fn prune_leaves_all_that_is_live() {
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     let live = ["run daily --once-key k -- echo ran", "run cool --at-least 1h -- echo ran"];
     for line in live {
         assert_eq!(run_ok(&env, line), "ran\n");
@@ -33,15 +33,15 @@ fn prune_leaves_all_that_is_live() {
     }
     assert!(run_ok(&env, "jobs").contains("listed"));
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
 
-    let output = env.leasehold(["prune", "--older-than", "1h"]).output().unwrap();
-    assert!(code(output.status) == 64 && stderr(&output).contains("at least 1d"), "{output:?}");
+    let output = env.run(&["prune", "--older-than", "1h"]);
+    assert!(output.exit_code() == 64 && output.stderr.contains("at least 1d"), "{output:?}");
 }
 
 #[test]
 fn a_run_without_history_still_updates_the_list_of_jobs() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     env.write("quiet.toml", "[run]\nno_history = true\n");
     for (name, flag) in [("demo", "--no-history"), ("ruled", "--config quiet.toml")] {
         run_ok(&env, &format!("run {name}:plain {flag} -- true"));

@@ -1,6 +1,8 @@
 //! `--busy replace`: the newer run stops the older one, and starts after it has exited.
 
-use crate::test_env::{TestEnv, code, stderr, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Fixture};
 
 /// A command that takes a while to clean up after SIGTERM, and records when it has finished.
 const SLOW: &str = "trap 'sleep 0.7; echo stopped >> order; exit 3' TERM; while :; do sleep 0.02; done";
@@ -8,15 +10,15 @@ const REPLACES: [&str; 7] = ["run", "demo", "--busy", "replace", "--", "sh", "-c
 
 #[test]
 fn stops_the_holder_first_and_records_it() {
-    let env = TestEnv::new();
-    let holder = env.start(&["--ttl", "9s"], SLOW);
+    let env = Fixture::any_store();
+    let holder = env.hold(&["--ttl", "9s"], SLOW);
     let token = env.status("demo")["token"].clone();
-    let output = env.leasehold(REPLACES).arg("echo started >> order").output().unwrap();
-    assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
+    let output = env.leasehold(&REPLACES).arg("echo started >> order").finish();
+    assert_eq!((output.exit_code(), output.stderr.len()), (0, 0), "{output:?}");
     assert_eq!(env.read("order"), "stopped\nstarted\n");
-    let output = holder.output();
-    assert_eq!(code(output.status), 79, "{output:?}");
-    assert!(stderr(&output).contains("error[LH0031]: lost demo (token "), "{output:?}");
+    let output = holder.wait();
+    assert_eq!(output.exit_code(), 79, "{output:?}");
+    assert!(output.stderr.contains("error[LH0031]: lost demo (token "), "{output:?}");
     let records = env.store.records("demo");
     let (_, text) = records.iter().find(|(kind, _)| kind == "event").unwrap();
     let text: serde_json::Value = serde_json::from_str(text).unwrap();
@@ -28,26 +30,26 @@ fn stops_the_holder_first_and_records_it() {
 
 #[test]
 fn free_or_paused_lock_is_not_broken() {
-    let env = TestEnv::new();
-    let output = env.leasehold(REPLACES).arg("echo $LEASE_TOKEN").output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let env = Fixture::any_store();
+    let output = env.leasehold(&REPLACES).arg("echo $LEASE_TOKEN").finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(env.store.records("demo").iter().all(|(kind, _)| kind != "event"));
-    let mut holder = env.start(&["--ttl", "9s"], SLOW);
-    assert_eq!(code(env.leasehold(["pause", "demo", "--for", "1h"]).output().unwrap().status), 0);
-    let output = env.leasehold(REPLACES).arg("touch ran").output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let mut holder = env.hold(&["--ttl", "9s"], SLOW);
+    assert_eq!(env.run(&["pause", "demo", "--for", "1h"]).exit_code(), 0);
+    let output = env.leasehold(&REPLACES).arg("touch ran").finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(holder.is_running() && !env.is_free("demo") && !env.path("ran").exists());
 }
 
 #[test]
 fn replaces_the_oldest_slot_holder() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let flags = ["--slots", "2", "--ttl", "9s"];
-    let mut old = env.start(&flags, "sleep 60");
-    let mut newer = env.start(&flags, "sleep 60");
+    let mut old = env.hold(&flags, "sleep 600");
+    let mut newer = env.hold(&flags, "sleep 600");
     let args = ["run", "demo", "--slots", "2", "--busy", "replace", "--", "true"];
-    let output = env.leasehold(args).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
-    wait_until("the oldest holder exits", || !old.is_running());
+    let output = env.run(&args);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    wait::until("the oldest holder exits", || !old.is_running());
     assert!(newer.is_running());
 }

@@ -8,7 +8,7 @@ use schemars::Schema;
 use schemars::transform::{RecursiveTransform, Transform as _};
 use serde_json::Value;
 
-use crate::test_env::{Running, TestEnv, stderr, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture};
 
 /// Commands that print no JSON object of their own, and why.
 const WITHOUT_SCHEMA: &[(&str, &str)] = &[
@@ -76,19 +76,19 @@ pub(crate) fn check(file: &str, text: &str) -> usize {
 
 #[test]
 fn check_25_json_output_matches_its_schema() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     for script in ["true", "exit 3"] {
-        env.leasehold(["run", "demo", "--once", "k", "-c", script]).output().unwrap();
+        env.run(&["run", "demo", "--once", "k", "-c", script]);
     }
     for script in ["exit 3", "true"] {
-        env.leasehold(["run", "job", "--once", "daily", "--overdue", "26h", "-c", script]).output().unwrap();
+        env.run(&["run", "job", "--once", "daily", "--overdue", "26h", "-c", script]);
     }
     let args = ["run", "shut", "--report", "report.json", "--at-least", "10ms", "--", "true"];
-    env.leasehold(args).output().unwrap();
+    env.run(&args);
     assert_eq!(check("report", &env.read("report.json")), 1);
-    let holder = env.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
-    let waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let holder = env.hold(&["--note", "hotfix", "--ttl", "2m"], "sleep 600");
+    let waiter = env.spawn(&["run", "demo", "-w", "1m", "--", "true"]);
+    env.wait_for_waiters("demo", 1);
     let token = env.status("demo")["token"].to_string();
 
     let mut checked = BTreeSet::from(["run", "check", "report", "error", "warning"]);
@@ -122,22 +122,22 @@ fn check_25_json_output_matches_its_schema() {
         ("break", &format!("break demo --token {token} --yes")),
     ] {
         let args: Vec<&str> = args.split(' ').collect();
-        let output = env.leasehold([&["--json"], &args[..]].concat()).output().unwrap();
-        assert!(check(file, &stdout(&output)) > 0, "{args:?} printed nothing: {output:?}");
+        let output = env.run(&[&["--json"], &args[..]].concat());
+        assert!(check(file, &output.stdout) > 0, "{args:?} printed nothing: {output:?}");
         checked.insert(file);
         commands.insert(args[0].to_owned());
     }
     drop((holder, waiter));
 
     let script = r#"vars=$("$LH" acquire three --print sh) && eval "$vars" && "$LH" check --json"#;
-    assert_eq!(check("check", &stdout(&env.shell(script).output().unwrap())), 1);
+    assert_eq!(check("check", &env.shell(script).finish().stdout), 1);
     let absent = env.store.absent_url();
     let args =
         ["run", "a", "--json", "--timeout", "200ms", "--store", &absent, "--store-down", "run", "--", "true"];
-    let output = env.leasehold(args).output().unwrap();
-    assert!(check("warning", &stderr(&output)) > 0, "{output:?}");
-    let output = env.leasehold(["status", "a b", "--json"]).output().unwrap();
-    assert_eq!(check("error", &stderr(&output)), 1);
+    let output = env.run(&args);
+    assert!(check("warning", &output.stderr) > 0, "{output:?}");
+    let output = env.run(&["status", "a b", "--json"]);
+    assert_eq!(check("error", &output.stderr), 1);
 
     let files = std::fs::read_dir(schema_dir()).unwrap().map(|entry| entry.unwrap().file_name());
     let files: BTreeSet<String> =
@@ -147,7 +147,7 @@ fn check_25_json_output_matches_its_schema() {
         checked.into_iter().map(str::to_owned).collect(),
         "every schema is checked against real output"
     );
-    let help = stdout(&env.leasehold(["-h"]).output().unwrap());
+    let help = env.run(&["-h"]).stdout;
     let groups = help.lines().skip_while(|line| *line != "Run commands:").take_while(|line| !line.is_empty());
     let known = groups.filter(|line| line.starts_with(' ')).chain(["help"]);
     let known: BTreeSet<String> =

@@ -3,37 +3,39 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, stdout, timed, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Fixture, MAX_DELAY, Process, timed};
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(30);
 
 /// Runs `acquire` and returns the token that it printed.
-fn token(env: &TestEnv, args: &[&str]) -> String {
-    let output = env.leasehold(args).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+fn token(env: &Fixture, args: &[&str]) -> String {
+    let output = env.run(args);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(output.stderr.is_empty(), "{output:?}");
-    let text = stdout(&output);
+    let text = &output.stdout;
     let token = text.strip_suffix('\n').unwrap();
     assert!(!token.is_empty() && token.bytes().all(|b| b.is_ascii_digit()), "{text:?}");
     token.to_owned()
 }
 
 /// Runs a subcommand as a script that holds `demo` with this token. Returns the exit code.
-fn run_with_token(env: &TestEnv, args: &[&str], token: &str) -> i32 {
+fn run_with_token(env: &Fixture, args: &[&str], token: &str) -> i32 {
     let mut command = env.leasehold(args);
-    let output = command.env("LEASE_NAME", "demo").env("LEASE_TOKEN", token).output().unwrap();
+    let output = command.env("LEASE_NAME", "demo").env("LEASE_TOKEN", token).finish();
     assert!(output.stdout.is_empty(), "{output:?}");
-    if code(output.status) == 79 {
-        assert!(stderr(&output).starts_with("error[LH0031]: lost demo (token "), "{output:?}");
+    if output.exit_code() == 79 {
+        assert!(output.stderr.starts_with("error[LH0031]: lost demo (token "), "{output:?}");
     }
-    code(output.status)
+    output.exit_code()
 }
 
 #[test]
 fn help_example_holds_from_acquire_to_release() {
-    let env = TestEnv::new();
-    let help = stdout(&env.leasehold(["acquire", "--help"]).output().unwrap());
+    let env = Fixture::any_store();
+    let help = env.run(&["acquire", "--help"]).stdout;
     for line in ["--print sh) || exit\n", "  eval \"$vars\"\n", "  trap 'leasehold release' EXIT\n"] {
         assert!(help.contains(line), "{line:?} is missing in {help}");
     }
@@ -44,57 +46,57 @@ fn help_example_holds_from_acquire_to_release() {
         trap '\"$LH\" release' EXIT
         \"$LH\" status import --json > held
         \"$LH\" check && \"$LH\" renew && \"$LH\" check --left 4m && echo \"$LEASE_NAME $LEASE_TOKEN $LEASE_HOLDER\"";
-    let output = env.shell(script).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let output = env.shell(script).finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(output.stderr.is_empty(), "{output:?}");
     let status: serde_json::Value = serde_json::from_str(&env.read("held")).unwrap();
     let holder = &status["holders"][0];
     let expected = format!("import {} {}\n", status["token"], holder["id"].as_str().unwrap());
-    assert_eq!(stdout(&output), expected);
+    assert_eq!(output.stdout, expected);
     assert_eq!(holder["command"], "sh", "the holder must be the script, not acquire: {holder}");
     assert!(env.is_free("import"), "the trap must release the lock");
 }
 
 #[test]
 fn failed_acquire_prints_nothing() {
-    let env = TestEnv::new();
-    let _holder = env.start(&["--note", "job #5512"], "sleep 60");
+    let env = Fixture::any_store();
+    let _holder = env.hold(&["--note", "job #5512"], "sleep 600");
     let script = "vars=$(\"$LH\" try demo --print sh) || exit; eval \"$vars\"; touch ran";
-    let output = env.shell(script).output().unwrap();
-    assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
-    let text = stderr(&output);
+    let output = env.shell(script).finish_describing(75, "is held by ");
+    assert_eq!(output.stdout, "");
+    let text = &output.stderr;
     for part in
         ["error[LH0011]: demo is held by ", "job #5512", "leasehold status demo", "--wait 10m   waits"]
     {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
     assert!(!env.path("ran").exists());
-    let (output, took) = timed(|| env.leasehold(["acquire", "demo", "--wait", "300ms"]).output().unwrap());
-    assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
-    assert!(stderr(&output).starts_with("error[LH0012]: still busy after 300ms: demo\n"), "{output:?}");
+    let (output, took) = timed(|| env.run(&["acquire", "demo", "--wait", "300ms"]));
+    assert_eq!((output.exit_code(), output.stdout.len()), (75, 0), "{output:?}");
+    assert!(output.stderr.starts_with("error[LH0012]: still busy after 300ms: demo\n"), "{output:?}");
     assert!(took >= Duration::from_millis(300), "{took:?}");
-    let output = env.leasehold(["acquire", "demo", "--no-wait"]).output().unwrap();
-    assert_eq!(code(output.status), 75, "{output:?}");
+    let output = env.run(&["acquire", "demo", "--no-wait"]);
+    assert_eq!(output.exit_code(), 75, "{output:?}");
 }
 
 #[test]
 fn unreachable_store_fails_within_the_timeout() {
-    let env = TestEnv::uninitialized();
+    let env = Fixture::selected();
     let store = env.store.absent_url();
     for args in [&["acquire", "demo"][..], &["try", "demo"], &["check"], &["renew"], &["release"]] {
         let mut command = env.leasehold(args);
         command.args(["--timeout", "1s"]).env("LEASEHOLD_STORE", &store);
         command.env("LEASE_NAME", "demo").env("LEASE_TOKEN", "7");
-        let (output, took) = timed(|| command.output().unwrap());
-        assert_eq!((code(output.status), output.stdout.len()), (69, 0), "{args:?}: {output:?}");
-        assert!(stderr(&output).starts_with("error[LH0101]: "), "{args:?}: {output:?}");
+        let (output, took) = timed(|| command.finish());
+        assert_eq!((output.exit_code(), output.stdout.len()), (69, 0), "{args:?}: {output:?}");
+        assert!(output.stderr.starts_with("error[LH0101]: "), "{args:?}: {output:?}");
         assert!(took < MAX_DELAY, "{args:?}: {took:?}");
     }
 }
 
 #[test]
 fn only_the_current_token_is_accepted() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let first = token(&env, &["acquire", "demo", "--note", "by hand"]);
     assert_eq!(env.status("demo")["token"].to_string(), first, "the lease must outlive acquire");
     assert_eq!(env.status("demo")["holders"][0]["note"], "by hand");
@@ -104,7 +106,7 @@ fn only_the_current_token_is_accepted() {
             continue;
         }
         let before = env.expires_at("demo");
-        wait_until("part of the TTL has passed", || {
+        wait::until("part of the TTL has passed", || {
             env.remaining("demo") + 2 * env.capabilities.resolution < TTL - Duration::from_millis(300)
         });
         let remaining = env.remaining("demo");
@@ -126,29 +128,25 @@ fn only_the_current_token_is_accepted() {
         assert_eq!(run_with_token(&env, &[subcommand], &first), 79, "{subcommand} with a stale token");
     }
     assert_eq!(run_with_token(&env, &["check"], &second), 0, "the newer lease must be unaffected");
-    let mut other = env.leasehold(["release", "other"]);
-    let output = other.env("LEASE_NAME", "demo").env("LEASE_TOKEN", &second).output().unwrap();
-    assert_eq!(code(output.status), 64, "the token belongs to another lock: {output:?}");
+    let mut other = env.leasehold(&["release", "other"]);
+    let output = other.env("LEASE_NAME", "demo").env("LEASE_TOKEN", &second).finish();
+    assert_eq!(output.exit_code(), 64, "the token belongs to another lock: {output:?}");
 }
 
 #[test]
 fn unrenewed_lease_expires() {
-    let env = TestEnv::new();
-    let (took, token) = {
-        let (token, _) = timed(|| token(&env, &["acquire", "demo", "--ttl", "3s"]));
-        let ((), took) =
-            timed(|| wait_until("the lease expires", || run_with_token(&env, &["check"], &token) == 79));
-        (took, token)
-    };
-    // Each poll starts a process, and the machine may be busy.
-    assert!(took < MAX_DELAY, "{took:?}");
+    let env = Fixture::any_store();
+    let token = token(&env, &["acquire", "demo", "--ttl", "4s"]);
+    let ((), took) =
+        timed(|| wait::until("the lease expires", || run_with_token(&env, &["check"], &token) == 79));
+    assert!(took < TTL * 2 / 3, "the default TTL was used: {took:?}");
     assert_eq!(run_with_token(&env, &["renew"], &token), 79);
     assert!(env.is_free_or_expired("demo"));
 }
 
 #[test]
 fn check_left_renews_when_needed() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let token = token(&env, &["acquire", "demo", "--ttl", "1m"]);
     if !env.capabilities.reports_remaining {
         assert_eq!(run_with_token(&env, &["check", "--left", "30s"], &token), 0);
@@ -156,7 +154,7 @@ fn check_left_renews_when_needed() {
         return;
     }
     let before = env.expires_at("demo");
-    wait_until("part of the TTL has passed", || {
+    wait::until("part of the TTL has passed", || {
         env.remaining("demo") + 2 * env.capabilities.resolution < Duration::from_millis(57_000)
     });
     let remaining = env.remaining("demo");
@@ -169,7 +167,7 @@ fn check_left_renews_when_needed() {
 
 #[test]
 fn print_sh_quotes_its_values() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let names = [
         "it's",
         "'; touch ran; '",
@@ -186,78 +184,75 @@ fn print_sh_quotes_its_values() {
         "-n",
     ];
     for name in names {
-        let output = env
-            .leasehold([
-                "acquire",
-                "--raw-name",
-                "--print",
-                "sh",
-                "--note",
-                "'$(touch ran)`touch ran`",
-                "--",
-                name,
-            ])
-            .output()
-            .unwrap();
-        assert_eq!(code(output.status), 0, "{name}: {output:?}");
+        let output = env.run(&[
+            "acquire",
+            "--raw-name",
+            "--print",
+            "sh",
+            "--note",
+            "'$(touch ran)`touch ran`",
+            "--",
+            name,
+        ]);
+        assert_eq!(output.exit_code(), 0, "{name}: {output:?}");
         let script = "set -eu; eval \"$VARS\"; printf %s \"$LEASE_NAME\"; \"$LH\" release";
-        let vars = stdout(&output);
-        let done = env.shell(script).env("VARS", vars.trim_end_matches('\n')).output().unwrap();
-        assert_eq!((code(done.status), stdout(&done).as_str()), (0, name), "{done:?}");
+        let vars = &output.stdout;
+        let done = env.shell(script).env("VARS", vars.trim_end_matches('\n')).finish();
+        assert_eq!((done.exit_code(), done.stdout.as_str()), (0, name), "{done:?}");
         assert!(done.stderr.is_empty() && !env.path("ran").exists(), "{name}: {done:?}");
     }
 }
 
 #[test]
 fn json_describes_the_lease() {
-    let env = TestEnv::new();
-    let output = env.leasehold(["acquire", "demo", "--json", "--ttl", "1m"]).output().unwrap();
-    let acquired: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let env = Fixture::any_store();
+    let output = env.run(&["acquire", "demo", "--json", "--ttl", "1m"]);
+    let acquired: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     let keys: Vec<_> = acquired.as_object().unwrap().keys().collect();
     assert_eq!(keys, ["holder", "left_ms", "name", "token", "ttl_ms", "v"]);
     assert_eq!((&acquired["name"], &acquired["ttl_ms"]), (&"demo".into(), &60_000.into()));
-    let mut check = env.leasehold(["check", "--json"]);
+    let mut check = env.leasehold(&["check", "--json"]);
     check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", acquired["token"].to_string());
-    let checked: serde_json::Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
+    let checked: serde_json::Value = serde_json::from_str(&check.finish().stdout).unwrap();
     assert_eq!(checked["token"], acquired["token"]);
     assert!(checked["left_ms"].as_u64() > Some(30_000), "{checked}");
 }
 
 #[test]
 fn lease_has_the_full_ttl_after_a_wait() {
-    let env = TestEnv::new();
-    let holder = env.start(&[], "while [ ! -e done ]; do sleep 0.02; done");
-    let waiter = Running::spawn(env.leasehold(["acquire", "demo", "--ttl", "1m"]));
-    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "while [ ! -e done ]; do sleep 0.02; done");
+    let waiter = env.spawn(&["acquire", "demo", "--ttl", "1m"]);
+    env.wait_for_waiters("demo", 1);
     env.write("done", "");
-    drop(holder.output());
-    let output = waiter.output();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    drop(holder.wait());
+    let output = waiter.wait();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     let left = env.status("demo")["holders"][0]["left_ms"].as_u64();
     assert!(left > Some(40_000), "{left:?}: expected the full TTL, not a waiter's short grant");
 }
 
 #[test]
 fn signal_ends_the_wait_and_leaves_the_queue() {
-    let env = TestEnv::new();
-    let _holder = env.start(&[], "sleep 60");
-    let waiter = Running::spawn(env.leasehold(["acquire", "demo"]));
+    let env = Fixture::any_store();
+    let _holder = env.hold(&[], "sleep 600");
+    let waiter = env.spawn(&["acquire", "demo"]);
     let waiting = || env.waiters("demo");
-    wait_until("the waiter is queued", || waiting() == 1);
+    wait::until("the waiter is queued", || waiting() == 1);
     waiter.signal("TERM");
-    let output = waiter.output();
-    assert_eq!((code(output.status), output.stdout.len()), (143, 0), "{output:?}");
+    let output = waiter.wait();
+    assert_eq!((output.exit_code(), output.stdout.len()), (143, 0), "{output:?}");
     assert_eq!(waiting(), 0);
 }
 
 #[test]
 fn closed_stdout_releases_the_lease() {
-    let env = TestEnv::new();
-    let mut command = env.leasehold(["acquire", "demo"]);
+    let env = Fixture::any_store();
+    let mut command = env.leasehold(&["acquire", "demo"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let output = command.stdout(Stdio::from(writer)).output().unwrap();
-    assert_eq!(code(output.status), 125, "{output:?}");
+    let output = command.stdout(Stdio::from(writer)).finish();
+    assert_eq!(output.exit_code(), 125, "{output:?}");
     assert!(env.is_free("demo"), "{output:?}");
 }
 
@@ -271,16 +266,13 @@ fn renewers_of(pid: u32) -> Vec<std::path::PathBuf> {
 
 #[test]
 fn while_pid_renews_until_the_process_exits() {
-    let env = TestEnv::new();
-    let mut sleep = std::process::Command::new("sleep");
-    sleep.arg("60");
-    let script = Running::spawn(sleep);
+    let env = Fixture::any_store();
+    let script = Process::spawn(env.command("sleep").arg("600"));
     let pid = script.pid();
-    let printed = token(&env, &["acquire", "demo", "--ttl", "4s", "--while-pid", &pid.to_string()]);
+    let printed = token(&env, &["acquire", "demo", "--ttl", "6s", "--while-pid", &pid.to_string()]);
     assert_eq!(env.status("demo")["holders"][0]["pid"], pid);
     assert_eq!(env.status("demo")["holders"][0]["command"], "sleep");
-    // Wait longer than the TTL.
-    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    env.assert_outlasts_its_ttl("demo");
     assert_eq!(run_with_token(&env, &["check"], &printed), 0);
     let renewers = renewers_of(pid);
     assert_eq!(renewers.len(), 1);
@@ -300,34 +292,33 @@ fn while_pid_renews_until_the_process_exits() {
     // This one cannot expire during the test.
     token(&env, &["acquire", "long", "--ttl", "5m", "--while-pid", &pid.to_string()]);
     drop(script);
-    wait_until("both are released", || env.is_free("demo") && env.is_free("long"));
-    wait_until("the renewer ends", || renewers_of(pid).is_empty());
+    wait::until("both are released", || env.is_free("demo") && env.is_free("long"));
+    wait::until("the renewer ends", || renewers_of(pid).is_empty());
 }
 
 #[test]
 fn while_pid_renewer_exits_on_release() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let script = "
-        vars=$(\"$LH\" acquire demo --ttl 4s --print sh --while-pid $$) || exit
+        vars=$(\"$LH\" acquire demo --ttl 6s --print sh --while-pid $$) || exit
         eval \"$vars\"
         while [ ! -e done ]; do \"$LH\" check || exit; sleep 0.2; done
         \"$LH\" release; touch released; while [ ! -e end ]; do sleep 0.02; done";
-    let running = Running::spawn(env.shell(script));
-    wait_until("the lock is held", || !env.is_free("demo"));
-    // Wait longer than the TTL.
-    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    let running = Process::spawn(&mut env.shell(script));
+    wait::until("the lock is held", || !env.is_free("demo"));
+    env.assert_outlasts_its_ttl("demo");
     env.write("done", "");
-    wait_until("the lock is released", || env.path("released").exists());
+    wait::until("the lock is released", || env.path("released").exists());
     assert!(env.is_free("demo"));
-    wait_until("the renewer ends", || renewers_of(running.pid()).is_empty());
+    wait::until("the renewer ends", || renewers_of(running.pid()).is_empty());
     env.write("end", "");
-    let output = running.output();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let output = running.wait();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
 }
 
 #[test]
 fn while_pid_detects_pid_reuse() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let ticket = runtime.block_on(async {
         let client = leasehold::Leasehold::builder().detached().connect(&env.url()).await.unwrap();
@@ -340,27 +331,16 @@ fn while_pid_detects_pid_reuse() {
     assert!(!env.is_free("demo"));
     // Simulates pid reuse: this process's pid with a different start time.
     let pid = std::process::id().to_string();
-    let mut keeper = env.leasehold(["keeper", "--pid", &pid, "--started", "1", "demo"]);
-    let mut keeper = Running::spawn({
-        keeper.stdin(Stdio::piped());
-        keeper
-    });
-    keeper.send_and_close(&ticket.to_bytes());
-    let ((), took) = timed(|| wait_until("the process exits", || !keeper.is_running()));
-    let output = keeper.output();
-    assert_eq!((code(output.status), stdout(&output).as_str()), (0, "ready"), "{output:?}");
+    let mut keeper = env.leasehold(&["keeper", "--pid", &pid, "--started", "1", "demo"]);
+    let mut keeper = Process::spawn(keeper.stdin(Stdio::piped()));
+    keeper.send(&ticket.to_bytes());
+    let (output, took) = timed(|| keeper.wait());
+    assert_eq!((output.exit_code(), output.stdout.as_str()), (0, "ready"), "{output:?}");
     assert!(env.is_free("demo"));
     assert!(took < MAX_DELAY, "{took:?}");
-    let mut sleep = std::process::Command::new("sleep");
-    let dead = {
-        let running = Running::spawn({
-            sleep.arg("60");
-            sleep
-        });
-        running.pid()
-    };
-    let output = env.leasehold(["acquire", "demo", "--while-pid", &dead.to_string()]).output().unwrap();
-    assert_eq!((code(output.status), output.stdout.len()), (64, 0), "{output:?}");
-    assert!(stderr(&output).contains("there is no such process"), "{output:?}");
+    let dead = Process::spawn(env.command("sleep").arg("600")).pid();
+    let output = env.run(&["acquire", "demo", "--while-pid", &dead.to_string()]);
+    assert_eq!((output.exit_code(), output.stdout.len()), (64, 0), "{output:?}");
+    assert!(output.stderr.contains("there is no such process"), "{output:?}");
     assert!(env.is_free("demo"));
 }

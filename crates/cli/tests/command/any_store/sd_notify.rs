@@ -3,18 +3,16 @@
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
 
-use crate::test_env::{Running, TestEnv, code, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Fixture, Process};
 
 /// Starts `lead` with this notification socket.
-fn lead(env: &TestEnv, socket: &str) -> Running {
+fn lead(env: &Fixture, socket: &str) -> Process {
     let script = "env > env; while :; do sleep 0.02; done";
-    let mut command = env.leasehold(["lead", "demo", "--", "sh", "-c", script]);
-    Running::spawn({
-        command.env("NOTIFY_SOCKET", socket).env("WATCHDOG_USEC", "300000");
-        command
-    })
+    let mut command = env.leasehold(&["lead", "demo", "--", "sh", "-c", script]);
+    Process::spawn(command.env("NOTIFY_SOCKET", socket).env("WATCHDOG_USEC", "300000"))
 }
 
 /// Reads a socket in the background. Otherwise watchdog pings fill its queue, and `lead` drops later messages.
@@ -33,7 +31,7 @@ fn listen(socket: UnixDatagram) -> Receiver<String> {
 fn receive_until(messages: &Receiver<String>, part: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     while !lines.iter().any(|line| line.contains(part)) {
-        let message = messages.recv_timeout(Duration::from_secs(30));
+        let message = messages.recv_timeout(wait::TIMEOUT);
         let message = message.unwrap_or_else(|error| panic!("{part}: {error} after {lines:?}"));
         lines.extend(message.lines().map(str::to_owned));
     }
@@ -42,14 +40,14 @@ fn receive_until(messages: &Receiver<String>, part: &str) -> Vec<String> {
 
 #[test]
 fn reports_readiness_status_and_watchdog() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let first = listen(UnixDatagram::bind(env.path("notify")).unwrap());
     let leader = lead(&env, env.path("notify").to_str().unwrap());
     let lines = receive_until(&first, "STATUS=leading, token ");
     assert_eq!(lines[0], "READY=1", "{lines:?}");
     receive_until(&first, "WATCHDOG=1");
     receive_until(&first, "WATCHDOG=1");
-    wait_until("the environment is written", || env.read("env").contains("LEASE_TOKEN="));
+    wait::until("the environment is written", || env.read("env").contains("LEASE_TOKEN="));
     assert!(!env.read("env").contains("NOTIFY_SOCKET") && !env.read("env").contains("WATCHDOG_"));
 
     // A socket in the abstract namespace, which only Linux has.
@@ -65,7 +63,7 @@ fn reports_readiness_status_and_watchdog() {
     receive_until(&second, &format!("STATUS=standby, leader is {host}"));
     leader.signal("TERM");
     receive_until(&first, "STOPPING=1");
-    assert_eq!(code(leader.output().status), 143);
+    assert_eq!(leader.wait().exit_code(), 143);
     receive_until(&second, "STATUS=leading, token ");
     drop(other);
 }

@@ -1,30 +1,28 @@
 //! A run is skipped in silence only if its own work is done or is being done.
 
-use std::process::Output;
+use leasehold_testbed::wait;
 
-use crate::test_env::{TestEnv, code, stderr};
+use crate::fixture::{Finish as _, Finished, Fixture};
 
-fn shell(env: &TestEnv, line: &str) -> Output {
-    env.shell(line).output().unwrap()
+fn shell(env: &Fixture, line: &str) -> Finished {
+    env.shell(line).finish()
 }
 
-fn is_silent(output: &Output) -> bool {
-    code(output.status) == 0 && output.stderr.is_empty()
+fn is_silent(output: &Finished) -> bool {
+    output.exit_code() == 0 && output.stderr.is_empty()
 }
 
 #[test]
 fn a_skip_for_other_work_warns() {
+    let env = Fixture::any_store();
     for (held, other) in [("--once-key a", "--once-key b"), ("--once monthly", "--once weekly")] {
-        let env = TestEnv::new();
-        let _holder = env.start(&held.split(' ').collect::<Vec<_>>(), "exec sleep 600");
+        wait::until("the lock is free", || env.is_free("demo"));
+        let _holder = env.hold(&held.split(' ').collect::<Vec<_>>(), "exec sleep 600");
         let same = shell(&env, &format!("$LH run demo {held} -- false"));
         assert!(is_silent(&same), "{same:?}");
-        let output = shell(&env, &format!("$LH run demo {other} -- false"));
-        let text = stderr(&output);
-        assert!(
-            code(output.status) == 0 && text.contains("nobody is doing") && text.contains("--wait"),
-            "{text}"
-        );
+        let output =
+            env.shell(&format!("$LH run demo {other} -- false")).finish_describing(0, "nobody is doing");
+        assert!(output.stderr.contains("--wait"), "{output:?}");
         let chosen = shell(&env, &format!("$LH run demo {other} --busy skip -- false"));
         assert!(is_silent(&chosen), "{chosen:?}");
     }
@@ -32,17 +30,16 @@ fn a_skip_for_other_work_warns() {
 
 #[test]
 fn a_skip_for_a_further_lock_warns_a_job_with_a_period() {
-    let env = TestEnv::new();
-    let _holder = env.start(&[], "exec sleep 600");
-    let output = shell(&env, "$LH run report --also demo --once daily -- false");
-    assert!(code(output.status) == 0 && stderr(&output).contains("nobody is doing"), "{output:?}");
+    let env = Fixture::any_store();
+    let _holder = env.hold(&[], "exec sleep 600");
+    env.shell("$LH run report --also demo --once daily -- false").finish_describing(0, "nobody is doing");
 }
 
 #[test]
 fn a_skip_inside_a_run_with_a_period_warns() {
-    let env = TestEnv::new();
-    let _holder = env.start(&[], "exec sleep 600");
-    let text = stderr(&shell(&env, "$LH run a --once daily -- $LH run demo -- false"));
+    let env = Fixture::any_store();
+    let _holder = env.hold(&[], "exec sleep 600");
+    let text = shell(&env, "$LH run a --once daily -- $LH run demo -- false").stderr;
     assert!(text.contains("--wait") && text.contains("--also"), "{text}");
     for line in
         ["$LH run b --once daily -- $LH run demo --busy skip -- false", "$LH run c -- $LH run demo -- false"]
@@ -54,21 +51,21 @@ fn a_skip_inside_a_run_with_a_period_warns() {
 
 #[test]
 fn a_run_fails_if_it_cannot_reach_the_run_that_started_it() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     // Without the chain, as in a container; without any variable, as under sudo.
     for hide in ["env -u LEASE_CHAIN -u LEASE_SOCK", "env -i LEASEHOLD_STORE=\"$LEASEHOLD_STORE\""] {
         let output = shell(&env, &format!("$LH run demo -- {hide} $LH run demo -- /bin/true"));
-        assert!(code(output.status) == 75 && stderr(&output).contains("LH0042"), "{output:?}");
+        assert!(output.exit_code() == 75 && output.stderr.contains("LH0042"), "{output:?}");
     }
 }
 
 #[test]
 fn a_key_with_a_placeholder_warns() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     for (key, warns) in
         [("{user}", true), ("day-$(date +%F)", true), ("{\"user\": 7}", false), ("{user7}:a", false)]
     {
-        let output = env.leasehold(["run", "demo", "--once-key", key, "--", "true"]).output().unwrap();
-        assert_eq!(stderr(&output).contains("is not a template"), warns, "{output:?}");
+        let output = env.run(&["run", "demo", "--once-key", key, "--", "true"]);
+        assert_eq!(output.stderr.contains("is not a template"), warns, "{output:?}");
     }
 }

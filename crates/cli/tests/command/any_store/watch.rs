@@ -2,13 +2,14 @@
 
 use std::process::Stdio;
 
+use leasehold_testbed::wait;
 use serde_json::Value;
 
 use super::schema::check;
-use crate::test_env::{Running, TestEnv, code, stderr, timed, wait_until};
+use crate::fixture::{Fixture, Process, timed};
 
 /// Returns the events so far, as pairs of event type and lock name.
-fn events(env: &TestEnv) -> Vec<(String, String)> {
+fn events(env: &Fixture) -> Vec<(String, String)> {
     let text = env.read("events");
     // The last line may be half written.
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -24,27 +25,27 @@ fn events(env: &TestEnv) -> Vec<(String, String)> {
 
 #[test]
 fn events_are_reported_in_order() {
-    let env = TestEnv::new();
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
-    let mut watch = env.leasehold(["watch", "de*", "--json"]);
+    let env = Fixture::any_store();
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
+    let mut watch = env.leasehold(&["watch", "de*", "--json"]);
     watch.stdout(Stdio::from(std::fs::File::create(env.path("events")).unwrap()));
-    let mut watch = Running::spawn(watch);
+    let mut watch = Process::spawn(&mut watch);
     let wait_for_event = |kind: &str, name: &str| {
-        wait_until(kind, || events(&env).iter().any(|event| *event == (kind.to_owned(), name.to_owned())));
+        wait::until(kind, || events(&env).iter().any(|event| *event == (kind.to_owned(), name.to_owned())));
     };
     wait_for_event("held", "demo");
-    env.leasehold(["run", "demo", "--", "true"]).output().unwrap();
+    env.run(&["run", "demo", "--", "true"]);
     wait_for_event("skipped", "demo");
-    env.leasehold(["pause", "demo", "--for", "1h"]).output().unwrap();
+    env.run(&["pause", "demo", "--for", "1h"]);
     wait_for_event("paused", "demo");
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
     wait_for_event("released", "demo");
-    env.leasehold(["resume", "demo"]).output().unwrap();
+    env.run(&["resume", "demo"]);
     wait_for_event("resumed", "demo");
     // This run is so short that the watcher may never see the lock held.
-    assert_eq!(code(env.leasehold(["run", "deploy", "-c", "exit 3"]).output().unwrap().status), 3);
-    env.leasehold(["run", "other", "--", "true"]).output().unwrap();
+    assert_eq!(env.run(&["run", "deploy", "-c", "exit 3"]).exit_code(), 3);
+    env.run(&["run", "other", "--", "true"]);
     wait_for_event("released", "deploy");
     assert!(watch.is_running());
     let events = events(&env);
@@ -57,44 +58,44 @@ fn events_are_reported_in_order() {
 
 #[test]
 fn deleted_lease_is_reported_as_lost() {
-    let env = TestEnv::new();
-    let holder = env.start(&["--ttl", "9s"], "sleep 60");
-    let mut watch = env.leasehold(["watch", "demo", "--json"]);
+    let env = Fixture::any_store();
+    let holder = env.hold(&["--ttl", "9s"], "sleep 600");
+    let mut watch = env.leasehold(&["watch", "demo", "--json"]);
     watch.stdout(Stdio::from(std::fs::File::create(env.path("events")).unwrap()));
-    let _watch = Running::spawn(watch);
-    wait_until("the history has both runs", || !events(&env).is_empty());
+    let _watch = Process::spawn(&mut watch);
+    wait::until("the history has both runs", || !events(&env).is_empty());
     env.store.delete_leases();
-    assert_eq!(code(holder.output().status), 79);
-    wait_until("the loss is reported", || events(&env).iter().any(|(kind, _)| kind == "lost"));
+    assert_eq!(holder.wait().exit_code(), 79);
+    wait::until("the loss is reported", || events(&env).iter().any(|(kind, _)| kind == "lost"));
 }
 
 #[test]
 fn until_ends_on_its_condition_or_timeout() {
-    let env = TestEnv::new();
+    let env = Fixture::any_store();
     let wait = |name: &str, until: &str, timeout: &str| {
-        env.leasehold(["watch", name, "--until", until, "--timeout", timeout]).output().unwrap()
+        env.run(&["watch", name, "--until", until, "--timeout", timeout])
     };
-    assert_eq!(code(wait("demo", "free", "30s").status), 0);
-    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    assert_eq!(wait("demo", "free", "30s").exit_code(), 0);
+    let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
     let host = env.status("demo")["holders"][0]["host"].as_str().unwrap().to_owned();
-    assert_eq!(code(wait("demo", "held", "30s").status), 0);
-    assert_eq!(code(wait("d*", &format!("held-by={host}"), "30s").status), 0);
+    assert_eq!(wait("demo", "held", "30s").exit_code(), 0);
+    assert_eq!(wait("d*", &format!("held-by={host}"), "30s").exit_code(), 0);
     let (output, took) = timed(|| wait("demo", "free", "300ms"));
-    assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
-    assert!(stderr(&output).starts_with("error[LH0012]: still not free after 300ms: demo\n"), "{output:?}");
+    assert_eq!((output.exit_code(), output.stdout.len()), (75, 0), "{output:?}");
+    assert!(output.stderr.starts_with("error[LH0012]: still not free after 300ms: demo\n"), "{output:?}");
     assert!(took.as_millis() >= 300, "{took:?}");
-    assert_eq!(code(wait("demo", "held-by=nowhere.invalid", "100ms").status), 75);
-    assert_eq!(code(wait("demo", "done=daily", "100ms").status), 75);
-    assert_eq!(code(wait("d*", "done=daily", "100ms").status), 64);
-    assert_eq!(code(wait("demo", "fre", "100ms").status), 64);
+    assert_eq!(wait("demo", "held-by=nowhere.invalid", "100ms").exit_code(), 75);
+    assert_eq!(wait("demo", "done=daily", "100ms").exit_code(), 75);
+    assert_eq!(wait("d*", "done=daily", "100ms").exit_code(), 64);
+    assert_eq!(wait("demo", "fre", "100ms").exit_code(), 64);
 
-    let watcher = Running::spawn(env.leasehold(["watch", "demo", "--until", "free"]));
+    let watcher = env.spawn(&["watch", "demo", "--until", "free"]);
     // After pausing a lock, `--until free` can be used to wait for the current holders.
-    env.leasehold(["pause", "demo", "--for", "1h"]).output().unwrap();
+    env.run(&["pause", "demo", "--for", "1h"]);
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
-    assert_eq!(code(watcher.output().status), 0);
-    env.leasehold(["resume", "demo"]).output().unwrap();
-    env.leasehold(["run", "demo", "--once", "daily", "--", "true"]).output().unwrap();
-    assert_eq!(code(wait("demo", "done=daily", "30s").status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
+    assert_eq!(watcher.wait().exit_code(), 0);
+    env.run(&["resume", "demo"]);
+    env.run(&["run", "demo", "--once", "daily", "--", "true"]);
+    assert_eq!(wait("demo", "done=daily", "30s").exit_code(), 0);
 }

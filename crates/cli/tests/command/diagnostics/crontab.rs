@@ -2,33 +2,32 @@
 
 use serde_json::Value;
 
-use crate::test_env::{BINARY, TestEnv, code, stderr, stdout};
-use crate::tools::unshare;
+use crate::fixture::{Finish as _, Fixture, binary};
 
 /// Runs with the test's crontabs in `/etc`. Reports a skip if `/etc` cannot be replaced for one process.
 #[test]
 fn broken_crontab_lines_are_reported_on_sqlite() {
-    let env = TestEnv::sqlite();
-    let good = format!("0 2 * * * root {BINARY} run report:daily --once daily -- ./report.sh");
-    let bad = format!("0 3 * * * root {BINARY} run report:daily --ttl 2m ./report.sh --fast");
+    let env = Fixture::sqlite().initialized();
+    let program = binary().into_string().unwrap();
+    let good = format!("0 2 * * * root {program} run report:daily --once daily -- ./report.sh");
+    let bad = format!("0 3 * * * root {program} run report:daily --ttl 2m ./report.sh --fast");
     env.write(
         "etc/cron.d/app",
         &format!("# nightly\n{good}\n{bad}\n0 4 * * * root leasehold run a -- ./x\n"),
     );
     let doctor = |flags: &str| {
-        let mut command = unshare(&["--mount"])?;
+        let mut command = env.unshare(&["--mount"])?;
         let script = format!("mount --bind etc /etc || exit 99; exec \"$LH\" doctor {flags}");
         command.args(["sh", "-c", &script]);
-        env.configure(&mut command);
-        Some(command.env("LH", BINARY).output().unwrap())
+        Some(command.finish())
     };
     let Some(output) = doctor("--json") else { return };
-    if code(output.status) == 99 {
-        eprintln!("skipped: nothing may be mounted here ({}); run as root", stderr(&output).trim());
+    if output.exit_code() == 99 {
+        eprintln!("skipped: nothing may be mounted here ({}); run as root", output.stderr.trim());
         return;
     }
-    assert_eq!(code(output.status), 0, "a warning is not a failure: {output:?}");
-    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    assert_eq!(output.exit_code(), 0, "a warning is not a failure: {output:?}");
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
     let found: Vec<_> =
         report["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "cron").collect();
     let message = |index: usize| found[index]["says"].as_str().unwrap();
@@ -41,22 +40,24 @@ fn broken_crontab_lines_are_reported_on_sqlite() {
     ));
     env.write("etc/cron.d/app", &format!("{good}\n"));
     assert!(
-        stdout(&doctor("").unwrap())
+        doctor("")
+            .unwrap()
+            .stdout
             .contains("\nok    cron                 1 crontab line runs leasehold; no problems found\n")
     );
     env.write("etc/cron.d/app", &format!("LEASEHOLD_STORE=redis://me:hunter2@cache-1\n{good}\n"));
-    let text = stdout(&doctor("").unwrap());
+    let text = doctor("").unwrap().stdout;
     assert!(text.contains("line 2: the job uses redis://me:***@cache-1, but you use sqlite:"), "{text}");
 }
 
 #[test]
 fn url_argument_selects_the_store_on_sqlite() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let url = format!("sqlite:{}", env.path("other.db").display());
-    let output = env.leasehold(["doctor", &url, "--json"]).output().unwrap();
-    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    let output = env.run(&["doctor", &url, "--json"]);
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!(report["store"], url.as_str());
     assert!(!env.path("locks.db").exists());
-    let output = env.leasehold(["doctor", &url, "--store", "memory:"]).output().unwrap();
-    assert_eq!(code(output.status), 64, "{output:?}");
+    let output = env.run(&["doctor", &url, "--store", "memory:"]);
+    assert_eq!(output.exit_code(), 64, "{output:?}");
 }

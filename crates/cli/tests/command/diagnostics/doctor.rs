@@ -1,12 +1,11 @@
 //! `doctor`: its findings on well-configured and misconfigured servers.
 
-use std::time::Duration;
-
 use leasehold_testbed::servers::Server;
+use leasehold_testbed::wait;
 use serde_json::Value;
 
 use super::{keys, redis_command, start, url};
-use crate::test_env::{TestEnv, code, stderr, stdout, wait_until};
+use crate::fixture::{Fixture, MAX_DELAY, timed};
 
 /// Server settings that cause no warnings.
 const HEALTHY: &[&str] = &["appendonly yes", "appendfsync always"];
@@ -17,26 +16,26 @@ struct Report {
 }
 
 impl Report {
-    fn run(env: &TestEnv, url: &str) -> Self {
+    fn run(env: &Fixture, url: &str) -> Self {
         Self::run_with_timeout(env, url, "5s")
     }
 
-    fn run_with_timeout(env: &TestEnv, url: &str, timeout: &str) -> Self {
+    fn run_with_timeout(env: &Fixture, url: &str, timeout: &str) -> Self {
         let args = ["doctor", "--json", "--timeout", timeout, "--store", url];
-        let output = env.leasehold(args).output().unwrap();
+        let output = env.run(&args);
         // A user who may not release is warned that the trial lock remains.
-        let warnings = stderr(&output);
+        let warnings = &output.stderr;
         assert!(
             warnings.lines().all(|line| line.contains("may remain")),
             "findings belong on stdout: {warnings}"
         );
-        let json: Value = serde_json::from_str(&stdout(&output)).unwrap();
+        let json: Value = serde_json::from_str(&output.stdout).unwrap();
         for check in json["checks"].as_array().unwrap() {
             let keys: Vec<_> = check.as_object().unwrap().keys().collect();
             assert_eq!(keys, ["code", "fix", "name", "says", "verdict"]);
             assert_eq!(check["fix"].is_null(), check["verdict"] == "ok", "{check}");
         }
-        Self { code: code(output.status), json }
+        Self { code: output.exit_code(), json }
     }
 
     fn check(&self, name: &str) -> &Value {
@@ -61,7 +60,7 @@ impl Report {
 #[test]
 fn healthy_server_passes_and_is_left_clean_on_redis() {
     let Some(server) = start(HEALTHY) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let report = Report::run(&env, &url(&server));
     assert_eq!(report.code, 0);
     assert_eq!(
@@ -82,19 +81,19 @@ fn healthy_server_passes_and_is_left_clean_on_redis() {
         assert!(!redis_command(&server, &format!("PTTL {key}")).starts_with(":-1"), "{key}");
     }
 
-    let output = env.leasehold(["doctor", "--store", &url(&server)]).output().unwrap();
-    let text = stdout(&output);
+    let output = env.run(&["doctor", "--store", &url(&server)]);
+    let text = &output.stdout;
     assert!(text.starts_with("store      redis+unix://") && text.contains(" (from --store)\n"), "{text}");
     assert!(text.contains("\nok    round trip           p50 "), "{text}");
     assert!(text.ends_with("all 19 checks are ok\n"), "{text}");
-    let quiet = env.leasehold(["doctor", "-q", "--store", &url(&server)]).output().unwrap();
-    assert_eq!((code(quiet.status), quiet.stdout.len(), quiet.stderr.len()), (0, 0, 0));
+    let quiet = env.run(&["doctor", "-q", "--store", &url(&server)]);
+    assert_eq!((quiet.exit_code(), quiet.stdout.len(), quiet.stderr.len()), (0, 0, 0));
 }
 
 #[test]
 fn features_that_the_user_may_not_use_fail_on_redis() {
     let Some(server) = start(HEALTHY) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let url = format!("redis://locks:password@{}", server.address());
     for (revoked, failing) in [("-zadd", &["waiting", "shared", "records"][..]), ("-pexpireat", &["markers"])]
     {
@@ -103,9 +102,8 @@ fn features_that_the_user_may_not_use_fail_on_redis() {
             &format!("ACL SETUSER locks on >password allkeys allchannels +@all {revoked}"),
         );
         let args = ["doctor", "--json", "--store", &url];
-        let output = env.leasehold(args).output().unwrap();
-        let report =
-            Report { code: code(output.status), json: serde_json::from_slice(&output.stdout).unwrap() };
+        let output = env.run(&args);
+        let report = Report { code: output.exit_code(), json: serde_json::from_str(&output.stdout).unwrap() };
         assert_eq!(report.code, 1);
         report.assert_check("trial", "ok", None);
         for name in failing {
@@ -117,7 +115,7 @@ fn features_that_the_user_may_not_use_fail_on_redis() {
 #[test]
 fn eviction_policy_fails_on_redis() {
     let Some(server) = start(HEALTHY) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for policy in ["allkeys-lru", "allkeys-random", "volatile-ttl", "volatile-lfu"] {
         redis_command(&server, &format!("CONFIG SET maxmemory-policy {policy}"));
         let report = Report::run(&env, &url(&server));
@@ -130,7 +128,7 @@ fn eviction_policy_fails_on_redis() {
         );
         assert_eq!(report.json["failed"], 1);
     }
-    let text = stdout(&env.leasehold(["doctor", "--store", &url(&server)]).output().unwrap());
+    let text = env.run(&["doctor", "--store", &url(&server)]).stdout;
     assert!(text.contains("\nFAIL  eviction LH0203      maxmemory-policy is volatile-lfu: "), "{text}");
     assert!(text.contains("\n        fix   CONFIG SET maxmemory-policy noeviction"), "{text}");
     assert!(text.ends_with("0 warnings, 1 failure\n"), "{text}");
@@ -139,7 +137,7 @@ fn eviction_policy_fails_on_redis() {
 #[test]
 fn persistence_risk_is_reported_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let report = Report::run(&env, &url(&server));
     assert_eq!(report.code, 0, "a warning is not a failure");
     assert!(
@@ -162,7 +160,7 @@ fn persistence_risk_is_reported_on_redis() {
 #[test]
 fn missing_permission_is_named_and_the_fix_works_on_redis() {
     let Some(server) = start(HEALTHY) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let password = env.write("password", "hunter2-is-secret");
     let tcp =
         format!("redis://locks@127.0.0.1:{}?password_file={}", server.address().port(), password.display());
@@ -236,7 +234,7 @@ fn missing_permission_is_named_and_the_fix_works_on_redis() {
 #[test]
 fn unusable_store_sets_the_exit_code_on_redis() {
     let Some(mut server) = start(&["requirepass hunter2-is-secret"]) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let port = server.address().port();
     let report = Report::run(&env, &format!("redis://:hunter2-is-wrong@127.0.0.1:{port}"));
     assert_eq!(report.code, 77);
@@ -251,17 +249,17 @@ fn unusable_store_sets_the_exit_code_on_redis() {
     let report = Report::run(&env, &correct_url);
     assert_eq!((report.code, report.json["checks"].as_array().unwrap().len()), (69, 1));
     report.assert_check("reachable", "failed", Some("LH0101"));
-    let output = env.leasehold(["doctor", "--store", &correct_url]).output().unwrap();
-    assert!(stdout(&output).contains("\nFAIL  reachable LH0101     "), "{output:?}");
-    assert!(!stdout(&output).contains("hunter2"));
-    let output = env.leasehold(["doctor", "--store", "redis://a,b"]).output().unwrap();
-    assert_eq!((code(output.status), output.stdout.len()), (78, 0));
+    let output = env.run(&["doctor", "--store", &correct_url]);
+    assert!(output.stdout.contains("\nFAIL  reachable LH0101     "), "{output:?}");
+    assert!(!output.stdout.contains("hunter2"));
+    let output = env.run(&["doctor", "--store", "redis://a,b"]);
+    assert_eq!((output.exit_code(), output.stdout.len()), (78, 0));
 }
 
 #[test]
 fn third_party_locks_and_case_clashes_are_reported_on_redis() {
     let Some(server) = start(HEALTHY) else { return };
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for (key, expiry) in [("lock:Report", "EX 600"), ("lock:stock", "EX 600")] {
         redis_command(&server, &format!("SET {key} their-secret-value NX {expiry}"));
     }
@@ -301,8 +299,8 @@ fn replica_is_refused_and_failover_risk_is_reported_on_redis() {
     let Some(primary) = start(HEALTHY) else { return };
     let at = format!("replicaof 127.0.0.1 {}", primary.address().port());
     let Some(replica) = start(&[&at, "repl-diskless-sync-delay 0"]) else { return };
-    wait_until("the replica is online", || online(&primary) == 1);
-    let env = TestEnv::uninitialized_sqlite();
+    wait::until("the replica is online", || online(&primary) == 1);
+    let env = Fixture::sqlite();
     let report = Report::run(&env, &url(&replica));
     assert_eq!(report.code, 69);
     assert!(
@@ -331,7 +329,7 @@ fn replica_is_refused_and_failover_risk_is_reported_on_redis() {
 #[test]
 fn keyspace_events_are_detected_on_redis() {
     let Some(server) = start(&["notify-keyspace-events Kgx"]) else { return };
-    let report = Report::run(&TestEnv::uninitialized_sqlite(), &url(&server));
+    let report = Report::run(&Fixture::sqlite(), &url(&server));
     assert!(
         report.assert_check("events", "ok", None)["says"].as_str().unwrap().starts_with("on"),
         "{}",
@@ -341,14 +339,14 @@ fn keyspace_events_are_detected_on_redis() {
 
 #[test]
 fn file_and_per_lock_ttl_are_checked_on_sqlite() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let report = Report::run(&env, &env.url());
     assert_eq!((report.code, &report.json["failed"]), (0, &0.into()));
     report.assert_check("room", "ok", None);
     assert!(report.message("scope").starts_with("host"), "{}", report.json);
     let config = env.write("config.toml", "[[lock]]\nmatch = \"quick:*\"\nttl = \"2s\"\n");
     let args = ["doctor", "quick:1", "--json", "--config", config.to_str().unwrap()];
-    let report: Value = serde_json::from_str(&stdout(&env.leasehold(args).output().unwrap())).unwrap();
+    let report: Value = serde_json::from_str(&env.run(&args).stdout).unwrap();
     let ttl = report["checks"].as_array().unwrap().iter().find(|check| check["name"] == "ttl").unwrap();
     assert_eq!((&ttl["verdict"], &ttl["code"]), (&"warning".into(), &"LH0205".into()), "{ttl}");
 }
@@ -356,10 +354,9 @@ fn file_and_per_lock_ttl_are_checked_on_sqlite() {
 #[test]
 fn frozen_server_times_out_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let env = TestEnv::uninitialized_sqlite();
-    redis_command(&server, "CLIENT PAUSE 20000 ALL");
-    let (report, took) =
-        crate::test_env::timed(|| Report::run(&env, &format!("{}?timeout=200ms", url(&server))));
+    let env = Fixture::sqlite();
+    redis_command(&server, "CLIENT PAUSE 120000 ALL");
+    let (report, took) = timed(|| Report::run(&env, &format!("{}?timeout=200ms", url(&server))));
     assert_eq!(report.code, 69);
-    assert!(took < Duration::from_secs(20), "{took:?}");
+    assert!(took < MAX_DELAY, "{took:?}");
 }

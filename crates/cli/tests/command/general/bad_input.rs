@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use crate::test_env::{TestEnv, code, stderr};
+use crate::fixture::{Finish as _, Fixture};
 
 /// The arguments before `-- touch ran` (or all arguments, if prefixed with `!`), the exit code, and expected
 /// parts of the message.
@@ -87,13 +87,13 @@ const TABLE: &[(&str, i32, &[&str])] = &[
 
 #[test]
 fn usage_errors_suggest_a_fix_and_run_nothing() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for (line, expected, parts) in TABLE {
         let args = line.strip_prefix('!').unwrap_or(line).split(' ');
         let command: &[&str] = if line.starts_with('!') { &[] } else { &["--", "touch", "ran"] };
-        let output = env.leasehold(args.chain(command.iter().copied())).output().unwrap();
-        let text = stderr(&output);
-        assert_eq!(code(output.status), *expected, "{line}: {text}");
+        let output = env.run(&Vec::from_iter(args.chain(command.iter().copied())));
+        let text = &output.stderr;
+        assert_eq!(output.exit_code(), *expected, "{line}: {text}");
         for part in *parts {
             assert!(text.contains(part), "{line}: {part:?} is missing in {text}");
         }
@@ -106,44 +106,43 @@ fn usage_errors_suggest_a_fix_and_run_nothing() {
 
 #[test]
 fn invalid_utf8_is_refused_and_raw_name_allows_spaces() {
-    let env = TestEnv::uninitialized_sqlite();
-    let args = ["run".as_ref(), OsStr::from_bytes(b"a\xff"), "--".as_ref(), "touch".as_ref(), "ran".as_ref()];
-    let output = env.leasehold(args).output().unwrap();
-    assert!(stderr(&output).starts_with("error[LH0004]: "), "{output:?}");
-    let output = env.leasehold(["run", "daily report", "--raw-name", "--", "touch", "ran"]).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let env = Fixture::sqlite();
+    let output =
+        env.leasehold(&["run"]).arg(OsStr::from_bytes(b"a\xff")).args(["--", "touch", "ran"]).finish();
+    assert!(output.stderr.starts_with("error[LH0004]: "), "{output:?}");
+    let output = env.run(&["run", "daily report", "--raw-name", "--", "touch", "ran"]);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(env.path("ran").exists());
 }
 
 #[test]
 fn variables_are_checked_like_flags() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for (name, value, expected, part) in [
         ("LEASEHOLD_TIMEOUT", "5", 64, "error[LH0003]: LEASEHOLD_TIMEOUT: missing unit: write 5s"),
         ("LEASEHOLD_SCOPE", "world", 64, "error[LH0005]: LEASEHOLD_SCOPE: "),
         ("LEASEHOLD_STORE", "nowhere", 78, "(from environment LEASEHOLD_STORE)"),
         ("LEASEHOLD_CONFIG", "/nonexistent.toml", 78, "/nonexistent.toml"),
     ] {
-        let mut command = env.leasehold(["run", "a", "--", "touch", "ran"]);
-        let output = command.env(name, value).output().unwrap();
-        assert_eq!(code(output.status), expected, "{output:?}");
-        assert!(stderr(&output).contains(part), "{output:?}");
+        let mut command = env.leasehold(&["run", "a", "--", "touch", "ran"]);
+        let output = command.env(name, value).finish();
+        assert_eq!(output.exit_code(), expected, "{output:?}");
+        assert!(output.stderr.contains(part), "{output:?}");
     }
-    let mut command = env.leasehold(["run", "a", "--ttl", "2", "--", "touch", "ran"]);
-    let output = command.env("LEASEHOLD_JSON", "1").output().unwrap();
-    assert!(stderr(&output).starts_with(r#"{"error":"#), "{output:?}");
+    let mut command = env.leasehold(&["run", "a", "--ttl", "2", "--", "touch", "ran"]);
+    let output = command.env("LEASEHOLD_JSON", "1").finish();
+    assert!(output.stderr.starts_with(r#"{"error":"#), "{output:?}");
     assert!(!env.path("ran").exists());
 }
 
 #[test]
 fn passwords_are_never_printed() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for store in
         ["redis://me:hunter2@h", "redis://me:hunter2@h?x=1", "nope://me:hunter2@h", "redis:me:hunter2@h"]
     {
         for args in [&["run", "a", "--", "true"][..], &["config", "show", "--origin"], &[]] {
-            let mut command = env.leasehold(args);
-            let output = command.args([] as [&str; 0]).env("LEASEHOLD_STORE", store).output().unwrap();
+            let output = env.leasehold(args).env("LEASEHOLD_STORE", store).finish();
             assert!(!format!("{output:?}").contains("hunter2"), "{args:?} {store}: {output:?}");
         }
     }

@@ -1,9 +1,8 @@
 //! Every check in `docs/checks.md` has a test on every store. A test carries its check's number in its name.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
-use crate::test_env::stdout;
+use crate::fixture::{Finish as _, Fixture};
 
 #[test]
 fn every_check_has_tests_for_files_and_servers() {
@@ -12,7 +11,7 @@ fn every_check_has_tests_for_files_and_servers() {
         page.lines().filter_map(|row| row.split('|').nth(1)?.trim().parse().ok()).collect();
     assert_eq!(documented, (1..=25).collect());
 
-    let list = stdout(&Command::new(std::env::current_exe().unwrap()).arg("--list").output().unwrap());
+    let list = Fixture::sqlite().command(std::env::current_exe().unwrap()).arg("--list").finish().stdout;
     for own in ["sqlite::", "any_server::"] {
         let tests = list.lines().filter(|test| test.starts_with("any_store::") || test.starts_with(own));
         let number = |test: &str| test.split_once("::check_")?.1.get(..2)?.parse().ok();

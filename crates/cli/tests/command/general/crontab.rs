@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-use crate::test_env::{TestEnv, code, stderr, stdout};
+use crate::fixture::Fixture;
 
 const TABLE: &str = "# nightly\nCRON_TZ=Asia/Shanghai\n0 23 * * * leasehold run report --once daily -- true\n\
                      @weekly /usr/local/bin/leasehold run clean --tz UTC -c 'true' >> /var/log/clean 2>&1\n";
 
 /// Returns each job's name, schedule, zone and period, or the error.
-fn check(env: &TestEnv, bytes: &[u8]) -> Result<Vec<String>, String> {
+fn check(env: &Fixture, bytes: &[u8]) -> Result<Vec<String>, String> {
     std::fs::write(env.path("crontab"), bytes).unwrap();
-    let output = env.leasehold(["cron", "--check", "crontab", "--json"]).output().unwrap();
-    if !output.status.success() {
-        assert_eq!(code(output.status), 78, "{output:?}");
-        let error = &serde_json::from_str::<Value>(&stderr(&output)).unwrap()["error"];
+    let output = env.run(&["cron", "--check", "crontab", "--json"]);
+    if output.code != Some(0) {
+        assert_eq!(output.exit_code(), 78, "{output:?}");
+        let error = &serde_json::from_str::<Value>(&output.stderr).unwrap()["error"];
         return Err(format!(
             "{} | {}",
             error["message"].as_str().unwrap(),
@@ -25,12 +25,12 @@ fn check(env: &TestEnv, bytes: &[u8]) -> Result<Vec<String>, String> {
         assert_eq!(job["next"].as_array().unwrap().len(), 3, "{job}");
         ["name", "schedule", "tz", "once"].map(|key| job[key].as_str().unwrap()).join(", ")
     };
-    Ok(stdout(&output).lines().map(describe).collect())
+    Ok(output.stdout.lines().map(describe).collect())
 }
 
 #[test]
 fn a_table_is_the_same_however_it_was_saved() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let expected = ["report, 0 23 * * *, Asia/Shanghai, daily", "clean, 0 0 * * 0, UTC, 0 0 * * 0"];
     for bytes in [
         TABLE.into(),
@@ -47,12 +47,12 @@ fn a_table_is_the_same_however_it_was_saved() {
 #[test]
 fn the_recipe_is_accepted() {
     let recipe = include_bytes!("../../../../../docs/recipes/scheduler/crontab");
-    assert_eq!(check(&TestEnv::uninitialized_sqlite(), recipe).unwrap().len(), 2);
+    assert_eq!(check(&Fixture::sqlite(), recipe).unwrap().len(), 2);
 }
 
 #[test]
 fn a_bad_line_is_named_with_its_fix() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for (line, problem, fix) in [
         ("0 25 * * * leasehold run a -- x", "25 is not a valid hour", "0 to 23"),
         ("0 0 31 2 * leasehold run a -- x", "it never fires", "a day"),
@@ -92,7 +92,7 @@ fn a_bad_line_is_named_with_its_fix() {
 
 #[test]
 fn a_line_that_is_probably_a_mistake_gives_a_warning() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for (rest, expected) in [
         ("-- /no/such/file", "does not exist"),
         ("-- true +%F", "ends at its first %"),
@@ -101,16 +101,16 @@ fn a_line_that_is_probably_a_mistake_gives_a_warning() {
         ("--once daily --retries 2 -- true", ""),
     ] {
         env.write("crontab", &format!("0 * * * * leasehold run a {rest}\n"));
-        let output = env.leasehold(["cron", "--check", "crontab"]).output().unwrap();
-        let warning = stderr(&output);
-        assert!(output.status.success() && warning.contains(expected), "{rest}: {output:?}");
+        let output = env.run(&["cron", "--check", "crontab"]);
+        let warning = &output.stderr;
+        assert!(output.code == Some(0) && warning.contains(expected), "{rest}: {output:?}");
         assert_eq!(warning.is_empty(), expected.is_empty(), "{rest}: {warning}");
     }
 }
 
 #[test]
 fn an_unusable_file_is_refused() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let utf16: Vec<_> = TABLE.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (bytes, expected) in [
         (utf16, "UTF-16"),

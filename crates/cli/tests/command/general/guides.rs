@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use crate::fixture::{Fixture, Process, binary};
+use crate::fixture::{Finish as _, Fixture, binary};
 use crate::tools::has;
 
 fn run_samples(page: &str) {
@@ -21,7 +21,7 @@ fn run_samples(page: &str) {
         std::fs::create_dir(fixture.path("bin")).unwrap();
         symlink(binary(), fixture.path("bin/leasehold")).unwrap();
         let script = format!("PATH=$HOME/bin:$PATH\n{sample}");
-        let finished = Process::spawn(fixture.command("bash").args(["-ec", &script])).wait();
+        let finished = fixture.command("bash").args(["-ec", &script]).finish();
         assert_eq!(finished.code, Some(0), "{page}:\n{sample}{finished:?}");
     }
 }

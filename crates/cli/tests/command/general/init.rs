@@ -2,13 +2,13 @@
 
 use rusqlite::Connection;
 
-use crate::test_env::{TestEnv, code, stdout};
+use crate::fixture::{Finish as _, Fixture};
 
-fn printed(env: &TestEnv, args: &[&str]) -> String {
-    let args = ["init", "--print", "fence.sql"].iter().chain(args);
-    let output = env.leasehold(args).env_remove("LEASEHOLD_STORE").output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
-    stdout(&output)
+fn printed(env: &Fixture, args: &[&str]) -> String {
+    let output =
+        env.leasehold(&["init", "--print", "fence.sql"]).args(args).env_remove("LEASEHOLD_STORE").finish();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    output.stdout
 }
 
 fn titles(text: &str) -> Vec<&str> {
@@ -18,7 +18,7 @@ fn titles(text: &str) -> Vec<&str> {
 
 #[test]
 fn fence_sql_matches_the_selected_database() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let all = ["-- PostgreSQL", "-- MySQL, MariaDB", "-- SQLite"];
     assert_eq!(titles(&printed(&env, &[])), all);
     assert_eq!(titles(&printed(&env, &["-s", "redis://nowhere"])), all);
@@ -37,7 +37,7 @@ fn fence_sql_matches_the_selected_database() {
 
 #[test]
 fn printed_sqlite_fence_rejects_stale_tokens() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     let db = Connection::open_in_memory().unwrap();
     db.execute_batch(&printed(&env, &["-s", "sqlite:shop.db"])).unwrap();
     let line: serde_json::Value =
@@ -48,30 +48,29 @@ fn printed_sqlite_fence_rejects_stale_tokens() {
 
 #[test]
 fn prints_schema_and_grants() {
-    let env = TestEnv::uninitialized_sqlite();
-    let printed = |args: &[&str]| env.leasehold(args).output().unwrap();
+    let env = Fixture::sqlite();
+    let printed = |args: &[&str]| env.run(args);
     let url = "postgres://locks:hunter2@db/shop?schema=app";
     for (file, expected) in
         [("schema.sql", "CREATE TABLE IF NOT EXISTS \"app\".leasehold_claim"), ("grants.sql", "TO \"locks\"")]
     {
         let output = printed(&["init", "--print", file, "-s", url]);
-        let text = stdout(&output);
+        let text = &output.stdout;
         assert!(
-            code(output.status) == 0 && text.contains(expected) && !text.contains("hunter2"),
+            output.exit_code() == 0 && text.contains(expected) && !text.contains("hunter2"),
             "{output:?}"
         );
     }
     let output = printed(&["init", "--print", "grants.sql", "-s", "mysql://locks:hunter2@db/shop"]);
-    assert!(stdout(&output).contains("ON leasehold_claim TO 'locks'@'%'"), "{output:?}");
+    assert!(output.stdout.contains("ON leasehold_claim TO 'locks'@'%'"), "{output:?}");
     let output = printed(&["init", "--print", "schema.sql", "-s", "redis://cache"]);
-    assert_eq!(code(output.status), 78, "{output:?}");
+    assert_eq!(output.exit_code(), 78, "{output:?}");
 }
 
 #[test]
 fn grants_include_a_shared_shedlock_table() {
-    let env = TestEnv::uninitialized_sqlite();
-    let grants =
-        |url: &str| stdout(&env.leasehold(["init", "--print", "grants.sql", "-s", url]).output().unwrap());
+    let env = Fixture::sqlite();
+    let grants = |url: &str| env.run(&["init", "--print", "grants.sql", "-s", url]).stdout;
     for (scheme, rest) in
         [("postgres", "\"public\".shedlock TO \"locks\""), ("mysql", "shedlock TO 'locks'@'%'")]
     {
@@ -83,11 +82,11 @@ fn grants_include_a_shared_shedlock_table() {
 
 #[test]
 fn init_is_idempotent() {
-    let env = TestEnv::uninitialized_sqlite();
+    let env = Fixture::sqlite();
     for _ in 0..2 {
-        let output = env.leasehold(["init", "-s", "sqlite:made.db", "--json"]).output().unwrap();
-        let line: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
-        assert!(code(output.status) == 0 && line["ready"] == true, "{output:?}");
+        let output = env.run(&["init", "-s", "sqlite:made.db", "--json"]);
+        let line: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        assert!(output.exit_code() == 0 && line["ready"] == true, "{output:?}");
     }
     assert!(env.path("made.db").exists());
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixDatagram;
-use std::process::Output;
 
-use crate::test_env::{BINARY, Running, TestEnv, code, stderr, wait_until};
-use crate::tools::unshare;
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Finished, Fixture, Process};
 
 /// Mounts the test's directories over `/run` and `/dev`, for one process and its children.
 const MOUNT_SOCKETS: &str = "
@@ -19,14 +19,14 @@ const MOUNT_SOCKETS: &str = "
 
 /// A simulated host whose journal and syslog sockets belong to the test.
 struct Machine {
-    env: TestEnv,
+    env: Fixture,
     journal: UnixDatagram,
     syslog: UnixDatagram,
 }
 
 impl Machine {
     fn new() -> Self {
-        let env = TestEnv::sqlite();
+        let env = Fixture::sqlite().initialized();
         for dir in ["run/systemd/journal", "dev"] {
             std::fs::create_dir_all(env.path(dir)).unwrap();
         }
@@ -39,13 +39,12 @@ impl Machine {
     }
 
     /// Runs a shell line on the simulated host. Returns `None` if mounting is not permitted.
-    fn shell(&self, line: &str) -> Option<Output> {
-        let mut command = unshare(&["--mount"])?;
+    fn shell(&self, line: &str) -> Option<Finished> {
+        let mut command = self.env.unshare(&["--mount"])?;
         command.args(["sh", "-c", &format!("{MOUNT_SOCKETS}{line}")]);
-        self.env.configure(&mut command);
-        let output = command.env("LH", BINARY).output().unwrap();
-        let text = stderr(&output);
-        if code(output.status) == 99 {
+        let output = command.finish();
+        let text = &output.stderr;
+        if output.exit_code() == 99 {
             eprintln!("skipped: nothing may be mounted here ({}); run as root", text.trim());
             return None;
         }
@@ -90,7 +89,7 @@ fn journal_receives_structured_fields() {
     let inner = "\"$LH\" --log journal run demo --nested fail -- true";
     let held = format!("\"$LH\" --log journal -v run demo -- {inner}");
     let Some(output) = machine.shell(&held) else { return };
-    assert_eq!((code(output.status), stderr(&output).as_str()), (75, ""), "{output:?}");
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (75, ""), "{output:?}");
     let entries = machine.entries();
     let entry_with = |part: &str| {
         let found = entries.iter().find(|entry| entry["MESSAGE"].contains(part));
@@ -112,11 +111,11 @@ fn journal_stream_is_detected() {
     let line = "\"$LH\" run 'a b' -- true";
     let stream = "$(stat -L -c %d:%i /proc/self/fd/2)";
     let Some(output) = machine.shell(&format!("export JOURNAL_STREAM={stream}; {line}")) else { return };
-    assert_eq!((code(output.status), stderr(&output).as_str()), (64, ""), "{output:?}");
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (64, ""), "{output:?}");
     assert_eq!(machine.entries()[0]["LEASEHOLD_CODE"], "LH0004");
     // An inherited `JOURNAL_STREAM` is stale once stderr has been redirected.
     let output = machine.shell(&format!("export JOURNAL_STREAM={stream}; {line} 2> other")).unwrap();
-    assert_eq!((code(output.status), machine.entries().len()), (64, 0), "{output:?}");
+    assert_eq!((output.exit_code(), machine.entries().len()), (64, 0), "{output:?}");
     assert!(machine.env.read("other").starts_with("error[LH0004]: "));
 }
 
@@ -124,7 +123,7 @@ fn journal_stream_is_detected() {
 fn syslog_uses_the_daemon_facility() {
     let machine = Machine::new();
     let Some(output) = machine.shell("LEASEHOLD_LOG=syslog \"$LH\" run demo -- /none") else { return };
-    assert_eq!((code(output.status), stderr(&output).as_str()), (127, ""), "{output:?}");
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (127, ""), "{output:?}");
     let lines = received(&machine.syslog);
     let lines: Vec<_> = lines.iter().map(|line| String::from_utf8_lossy(line)).collect();
     // Facility 3, severity 3, then a fixed-width timestamp.
@@ -135,14 +134,14 @@ fn syslog_uses_the_daemon_facility() {
 
 #[test]
 fn concurrent_writers_keep_lines_whole() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let run = |index: i32| {
         let name = format!("demo{index}");
-        Running::spawn(env.leasehold(["-vv", "--log", "all.log", "run", &name, "--", "true"]))
+        env.spawn(&["-vv", "--log", "all.log", "run", &name, "--", "true"])
     };
     for running in (0..6).map(run).collect::<Vec<_>>() {
-        let output = running.output();
-        assert_eq!((code(output.status), stderr(&output).as_str()), (0, ""), "{output:?}");
+        let output = running.wait();
+        assert_eq!((output.exit_code(), output.stderr.as_str()), (0, ""), "{output:?}");
     }
     let text = env.read("all.log");
     for line in text.lines() {
@@ -151,8 +150,7 @@ fn concurrent_writers_keep_lines_whole() {
         assert!(rest.starts_with("leasehold[") && rest.contains("]: "), "{line}");
     }
     assert_eq!(text.matches(" released after ").count(), 6, "{text}");
-    let output =
-        env.leasehold(["--json", "--log", "json.log", "run", "demo", "--", "/none"]).output().unwrap();
+    let output = env.run(&["--json", "--log", "json.log", "run", "demo", "--", "/none"]);
     assert!(output.stderr.is_empty(), "{output:?}");
     assert_eq!(crate::any_store::schema::check("error", &env.read("json.log")), 1);
     assert!(env.read("json.log").contains("\"at\":\""));
@@ -160,40 +158,40 @@ fn concurrent_writers_keep_lines_whole() {
 
 #[test]
 fn lease_loss_goes_only_to_the_log() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let file = "[run]\nlog = '/somewhere/else.log'\n[[lock]]\nmatch = 'd*'\nlog = 'LOG'\n";
     let log = env.path("jobs.log");
-    env.write(".config/leasehold/config.toml", &file.replace("LOG", log.to_str().unwrap()));
-    let running = env.start(&["--ttl", "9s"], "sleep 60");
+    env.write_config(&file.replace("LOG", log.to_str().unwrap()));
+    let running = env.hold(&["--ttl", "9s"], "sleep 600");
     let token = env.status("demo")["token"].to_string();
-    let broken = env.leasehold(["break", "demo", "--token", &token, "--yes"]).output().unwrap();
-    assert_eq!(code(broken.status), 0, "{broken:?}");
-    let output = running.output();
-    assert_eq!((code(output.status), stderr(&output).as_str()), (79, ""), "{output:?}");
+    let broken = env.run(&["break", "demo", "--token", &token, "--yes"]);
+    assert_eq!(broken.exit_code(), 0, "{broken:?}");
+    let output = running.wait();
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (79, ""), "{output:?}");
     let text = env.read("jobs.log");
     let stopping = text.find("]: demo: stopping the command, ").unwrap_or_else(|| panic!("{text}"));
     assert!(text.find("]: error[LH0031]: ").is_some_and(|lost| lost > stopping), "{text}");
-    let shown = env.leasehold(["config", "show", "demo", "--origin"]).output().unwrap();
-    let shown = String::from_utf8(shown.stdout).unwrap();
+    let shown = env.run(&["config", "show", "demo", "--origin"]);
+    let shown = shown.stdout;
     let row = shown.lines().find(|line| line.starts_with("log ")).unwrap();
     assert!(row.contains("jobs.log") && row.ends_with("config.toml [[lock]] \"d*\" log"), "{row}");
 }
 
 #[test]
 fn unopenable_log_is_fatal_but_write_errors_are_not() {
-    let env = TestEnv::sqlite();
-    let run = |log: &str| env.leasehold(["-v", "run", "demo", "--log", log, "--", "touch", "ran"]).output();
-    let output = run("/nowhere/jobs.log").unwrap();
-    assert_eq!(code(output.status), 64, "{output:?}");
-    assert!(stderr(&output).starts_with("error[LH0005]: --log /nowhere/jobs.log: "), "{output:?}");
-    assert!(stderr(&output).contains("\n  hint ") && !env.path("ran").exists(), "{output:?}");
-    let output = run("jornal").unwrap();
-    assert!(stderr(&output).contains("write stderr, journal, syslog or a file"), "{output:?}");
+    let env = Fixture::sqlite().initialized();
+    let run = |log: &str| env.run(&["-v", "run", "demo", "--log", log, "--", "touch", "ran"]);
+    let output = run("/nowhere/jobs.log");
+    assert_eq!(output.exit_code(), 64, "{output:?}");
+    assert!(output.stderr.starts_with("error[LH0005]: --log /nowhere/jobs.log: "), "{output:?}");
+    assert!(output.stderr.contains("\n  hint ") && !env.path("ran").exists(), "{output:?}");
+    let output = run("jornal");
+    assert!(output.stderr.contains("write stderr, journal, syslog or a file"), "{output:?}");
     assert!(!env.path("ran").exists());
     // `/dev/full` can be opened, but every write fails.
-    let output = run("/dev/full").unwrap();
-    assert!(code(output.status) == 0 && env.path("ran").exists(), "{output:?}");
-    let text = stderr(&output);
+    let output = run("/dev/full");
+    assert!(output.exit_code() == 0 && env.path("ran").exists(), "{output:?}");
+    let text = &output.stderr;
     assert_eq!(
         text.matches("cannot write to the log /dev/full, using stderr instead: ").count(),
         1,
@@ -204,25 +202,25 @@ fn unopenable_log_is_fatal_but_write_errors_are_not() {
 
 #[test]
 fn usage_errors_also_go_to_stderr() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     for args in
         [&["--log", "x.log", "run", "a b", "--", "true"][..], &["run", "--log=x.log", "demo", "--ttl", "2"]]
     {
-        let output = env.leasehold(args).output().unwrap();
-        assert_eq!(code(output.status), 64, "{output:?}");
-        let first = stderr(&output).lines().next().unwrap().to_owned();
+        let output = env.run(args);
+        assert_eq!(output.exit_code(), 64, "{output:?}");
+        let first = output.stderr.lines().next().unwrap().to_owned();
         assert!(first.starts_with("error[LH") && env.read("x.log").contains(&first), "{first}");
     }
 }
 
 #[test]
 fn passwords_are_never_logged() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let secret = "hunter2-and-no-other-word";
     let url = format!("redis://locks:{secret}@127.0.0.1:1/0");
     let args = ["-vv", "--log", "x.log", "-s", &url, "--timeout", "200ms", "run", "demo", "--", "true"];
-    let output = env.leasehold(args).output().unwrap();
-    assert_eq!(code(output.status), 69, "{output:?}");
+    let output = env.run(&args);
+    assert_eq!(output.exit_code(), 69, "{output:?}");
     let text = env.read("x.log");
     assert!(text.contains("127.0.0.1:1") && !text.contains(secret), "{text}");
 }
@@ -230,14 +228,14 @@ fn passwords_are_never_logged() {
 /// The background renewer of `--while-pid` has no usable stderr.
 #[test]
 fn background_renewer_logs() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let script = "\"$LH\" --log x.log acquire demo --ttl 9s --while-pid $$ > token; read line";
     let mut command = env.shell(script);
     command.stdin(std::process::Stdio::piped());
-    let _script = Running::spawn(command);
-    wait_until("the lease is acquired", || env.read("token").ends_with('\n'));
+    let _script = Process::spawn(&mut command);
+    wait::until("the lease is acquired", || env.read("token").ends_with('\n'));
     let token = env.read("token");
-    let broken = env.leasehold(["break", "demo", "--token", token.trim(), "--yes"]).output().unwrap();
-    assert_eq!(code(broken.status), 0, "{broken:?}");
-    wait_until("the renewer logs the loss", || env.read("x.log").contains("error[LH0031]: "));
+    let broken = env.run(&["break", "demo", "--token", token.trim(), "--yes"]);
+    assert_eq!(broken.exit_code(), 0, "{broken:?}");
+    wait::until("the renewer logs the loss", || env.read("x.log").contains("error[LH0031]: "));
 }

@@ -14,7 +14,7 @@ use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use tonic::{Request, Response, Status};
 
-use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, stdout, timed};
+use crate::fixture::{Finish as _, Fixture, MAX_DELAY, timed};
 use crate::tools::has;
 
 /// A trace collector on its own port, which runs until the test process exits.
@@ -70,15 +70,15 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn run_span_links_the_caller_and_the_command() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let (collector, address) = Collector::start();
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let caller = "b7ad6b7169203331";
-    let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
+    let mut run = env.leasehold(&["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
     run.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
     run.env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
-    let output = run.env("TRACEPARENT", format!("00-{trace}-{caller}-01")).output().unwrap();
-    assert_eq!((code(output.status), stderr(&output).as_str()), (3, ""), "{output:?}");
+    let output = run.env("TRACEPARENT", format!("00-{trace}-{caller}-01")).finish();
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (3, ""), "{output:?}");
     let requests = collector.0.lock().unwrap();
     let resources: Vec<_> = requests.iter().flat_map(|request| &request.resource_spans).collect();
     let resource = attributes(&resources[0].resource.as_ref().unwrap().attributes);
@@ -88,7 +88,7 @@ fn run_span_links_the_caller_and_the_command() {
     let spans: BTreeMap<_, _> = spans.map(|span| (span.name.as_str(), span)).collect();
     let run_span = spans["run under a lock"];
     assert_eq!((hex(&run_span.trace_id).as_str(), hex(&run_span.parent_span_id).as_str()), (trace, caller));
-    let text = stdout(&output);
+    let text = &output.stdout;
     let (parent, token) = text.trim().split_once(' ').unwrap();
     assert_eq!(parent, format!("00-{trace}-{}-01", hex(&run_span.span_id)));
     let span_attributes = attributes(&run_span.attributes);
@@ -105,7 +105,7 @@ fn run_span_links_the_caller_and_the_command() {
 
 #[test]
 fn collector_that_takes_no_traces_causes_only_a_warning() {
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     // A collector that accepts connections and never responds.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
@@ -119,11 +119,11 @@ fn collector_that_takes_no_traces_causes_only_a_warning() {
     });
     for address in addresses {
         for (flag, warns) in [("-q", false), ("--ttl=30s", true)] {
-            let mut run = env.leasehold(["run", "demo", flag, "--", "true"]);
+            let mut run = env.leasehold(&["run", "demo", flag, "--", "true"]);
             run.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("http://{address}"));
-            let (output, took) = timed(|| run.output().unwrap());
-            assert_eq!(code(output.status), 0, "{output:?}");
-            assert_eq!(stderr(&output).contains("warning: traces were lost: "), warns, "{output:?}");
+            let (output, took) = timed(|| run.finish());
+            assert_eq!(output.exit_code(), 0, "{output:?}");
+            assert_eq!(output.stderr.contains("warning: traces were lost: "), warns, "{output:?}");
             assert!(took < MAX_DELAY, "{address}: {took:?}");
         }
     }
@@ -134,12 +134,12 @@ fn exporter_starts_only_with_an_endpoint() {
     if !has("ps") {
         return;
     }
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let threads = |variable: &str| {
         let script = "ps -L -o comm= -p $(ps -o ppid= -p $PPID) || exit 99";
-        let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", script]);
+        let mut run = env.leasehold(&["run", "demo", "--", "sh", "-c", script]);
         run.env(variable, "http://127.0.0.1:1").env("TRACEPARENT", "theirs");
-        stdout(&run.output().unwrap())
+        run.finish().stdout
     };
     let without = threads("OTEL_NOTHING");
     let with = threads("OTEL_EXPORTER_OTLP_ENDPOINT");

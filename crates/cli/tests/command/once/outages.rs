@@ -1,19 +1,20 @@
 //! Markers that are written or withdrawn while the store is unreachable.
 
 use leasehold_testbed::faults::proxy::{Fault, Mode};
+use leasehold_testbed::wait;
 
 use super::{job, runs};
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use crate::fixture::{Fixture, Kind, Process};
 
 /// Starts a job, and ends it with this exit code during an outage. Returns once the run has failed to reach the store.
 fn end_during_outage(store: &Fixture, flags: &[&str], code: u8) -> Process {
     let script = format!("echo >> ran; until [ -e end ]; do sleep 0.02; done; exit {code}");
     let mut command = store.leasehold(&[&["run", "j", "-v"], flags, &["--", "sh", "-c", &script]].concat());
     let mut run = Process::spawn(command.stderr(std::fs::File::create(store.path("stderr")).unwrap()));
-    wait_until("the job runs", || runs(store) == 1);
+    wait::until("the job runs", || runs(store) == 1);
     store.proxy().set(Mode::Refuse);
-    std::fs::write(store.path("end"), "").unwrap();
-    wait_until("a request has failed", || {
+    store.write("end", "");
+    wait::until("a request has failed", || {
         let log = store.read("stderr");
         log.contains("retrying: ") || log.contains("marked as done") || !run.is_running()
     });

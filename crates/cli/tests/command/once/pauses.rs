@@ -3,8 +3,8 @@
 use leasehold_testbed::faults::proxy::{Fault, Mode};
 use leasehold_testbed::servers::redis::query;
 
-use super::{job, runs, write_config};
-use crate::fixture::{Fixture, Kind, Process};
+use super::{job, runs};
+use crate::fixture::{Finish as _, Fixture, Kind};
 
 #[test]
 fn paused_run_warns_or_fails_as_configured_on_sqlite() {
@@ -25,7 +25,7 @@ fn paused_run_warns_or_fails_as_configured_on_sqlite() {
             "{flags:?}: {run:?}"
         );
     }
-    write_config(&store, "[[lock]]\nmatch = 'dep*'\npaused = 'fail'\n");
+    store.write_config("[[lock]]\nmatch = 'dep*'\npaused = 'fail'\n");
     assert_eq!(job(&store, "dep2", &[]).code, Some(75));
     assert_eq!(job(&store, "other", &["--also", "dep2", "--paused", "fail"]).code, Some(75));
     assert_eq!(job(&store, "dep2", &["--paused", "skip"]).code, Some(0));
@@ -42,9 +42,8 @@ fn pause_and_resume_cover_the_stores_that_rules_select_on_sqlite() {
         + &rule("*:prod", &url("prod.db"))
         + &rule("dep?", &url("short.db"))
         + &rule("mail:*", &url("mail.db"));
-    write_config(&store, &config);
-    let leasehold =
-        |args: &[&str]| Process::spawn(store.leasehold(args).env_remove("LEASEHOLD_STORE")).wait();
+    store.write_config(&config);
+    let leasehold = |args: &[&str]| store.leasehold(args).env_remove("LEASEHOLD_STORE").finish();
     let ran =
         || ["deploy", "deploy:prod", "dep1"].map(|name| leasehold(&["run", name, "--", "echo"]).stdout.len());
 
@@ -55,7 +54,7 @@ fn pause_and_resume_cover_the_stores_that_rules_select_on_sqlite() {
     leasehold(&["resume", "dep*"]);
     assert_eq!(ran(), [1, 1, 1]);
 
-    write_config(&store, &(config + &rule("dep:broken", "no-such-store")));
+    store.write_config(&(config + &rule("dep:broken", "no-such-store")));
     let pause = leasehold(&["pause", "dep*", "--for", "10m"]);
     assert_eq!((pause.code, ran()), (Some(78), [0, 0, 0]), "{pause:?}");
     assert!(pause.stderr.contains("no-such-store") && pause.stderr.contains("prod.db"), "{pause:?}");

@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use leasehold::{AsyncLedger, Clock, Leasehold, Ledger, LockName, Marker, MarkerKind};
 use serde_json::Value;
 
-use super::{job, runs, write_config};
-use crate::fixture::{Finished, Fixture, Kind, Process};
+use super::{job, runs};
+use crate::fixture::{Finish as _, Finished, Fixture, Kind};
 use crate::tools::preload;
 
 struct Markers(LockName);
@@ -52,7 +52,7 @@ impl Calendar {
         let shift = time.parse::<Timestamp>().unwrap().as_millisecond() - now;
         let mut command = self.0.leasehold(args);
         command.env("LD_PRELOAD", self.0.path("shim.so")).env("CLOCK_SHIM_MS", shift.to_string());
-        Process::spawn(command.env("TZ", host_zone)).wait()
+        command.env("TZ", host_zone).finish()
     }
 
     /// Returns whether the job ran, and stderr.
@@ -113,13 +113,13 @@ fn a_key_that_looks_like_a_schedule_warns_on_every_run_on_sqlite() {
 #[test]
 fn once_key_in_a_file_is_literal_and_a_stronger_once_replaces_it_on_sqlite() {
     let store = Fixture::sqlite();
-    write_config(&store, "[run]\nonce_key = '@yearly'\n[[lock]]\nmatch = 'b'\nonce = '0 0 1 1 *'\n");
+    store.write_config("[run]\nonce_key = '@yearly'\n[[lock]]\nmatch = 'b'\nonce = '0 0 1 1 *'\n");
     for name in ["a", "b"] {
         assert_eq!(job(&store, name, &[]).code, Some(0));
     }
     assert_eq!(marker_keys(&store, "a"), ["@yearly"]);
     assert_eq!(marker_keys(&store, "b").len(), 2, "a slot and its alias");
-    write_config(&store, "[run]\nonce_key = 'k'\nonce = 'daily'\n");
+    store.write_config("[run]\nonce_key = 'k'\nonce = 'daily'\n");
     assert_eq!(job(&store, "a", &[]).code, Some(78));
 }
 

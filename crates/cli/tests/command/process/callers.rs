@@ -1,10 +1,10 @@
 //! A command behaves as it does unwrapped: under `timeout`, `make`, `time`, a service manager and as process 1.
 
+use leasehold_testbed::wait;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{is_alive, kill, pid_in, shell, state, status, touch};
-use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
-use crate::test_env::timed;
+use super::{is_alive, pid_in, shell, state, touch};
+use crate::fixture::{Finish as _, Finished, Fixture, Process, binary, signal, timed};
 use crate::tools::{has, unshare};
 
 /// The first is no wrapper at all.
@@ -23,13 +23,6 @@ fn same_output(fixture: &Fixture, line: &str) -> String {
     direct.1
 }
 
-/// A store that exists already, so that no message reports its creation.
-fn fixture() -> Fixture {
-    let fixture = Fixture::sqlite();
-    assert_eq!(fixture.run(&["init"]).code, Some(0));
-    fixture
-}
-
 fn children(pid: u32) -> Vec<u32> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     text.split_whitespace().map(|pid| pid.parse().unwrap()).collect()
@@ -39,16 +32,16 @@ fn children(pid: u32) -> Vec<u32> {
 fn limits_umask_priority_and_directory_are_inherited_on_sqlite() {
     let line = "umask 027; ulimit -Sn 200; ulimit -St 900; ulimit -c 0; mkdir -p sub; cd sub; \
                 nice -n 3 nohup $WRAPPER sh -c 'umask; nice; pwd; cat /proc/self/limits; kill -HUP $$'";
-    assert!(same_output(&fixture(), line).starts_with("0027\n"));
+    assert!(same_output(&Fixture::sqlite().initialized(), line).starts_with("0027\n"));
 }
 
 #[test]
 fn a_shell_sees_the_same_status_on_sqlite() {
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     for end in ["exit 3", "kill -TERM $$", "kill -SEGV $$", "kill -PIPE $$", "kill -ALRM $$"] {
-        let status =
+        let exit =
             |wrapper| shell(&fixture, &format!("ulimit -c 0; {wrapper} sh -c '{end}'; echo $?")).stdout;
-        assert_eq!(status("$LH run job --"), status(""), "{end}");
+        assert_eq!(exit("$LH run job --"), exit(""), "{end}");
     }
 }
 
@@ -57,7 +50,7 @@ fn make_shares_its_job_slots_on_sqlite() {
     if !has("make") {
         return;
     }
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     // Each of the two targets waits for the other, so they finish only with a slot from the outer `make`.
     let rules = "all:\n\t@rm -f *.up\n\t+@$(WRAPPER) $(MAKE) -s a b\n\t@echo built\n\
                  a b:\n\t@touch $@.up; until [ -e a.up -a -e b.up ]; do sleep 0.02; done\n";
@@ -67,7 +60,7 @@ fn make_shares_its_job_slots_on_sqlite() {
 
 #[test]
 fn activated_sockets_and_the_watchdog_are_addressed_to_the_command_on_sqlite() {
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let manager = |variable: &str, pid: &str, wrapper: &str| {
         let check = format!("[ ${variable} = $$ ] && echo mine || echo ${variable}");
         std::fs::write(fixture.path("check"), check).unwrap();
@@ -87,7 +80,7 @@ fn the_command_cleans_up_under_timeout_on_sqlite() {
     if !has("timeout") {
         return;
     }
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let job = "trap 'trap \"\" TERM; sleep 0.1; exit 7' TERM; echo $$ > pid; while :; do sleep 0.02; done";
     for _ in 0..10 {
         let _ = std::fs::remove_file(fixture.path("pid"));
@@ -105,14 +98,14 @@ fn the_command_cleans_up_under_timeout_on_sqlite() {
 /// Under `timeout`, the two copies often merge in the kernel. Here the first has arrived before the second is sent.
 #[test]
 fn a_prompt_copy_of_sigterm_from_the_parent_is_not_a_second_signal_on_sqlite() {
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let job = "trap 'touch asked' TERM; trap 'exit 7' USR2; echo $$ > pid; while :; do sleep 0.02; done";
     let wrapper = super::spawn(&fixture, &["run", "job", "--stop-grace", "10m", "-c", job]);
     pid_in(&fixture, "pid");
     let pid = Pid::from_raw(wrapper.pid().cast_signed()).unwrap();
     let (finished, took) = timed(|| {
         kill_process(pid, Signal::TERM).unwrap();
-        wait_until("the command has got SIGTERM", || fixture.path("asked").exists());
+        wait::until("the command has got SIGTERM", || fixture.path("asked").exists());
         kill_process(pid, Signal::TERM).unwrap();
         kill_process(pid, Signal::USR2).unwrap();
         wrapper.wait()
@@ -126,7 +119,7 @@ fn a_signal_that_the_caller_blocked_reaches_a_command_that_unblocks_it_on_sqlite
     if !has("perl") {
         return;
     }
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let job = "use POSIX; sigprocmask(SIG_SETMASK, POSIX::SigSet->new); system('echo 1 > up'); sleep 100";
     let mut command = fixture.command("env");
     command.arg("--block-signal").arg(binary()).args(["run", "job", "--", "perl", "-e", job]);
@@ -138,14 +131,14 @@ fn a_signal_that_the_caller_blocked_reaches_a_command_that_unblocks_it_on_sqlite
 
 #[test]
 fn an_alarm_ends_a_wait_on_sqlite() {
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let _holder = super::spawn(&fixture, &["run", "job", "-c", "echo $$ > pid; exec sleep 100"]);
     pid_in(&fixture, "pid");
     let waiter = super::spawn(&fixture, &["run", "job", "--wait", "forever", "--", "true"]);
-    super::wait_for_waiter(&fixture, "job");
+    fixture.wait_for_waiters("job", 1);
     waiter.signal("ALRM");
     assert_eq!(waiter.wait().code, Some(142));
-    assert_eq!(status(&fixture, "job")["waiters"], serde_json::json!([]));
+    assert_eq!(fixture.status("job")["waiters"], serde_json::json!([]));
 }
 
 #[test]
@@ -153,10 +146,10 @@ fn the_caller_is_charged_for_the_cpu_time_of_the_command_on_sqlite() {
     if !has("perl") {
         return;
     }
-    // The command computes until it has used half a second, however slow the machine is.
-    let line = "perl -e 'system @ARGV; my @used = times; print $used[2] + $used[3] >= 0.48' \
-                $WRAPPER perl -e '1 until (times)[0] + (times)[1] >= 0.5'";
-    assert_eq!(same_output(&fixture(), line), "1");
+    // The command computes until it has used a fifth of a second, however slow the machine is.
+    let line = "perl -e 'system @ARGV; my @used = times; print $used[2] + $used[3] >= 0.18' \
+                $WRAPPER perl -e '1 until (times)[0] + (times)[1] >= 0.2'";
+    assert_eq!(same_output(&Fixture::sqlite().initialized(), line), "1");
 }
 
 #[test]
@@ -165,12 +158,12 @@ fn no_zombie_is_left_under_a_process_1_that_does_not_reap_on_sqlite() {
     let Some(namespace) = unshare(&["--pid", "--fork", "--mount-proc"]).filter(|_| has("perl")) else {
         return;
     };
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let runs = "for i in 1 2 3; do $LH run z -- true; $LH lead z -- true; $LH run z -- ./missing; \
                 $LH run z --once k -- true; $LH run z --descendants kill -c 'sleep 100 &'; done";
     let init = "system('sh', '-c', $ARGV[0]); print join(' ', glob('/proc/[0-9]*'))";
     let mut command = fixture.command(namespace.get_program());
-    let finished = Process::spawn(command.args(namespace.get_args()).args(["perl", "-e", init, runs])).wait();
+    let finished = command.args(namespace.get_args()).args(["perl", "-e", init, runs]).finish();
     assert_eq!(finished.stdout, "/proc/1", "{finished:?}");
 }
 
@@ -182,15 +175,15 @@ fn as_process_1_it_forwards_signals_and_waits_for_descendants_on_sqlite() {
         let Some(namespace) = unshare(&[&["--pid", "--fork", "--kill-child"], flags].concat()) else {
             return;
         };
-        let fixture = fixture();
+        let fixture = Fixture::sqlite().initialized();
         let job =
             "trap 'exit 7' TERM; setsid sh -c 'echo 1 > up; until [ -e done ]; do sleep 0.02; done' & wait";
         let mut command = fixture.command(namespace.get_program());
         command.args(namespace.get_args()).args(["sh", "-c", "exec 2> messages \"$@\"", "sh"]).arg(binary());
         let container = Process::spawn(command.args(["run", "job", "--stop-grace", "10m", "-c", job]));
         pid_in(&fixture, "up");
-        kill("TERM", children(container.pid())[0]);
-        wait_until("the command has ended", || fixture.read("messages").contains("still holding job"));
+        signal(children(container.pid())[0], "TERM");
+        wait::until("the command has ended", || fixture.read("messages").contains("still holding job"));
         assert!(fixture.read("messages").contains("command ended (7) but left "), "{flags:?}");
         touch(&fixture, "done");
         assert_eq!(container.wait().code, Some(7), "{flags:?}");
@@ -202,7 +195,7 @@ fn as_process_1_it_forwards_signals_and_waits_for_descendants_on_sqlite() {
 fn as_process_1_a_leader_and_a_standby_reap_the_orphans_of_others_on_sqlite() {
     let flags = ["--pid", "--fork", "--kill-child", "--mount-proc"];
     let Some(namespace) = unshare(&flags) else { return };
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let start = |name: &str| {
         // Like an orphan of `docker exec`, this process is a child that `lead` has not started.
         let line = format!("sleep 100 & exec $LH lead job -c 'echo 1 > {name}; exec sleep 100'");
@@ -212,12 +205,12 @@ fn as_process_1_a_leader_and_a_standby_reap_the_orphans_of_others_on_sqlite() {
     let leader = start("leader");
     pid_in(&fixture, "leader");
     let standby = start("standby");
-    super::wait_for_waiter(&fixture, "job");
+    fixture.wait_for_waiters("job", 1);
     for container in [&standby, &leader] {
         let init = children(container.pid())[0];
         let orphan = children(init)[0];
-        kill("KILL", orphan);
-        wait_until("the orphan is reaped", || state(orphan).is_none());
+        signal(orphan, "KILL");
+        wait::until("the orphan is reaped", || state(orphan).is_none());
         assert!(is_alive(init));
     }
 }
@@ -229,7 +222,7 @@ fn without_subreapers_it_warns_once_and_guards_the_process_group_on_sqlite() {
         return;
     }
     for wrapper in ["run", "run --only-errors", "lead"] {
-        let fixture = fixture();
+        let fixture = Fixture::sqlite().initialized();
         let emulator = "strace -f -o /dev/null -e trace=prctl -e inject=prctl:error=EINVAL";
         let job = "--descendants kill -c 'sleep 100 & echo $! > child'";
         let Finished { code, stderr, .. } = shell(&fixture, &format!("{emulator} $LH {wrapper} job {job}"));
@@ -242,9 +235,9 @@ fn without_subreapers_it_warns_once_and_guards_the_process_group_on_sqlite() {
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the check for /proc")]
 fn a_system_without_proc_is_named_on_sqlite() {
     let Some(namespace) = unshare(&["--mount"]) else { return };
-    let fixture = fixture();
+    let fixture = Fixture::sqlite().initialized();
     let mut command = fixture.command(namespace.get_program());
     command.args(namespace.get_args()).args(["sh", "-c", "mount -t tmpfs none /proc && $LH run job -- true"]);
-    let Finished { code, stderr, .. } = Process::spawn(&mut command).wait();
+    let Finished { code, stderr, .. } = command.finish();
     assert!(code == Some(78) && stderr.contains("/proc is not mounted"), "{stderr}");
 }

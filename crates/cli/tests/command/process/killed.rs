@@ -1,7 +1,9 @@
 //! SIGKILL of the wrapper, of its guard, or of both.
 
-use super::{guard_of, is_alive, kill, kill_with_guard, pid_in, spawn, status, wait_for_waiter};
-use crate::fixture::{Fixture, Kind, wait_until};
+use leasehold_testbed::wait;
+
+use super::{guard_of, is_alive, kill_with_guard, pid_in, spawn};
+use crate::fixture::{Fixture, Kind, signal};
 
 /// A command with a child in its process group. Both outlast every wait of a test.
 const JOB: &str = "sleep 100 & echo $! > child; echo $$ > command; wait";
@@ -13,7 +15,7 @@ fn the_process_group_dies_with_the_wrapper_and_its_guard_on_redis() {
     let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
     let pids = ["command", "child"].map(|file| pid_in(&fixture, file));
     kill_with_guard(wrapper.pid());
-    wait_until("the group is dead", || !pids.into_iter().any(is_alive));
+    wait::until("the group is dead", || !pids.into_iter().any(is_alive));
 }
 
 #[test]
@@ -23,11 +25,11 @@ fn the_command_survives_its_guard_alone_and_dies_with_the_replacement_on_sqlite(
     let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
     let pids = ["command", "child"].map(|file| pid_in(&fixture, file));
     let first = guard_of(wrapper.pid()).unwrap();
-    kill("KILL", first);
-    wait_until("the guard is replaced", || guard_of(wrapper.pid()).is_some_and(|guard| guard != first));
+    signal(first, "KILL");
+    wait::until("the guard is replaced", || guard_of(wrapper.pid()).is_some_and(|guard| guard != first));
     assert!(pids.into_iter().all(is_alive));
     kill_with_guard(wrapper.pid());
-    wait_until("the group is dead", || !pids.into_iter().any(is_alive));
+    wait::until("the group is dead", || !pids.into_iter().any(is_alive));
 }
 
 #[test]
@@ -37,9 +39,9 @@ fn released_descendants_outlive_a_clean_exit_on_sqlite() {
     let finished = spawn(&fixture, &["run", "job", "--descendants", "release", "-c", job]).wait();
     assert_eq!(finished.code, Some(0), "{finished:?}");
     let guard = pid_in(&fixture, "guard");
-    wait_until("the guard has exited", || !is_alive(guard));
-    std::fs::write(fixture.path("go"), "").unwrap();
-    wait_until("the descendant keeps running", || fixture.path("survived").exists());
+    wait::until("the guard has exited", || !is_alive(guard));
+    fixture.write("go", "");
+    wait::until("the descendant keeps running", || fixture.path("survived").exists());
 }
 
 fn guard_releases_all_locks_after_killing_the_tree(kind: Kind) {
@@ -51,11 +53,11 @@ fn guard_releases_all_locks_after_killing_the_tree(kind: Kind) {
         &fixture,
         &["run", "b", "--wait", "40s", "-c", "! grep -qs ') [^ZX] ' /proc/$(cat escaped)/stat"],
     );
-    wait_for_waiter(&fixture, "b");
+    fixture.wait_for_waiters("b", 1);
     wrapper.signal("KILL");
     let finished = waiter.wait();
     assert_eq!(finished.code, Some(0), "{kind:?}: {finished:?}");
-    wait_until("the first lock is free", || status(&fixture, "a")["state"] == "free");
+    wait::until("the first lock is free", || fixture.status("a")["state"] == "free");
     let history = fixture.run(&["history", "a"]).stdout;
     assert!(history.contains("failed: leasehold was killed"), "{kind:?}: {history}");
 }
@@ -94,8 +96,8 @@ fn the_guard_keeps_the_cooldown_unless_failures_release_on_redis() {
         let wrapper = spawn(&fixture, &args);
         pid_in(&fixture, on_fail);
         wrapper.signal("KILL");
-        wait_until("the lease has ended", || status(&fixture, on_fail)["state"] != "held");
-        assert_eq!(status(&fixture, on_fail)["state"], state);
+        wait::until("the lease has ended", || fixture.status(on_fail)["state"] != "held");
+        assert_eq!(fixture.status(on_fail)["state"], state);
     }
 }
 

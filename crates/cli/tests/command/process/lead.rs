@@ -3,13 +3,14 @@
 use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::Redis;
+use leasehold_testbed::wait;
 
-use super::{is_alive, kill, pid_in, spawn, spawn_service, status, touch, wait_for_waiter};
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use super::{is_alive, pid_in, spawn, spawn_service, touch};
+use crate::fixture::{Fixture, Kind, Process, binary, signal};
 
 fn standby(fixture: &Fixture, job: &str) -> Process {
     let standby = spawn(fixture, &["lead", "svc", "-c", job]);
-    wait_for_waiter(fixture, "svc");
+    fixture.wait_for_waiters("svc", 1);
     standby
 }
 
@@ -22,7 +23,7 @@ fn leftovers_of_a_failed_leader_are_stopped_before_the_standby_starts_on_sqlite(
     let leader = spawn(&fixture, &["lead", "svc", "--grace", "2s", "--backoff", "10m", "-c", job]);
     pid_in(&fixture, "helper");
     let standby = standby(&fixture, "grep -qs ') [^ZX] ' /proc/$(cat helper)/stat && touch overlap; true");
-    std::fs::write(fixture.path("fail"), "").unwrap();
+    fixture.write("fail", "");
     assert_eq!(standby.wait().code, Some(0));
     assert!(fixture.path("asked").exists() && !fixture.path("overlap").exists());
     leader.signal("TERM");
@@ -36,9 +37,9 @@ fn descendants_wait_keeps_leading_for_leftovers_on_sqlite() {
     let job = "echo $$ > command; (until [ -e done ]; do sleep 0.02; done; touch finished) &";
     let leader = spawn(&fixture, &["lead", "svc", "--descendants", "wait", "-c", job]);
     let command = pid_in(&fixture, "command");
-    wait_until("the command has ended", || !is_alive(command));
-    assert_eq!(status(&fixture, "svc")["state"], "held");
-    std::fs::write(fixture.path("done"), "").unwrap();
+    wait::until("the command has ended", || !is_alive(command));
+    assert_eq!(fixture.status("svc")["state"], "held");
+    fixture.write("done", "");
     assert_eq!(leader.wait().code, Some(0));
     assert!(fixture.path("finished").exists());
 }
@@ -59,14 +60,14 @@ fn without_a_terminal_a_command_that_dies_of_any_signal_is_restarted_on_sqlite()
     let fixture = Fixture::sqlite();
     let job = "echo $$ >> terms; exec sleep 100";
     let mut command = fixture.command("setsid");
-    command.arg(crate::fixture::binary()).args(["lead", "svc", "--backoff", "10ms", "-c", job]);
+    command.arg(binary()).args(["lead", "svc", "--backoff", "10ms", "-c", job]);
     let mut leader = Process::spawn(&mut command);
     let term = |index: usize| fixture.read("terms").lines().nth(index).map(|pid| pid.parse::<u32>().unwrap());
-    for (index, signal) in ["HUP", "INT", "TERM", "KILL"].into_iter().enumerate() {
-        wait_until("the command runs", || term(index).is_some());
-        kill(signal, term(index).unwrap());
-        wait_until("the command is restarted", || term(index + 1).is_some() || !leader.is_running());
-        assert!(leader.is_running(), "lead ended after SIG{signal}");
+    for (index, name) in ["HUP", "INT", "TERM", "KILL"].into_iter().enumerate() {
+        wait::until("the command runs", || term(index).is_some());
+        signal(term(index).unwrap(), name);
+        wait::until("the command is restarted", || term(index + 1).is_some() || !leader.is_running());
+        assert!(leader.is_running(), "lead ended after SIG{name}");
     }
     let children = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", leader.pid())).unwrap();
     assert!(children.split_whitespace().count() < 4, "old guards are not reaped: {children}");
@@ -75,17 +76,28 @@ fn without_a_terminal_a_command_that_dies_of_any_signal_is_restarted_on_sqlite()
 #[test]
 fn one_of_two_leads_again_after_an_outage_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
-    let args = ["lead", "svc", "--ttl", "3s", "--timeout", "1s", "-c", "echo $$ >> terms; exec sleep 100"];
+    let args = [
+        "lead",
+        "svc",
+        "--ttl",
+        "6s",
+        "--grace",
+        "500ms",
+        "--timeout",
+        "3s",
+        "-c",
+        "echo $$ >> terms; exec sleep 100",
+    ];
     let first = spawn(&fixture, &args);
     let command = pid_in(&fixture, "terms");
     let mut both = [first, spawn(&fixture, &args)];
-    wait_for_waiter(&fixture, "svc");
+    fixture.wait_for_waiters("svc", 1);
     fixture.proxy().set(Mode::Refuse);
     fixture.proxy().cut();
-    wait_until("the command is stopped", || !is_alive(command));
+    wait::until("the command is stopped", || !is_alive(command));
     fixture.proxy().set(Mode::Pass);
-    wait_until("a candidate leads again", || fixture.read("terms").lines().count() > 1);
-    wait_for_waiter(&fixture, "svc");
+    wait::until("a candidate leads again", || fixture.read("terms").lines().count() > 1);
+    fixture.wait_for_waiters("svc", 1);
     assert!(both.iter_mut().all(Process::is_running));
     let terms = fixture.read("terms");
     assert!(terms.lines().filter(|pid| is_alive(pid.parse().unwrap())).count() <= 1, "{terms}");
@@ -98,7 +110,7 @@ fn a_standby_without_a_terminal_outlives_sighup_on_sqlite() {
     let _leader = spawn_service(&fixture, &["lead", "svc", "-c", job]);
     pid_in(&fixture, "first");
     let standby = spawn_service(&fixture, &["lead", "svc", "--", "echo", "elected"]);
-    wait_for_waiter(&fixture, "svc");
+    fixture.wait_for_waiters("svc", 1);
     for signal in ["HUP", "USR1", "USR2", "TTIN"] {
         standby.signal(signal);
     }
@@ -136,10 +148,10 @@ fn a_standby_outlives_a_late_rotation_of_its_password_file_on_redis() {
     let _leader = spawn(&fixture, &["lead", "svc", "--store", &fixture.direct_url(), "-c", job]);
     pid_in(&fixture, "first");
     let mut standby = candidate("exec $LH lead svc -vv -- echo elected 2> messages");
-    wait_until("the standby waits", || fixture.read("messages").contains("svc: waiting, "));
+    wait::until("the standby waits", || fixture.read("messages").contains("svc: waiting, "));
     redis_command(&fixture, "ACL SETUSER locks resetpass >new");
     fixture.proxy().cut();
-    wait_until("the login is refused", || {
+    wait::until("the login is refused", || {
         !standby.is_running() || fixture.read("messages").contains("cannot campaign for leadership")
     });
     std::fs::write(&file, "new").unwrap();
@@ -155,5 +167,5 @@ fn a_standby_outlives_a_late_rotation_of_its_password_file_on_redis() {
 
 fn redis_command(fixture: &Fixture, line: &str) {
     let words: Vec<_> = line.split(' ').collect();
-    assert_eq!(leasehold_testbed::servers::redis::query(fixture.server(), &words).unwrap(), "+OK\r\n");
+    assert_eq!(fixture.redis(&words), "+OK\r\n");
 }

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 
+use leasehold_testbed::wait;
+
 use super::{pid_in, shell, spawn};
-use crate::fixture::{Finished, Fixture, Process, wait_until};
+use crate::fixture::{Finish as _, Finished, Fixture};
 
 #[test]
 fn a_kill_after_the_grace_period_is_reported_on_sqlite() {
@@ -63,7 +65,7 @@ fn only_errors_needs_no_temporary_directory_on_sqlite() {
         let job = format!("seq 2000000 && exit {exit}");
         let mut command = fixture.leasehold(&["run", "job", "--only-errors", "-c", &job]);
         command.env("TMPDIR", fixture.path(tmpdir)).stdout(File::create(fixture.path("out")).unwrap());
-        (Process::spawn(&mut command).wait(), fixture.read("out"))
+        (command.finish(), fixture.read("out"))
     };
     let (finished, out) = run("missing", "0");
     assert_eq!((finished.code, out.len()), (Some(0), 0), "{finished:?}");
@@ -84,6 +86,6 @@ fn only_errors_lets_released_descendants_keep_writing_on_sqlite() {
     let job = "(until [ -e go ]; do sleep 0.02; done; seq 100000 && touch wrote) &";
     let finished = fixture.run(&["run", "job", "--only-errors", "--descendants", "release", "-c", job]);
     assert_eq!(finished.code, Some(0), "{finished:?}");
-    std::fs::write(fixture.path("go"), "").unwrap();
-    wait_until("the descendant has written", || fixture.path("wrote").exists());
+    fixture.write("go", "");
+    wait::until("the descendant has written", || fixture.path("wrote").exists());
 }

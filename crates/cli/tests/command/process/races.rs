@@ -2,8 +2,10 @@
 
 use std::os::unix::process::CommandExt as _;
 
-use super::{guard_of, is_alive, kill, pid_in, state, status};
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use leasehold_testbed::wait;
+
+use super::{guard_of, is_alive, pid_in, state};
+use crate::fixture::{Fixture, Kind, Process, signal};
 use crate::tools::preload;
 
 /// Starts `run` with `race_shim.c`, after the shell line `setup`.
@@ -24,7 +26,7 @@ fn a_process_orphaned_during_the_kill_is_gone_before_the_release_on_redis() {
     pid_in(&fixture, "command");
     std::fs::rename(fixture.path("command"), fixture.path("victim")).unwrap();
     wrapper.signal("KILL");
-    wait_until("the lock is free", || status(&fixture, "job")["state"] == "free");
+    wait::until("the lock is free", || fixture.status("job")["state"] == "free");
     assert!(fixture.path("killed").exists());
     assert_eq!(state(escaped), None);
 }
@@ -38,11 +40,11 @@ fn the_lock_is_held_for_a_process_orphaned_while_its_parent_is_reaped_on_sqlite(
     let Some(wrapper) = run_with_shim(&fixture, "exec 2> messages", job) else { return };
     let daemon = pid_in(&fixture, "daemon");
     let parent = pid_in(&fixture, "parent");
-    wait_until("the command has ended", || fixture.read("messages").contains("still holding job"));
+    wait::until("the command has ended", || fixture.read("messages").contains("still holding job"));
     std::fs::rename(fixture.path("parent"), fixture.path("victim")).unwrap();
-    kill("CHLD", guard_of(wrapper.pid()).unwrap());
-    wait_until("the parent is reaped", || state(parent).is_none());
-    assert_eq!(status(&fixture, "job")["state"], "held");
+    signal(guard_of(wrapper.pid()).unwrap(), "CHLD");
+    wait::until("the parent is reaped", || state(parent).is_none());
+    assert_eq!(fixture.status("job")["state"], "held");
     // `run` forwards this only while it still supervises the daemon.
     wrapper.signal("TERM");
     wrapper.wait();
@@ -57,6 +59,6 @@ fn a_tree_with_more_processes_than_the_guard_has_descriptors_is_killed_on_redis(
     let Some(wrapper) = run_with_shim(&fixture, "ulimit -n 48", job) else { return };
     pid_in(&fixture, "command");
     wrapper.signal("KILL");
-    wait_until("the lock is free", || status(&fixture, "job")["state"] == "free");
+    wait::until("the lock is free", || fixture.status("job")["state"] == "free");
     assert!(!fixture.read("tree").lines().any(|pid| is_alive(pid.parse().unwrap())));
 }

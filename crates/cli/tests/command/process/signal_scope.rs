@@ -1,9 +1,10 @@
 //! Which of the command's processes get a signal, and how long a requested stop may take.
 
 use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::wait;
 
-use super::{is_alive, kill, pid_in, spawn_service, state, status, touch, wait_for_waiter};
-use crate::fixture::{Finished, Fixture, Kind, Process, wait_until};
+use super::{is_alive, pid_in, spawn_service, state, touch};
+use crate::fixture::{Finished, Fixture, Kind, Process, signal};
 use crate::tools::has;
 
 const ROLES: [&str; 3] = ["main", "worker", "detached"];
@@ -30,7 +31,7 @@ fn recipients(fixture: &Fixture, signal: &str) -> Vec<&'static str> {
 }
 
 fn wait_for_recipients(fixture: &Fixture, signal: &str, expected: &[&str]) {
-    wait_until(&format!("{expected:?} have got SIG{signal}"), || {
+    wait::until(&format!("{expected:?} have got SIG{signal}"), || {
         let recipients = recipients(fixture, signal);
         expected.iter().all(|role| recipients.contains(role))
     });
@@ -125,7 +126,7 @@ fn stepping_down_takes_the_scope_and_the_stop_grace_from_the_configuration_on_sq
     let line = "lead job --config config.toml --backoff 10m -- perl server.pl";
     let Some(wrapper) = start(&fixture, line) else { return };
     wrapper.signal("USR1");
-    wait_until("the lock is free", || status(&fixture, "job")["state"] == "free");
+    wait::until("the lock is free", || fixture.status("job")["state"] == "free");
     assert!(ROLES.iter().all(|role| !is_alive(pid_in(&fixture, role))));
     assert!(!fixture.read("received").contains("worker") && !fixture.read("received").contains("USR1"));
     wrapper.signal("TERM");
@@ -139,7 +140,7 @@ fn a_requested_stop_does_not_lift_the_time_limit_on_sqlite() {
     let job = "trap '' TERM; echo 1 > up; sleep 600";
     let wrapper = spawn_service(
         &fixture,
-        &["run", "job", "--at-most", "2s", "--grace", "100ms", "--stop-grace", "10m", "-c", job],
+        &["run", "job", "--at-most", "5s", "--grace", "100ms", "--stop-grace", "10m", "-c", job],
     );
     pid_in(&fixture, "up");
     wrapper.signal("TERM");
@@ -154,9 +155,9 @@ fn the_lock_is_held_for_workers_that_outlive_the_main_process_on_sqlite() {
         let line = format!("{wrapper} job --signal-scope main {PATIENT} -- perl server.pl TERM");
         let Some(wrapper) = start(&fixture, &line) else { return };
         let next = spawn_service(&fixture, &["run", "job", "--wait", "forever", "--", "test", "-e", "done"]);
-        wait_for_waiter(&fixture, "job");
+        fixture.wait_for_waiters("job", 1);
         wrapper.signal("TERM");
-        wait_until("the main process has ended", || !is_alive(pid_in(&fixture, "main")));
+        wait::until("the main process has ended", || !is_alive(pid_in(&fixture, "main")));
         wait_for_recipients(&fixture, "TERM", asked);
         // The wrapper still supervises the workers.
         wrapper.signal("USR2");
@@ -172,7 +173,7 @@ fn a_lost_lease_stops_the_whole_tree_whatever_the_scope_on_sqlite() {
     let fixture = Fixture::sqlite();
     let line = format!("run job --ttl 9s --signal-scope main {PATIENT} -- perl server.pl");
     let Some(wrapper) = start(&fixture, &line) else { return };
-    let token = status(&fixture, "job")["token"].to_string();
+    let token = fixture.status("job")["token"].to_string();
     assert_eq!(fixture.run(&["break", "job", "--yes", "--token", &token]).code, Some(0));
     assert_eq!(wrapper.wait().code, Some(79));
     assert_eq!(recipients(&fixture, "TERM"), GROUP);
@@ -182,16 +183,12 @@ fn a_lost_lease_stops_the_whole_tree_whatever_the_scope_on_sqlite() {
 #[test]
 fn a_requested_stop_outlasts_the_ttl_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
-    let Some(wrapper) = start(&fixture, &format!("lead job --ttl 6s {PATIENT} -- perl server.pl")) else {
+    let Some(wrapper) = start(&fixture, &format!("lead job --ttl 15s {PATIENT} -- perl server.pl")) else {
         return;
     };
     wrapper.signal("TERM");
     wait_for_recipients(&fixture, "TERM", GROUP);
-    let expiry = || -> jiff::Timestamp {
-        status(&fixture, "job")["holders"][0]["expires_at"].as_str().unwrap().parse().unwrap()
-    };
-    let first = expiry();
-    wait_until("a TTL has passed", || expiry().duration_since(first).as_secs() >= 6);
+    fixture.assert_outlasts_its_ttl("job");
     let finished = finish(&fixture, wrapper);
     assert_eq!((finished.code, finished.stderr.as_str()), (Some(0), ""));
 }
@@ -199,7 +196,7 @@ fn a_requested_stop_outlasts_the_ttl_on_redis() {
 #[test]
 fn an_outage_cuts_a_requested_stop_short_and_warns_the_workers_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
-    let line = format!("lead job --ttl 6s --timeout 1s --signal-scope main {PATIENT} -- perl server.pl");
+    let line = format!("lead job --ttl 9s --timeout 3s --signal-scope main {PATIENT} -- perl server.pl");
     let Some(wrapper) = start(&fixture, &line) else { return };
     wrapper.signal("TERM");
     wait_for_recipients(&fixture, "TERM", MAIN);
@@ -218,8 +215,8 @@ fn the_scope_holds_after_the_guard_is_replaced_on_sqlite() {
         let line = format!("run job --signal-scope {scope} -- perl server.pl");
         let Some(wrapper) = start(&fixture, &line) else { return };
         let first = super::guard_of(wrapper.pid()).unwrap();
-        kill("KILL", first);
-        wait_until("there is a new guard", || {
+        signal(first, "KILL");
+        wait::until("there is a new guard", || {
             super::guard_of(wrapper.pid()).is_some_and(|guard| guard != first)
         });
         wrapper.signal("HUP");

@@ -3,8 +3,10 @@
 use std::io::{PipeWriter, Write as _};
 use std::process::Stdio;
 
-use super::{guard_of, is_alive, kill, kill_with_guard, pid_in, spawn, state, status, wait_for_waiter};
-use crate::fixture::{Fixture, Process, wait_until};
+use leasehold_testbed::wait;
+
+use super::{guard_of, is_alive, kill_with_guard, pid_in, spawn, state};
+use crate::fixture::{Fixture, Process, signal};
 use crate::tools::has;
 
 /// Starts nothing, because a shell that is stopped in the middle of a `vfork` is not seen as stopped.
@@ -64,7 +66,7 @@ fn ctrl_c_stops_the_calling_script_on_sqlite() {
         // The guard closes its streams when it is done starting the command.
         let guards = std::iter::successors(Some(parent(command)), |guard| Some(parent(parent(*guard))));
         for guard in guards.take(line.matches("$LH").count()) {
-            wait_until("the guard is ready", || {
+            wait::until("the guard is ready", || {
                 let stdout = std::fs::read_link(format!("/proc/{guard}/fd/1"));
                 stdout.is_ok_and(|target| target.as_os_str() == "/dev/null")
             });
@@ -72,7 +74,7 @@ fn ctrl_c_stops_the_calling_script_on_sqlite() {
         terminal.type_in("\u{3}");
         terminal.wait();
         assert!(!fixture.path("next").exists(), "{line}");
-        wait_until("the lock is free", || status(&fixture, "a")["state"] == "free");
+        wait::until("the lock is free", || fixture.status("a")["state"] == "free");
     }
 }
 
@@ -84,7 +86,7 @@ fn ctrl_c_while_waiting_stops_the_calling_script_on_sqlite() {
     let Some(mut terminal) = Terminal::script(&fixture, "$LH run a -w 1m -- true; touch next") else {
         return;
     };
-    wait_for_waiter(&fixture, "a");
+    fixture.wait_for_waiters("a", 1);
     terminal.type_in("\u{3}");
     terminal.wait();
     assert!(!fixture.path("next").exists());
@@ -98,7 +100,7 @@ fn untyped_sigint_exits_130_and_the_script_continues_on_sqlite() {
             let script = format!("$LH run a -c '{IDLE}' {redirect}; echo $? > code");
             let Some(terminal) = Terminal::script(&fixture, &script) else { return };
             let command = pid_in(&fixture, "pid");
-            kill("INT", if at_wrapper { parent(parent(command)) } else { command });
+            signal(if at_wrapper { parent(parent(command)) } else { command }, "INT");
             terminal.wait();
             assert_eq!(fixture.read("code"), "130\n", "{redirect} {at_wrapper}");
         }
@@ -117,9 +119,9 @@ fn prompts_work_anywhere_in_a_pipeline_on_sqlite() {
         for start in [Terminal::script, Terminal::shell] {
             let fixture = Fixture::sqlite();
             let Some(mut terminal) = start(&fixture, &format!("{line}; echo $? > code")) else { return };
-            wait_until("the lock is held", || status(&fixture, "a")["state"] == "held");
+            wait::until("the lock is held", || fixture.status("a")["state"] == "held");
             terminal.type_in("one\ntwo\n");
-            wait_until("the pipeline ends", || fixture.read("code") == "0\n");
+            wait::until("the pipeline ends", || fixture.read("code") == "0\n");
             assert_eq!(
                 (fixture.read("first"), fixture.read("second")),
                 ("one\n".into(), "two\n".into()),
@@ -136,10 +138,10 @@ fn ctrl_z_stops_a_pipeline_and_keeps_the_lock_on_sqlite() {
     let Some(mut shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
     let wrapper = parent(parent(command));
-    wait_until("the wrapper follows the command's stops", || ignores_sigtstp(wrapper));
+    wait::until("the wrapper follows the command's stops", || ignores_sigtstp(wrapper));
     shell.type_in("\u{1a}");
-    wait_until("both are stopped", || [command, wrapper].map(state) == [Some('T'); 2]);
-    wait_until("the guard has the lease", || {
+    wait::until("both are stopped", || [command, wrapper].map(state) == [Some('T'); 2]);
+    wait::until("the guard has the lease", || {
         fixture.read("screen").contains("still holding a while stopped")
     });
     resume_and_answer(&fixture, shell, command);
@@ -151,7 +153,7 @@ fn a_background_job_that_prompts_stops_until_fg_on_sqlite() {
     let line = format!("$LH run a -c '{IDLE}; echo $line > received' &");
     let Some(shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
-    wait_until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
+    wait::until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
     resume_and_answer(&fixture, shell, command);
 }
 
@@ -162,7 +164,7 @@ fn an_editor_that_stops_its_whole_group_gives_the_prompt_back_on_sqlite() {
     let Some(mut shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
     shell.type_in("\n");
-    wait_until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
+    wait::until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
     resume_and_answer(&fixture, shell, command);
 }
 
@@ -175,12 +177,12 @@ fn a_guard_that_is_stopped_during_startup_is_resumed_on_sqlite() {
     let line = "sh -c 'echo $$ > pid; exec $LH run a -w 1m -- touch ran'; echo $? > code";
     let Some(terminal) = Terminal::script(&fixture, line) else { return };
     let wrapper = pid_in(&fixture, "pid");
-    wait_for_waiter(&fixture, "a");
-    wait_until("the guard has started", || guard_of(wrapper).is_some());
+    fixture.wait_for_waiters("a", 1);
+    wait::until("the guard has started", || guard_of(wrapper).is_some());
     let guard = guard_of(wrapper).unwrap();
-    kill("STOP", guard);
-    wait_until("the guard is stopped", || state(guard) == Some('T'));
-    kill("TERM", holder);
+    signal(guard, "STOP");
+    wait::until("the guard is stopped", || state(guard) == Some('T'));
+    signal(holder, "TERM");
     terminal.wait();
     assert_eq!((fixture.read("code").as_str(), fixture.path("ran").exists()), ("0\n", true));
 }
@@ -193,21 +195,21 @@ fn killing_wrapper_and_guard_spares_the_calling_script_on_sqlite() {
     let Some(terminal) = Terminal::script(&fixture, &script) else { return };
     let command = pid_in(&fixture, "pid");
     kill_with_guard(parent(parent(command)));
-    wait_until("the command is dead", || !is_alive(command));
-    std::fs::write(fixture.path("done"), "").unwrap();
+    wait::until("the command is dead", || !is_alive(command));
+    fixture.write("done", "");
     terminal.wait();
     assert!(fixture.path("next").exists());
 }
 
 fn resume_and_answer(fixture: &Fixture, mut shell: Terminal, command: u32) {
-    wait_until("the shell has seen the stop", || {
+    wait::until("the shell has seen the stop", || {
         shell.type_in("\n");
         fixture.read("screen").contains("Stopped")
     });
     shell.type_in("touch ready; fg; echo $? > code\n");
-    wait_until("the command is resumed", || fixture.path("ready").exists() && state(command) != Some('T'));
+    wait::until("the command is resumed", || fixture.path("ready").exists() && state(command) != Some('T'));
     shell.type_in("answer\n");
-    wait_until("the job ends", || fixture.read("code").ends_with('\n'));
+    wait::until("the job ends", || fixture.read("code").ends_with('\n'));
     assert_eq!((fixture.read("code"), fixture.read("received")), ("0\n".into(), "answer\n".into()));
 }
 

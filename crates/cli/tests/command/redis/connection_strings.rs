@@ -9,21 +9,21 @@ use leasehold_testbed::servers::postgres::{PASSWORD, Postgres};
 use leasehold_testbed::servers::redis::{Redis, query, socket};
 use leasehold_testbed::servers::sentinel::{NAME, SentinelConfig, SentinelDeployment};
 
-use crate::test_env::{TestEnv, code, stderr, stdout};
+use crate::fixture::Fixture;
 
 #[test]
 fn every_spelling_reaches_the_same_lock() {
     let redis = Redis::default().without_login().line("user locks on >hunter2 ~* &* +@all");
-    let Some(env) = TestEnv::redis_with(redis) else { return };
-    let server = env.redis_store().server();
+    let Some(env) = super::start(redis) else { return };
+    let server = env.server();
     let address = server.address();
     let socket = socket(server);
     let socket = socket.display();
-    let _holder = env.start(&["-s", &format!("redis://{address}/3")], "sleep 60");
+    let _holder = env.hold(&["-s", &format!("redis://{address}/3")], "sleep 600");
     let status = |store: &str| {
-        let output = env.leasehold(["status", "demo", "-vv", "-s", store]).output().unwrap();
+        let output = env.run(&["status", "demo", "-vv", "-s", store]);
         assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
-        code(output.status)
+        output.exit_code()
     };
     for store in [
         format!(" \"REDIS://:@{address}/3\" "),
@@ -39,8 +39,8 @@ fn every_spelling_reaches_the_same_lock() {
 
 /// Returns the exit code of `status` for a lock that nobody holds.
 fn status_of_free_lock(store: &str) -> i32 {
-    let env = TestEnv::uninitialized_sqlite();
-    code(env.leasehold(["status", "demo", "--timeout", "60s", "-s", store]).output().unwrap().status)
+    let env = Fixture::sqlite();
+    env.run(&["status", "demo", "--timeout", "60s", "-s", store]).exit_code()
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn valkey_and_tair_spellings_reach_a_cluster() {
 
 #[test]
 fn passwords_of_any_spelling_are_not_printed() {
-    let env = TestEnv::uninitialized();
+    let env = Fixture::sqlite();
     let socket = env.path("none.sock");
     for store in [
         &format!("redis+unix://:hunter2@{}", socket.display()),
@@ -112,15 +112,15 @@ fn passwords_of_any_spelling_are_not_printed() {
         "host=127.0.0.1 port=1 password=a hunter2",
         "redis+sentinel://127.0.0.1:1/main?sentinel_password=hunter2",
     ] {
-        let output = env.leasehold(["config", "show", "--origin", "-s", store]).output().unwrap();
+        let output = env.run(&["config", "show", "--origin", "-s", store]);
         let printed = format!("{output:?}");
         assert!(!printed.contains("hunter2"), "{printed}");
         assert!(printed.contains("***") || printed.contains("LH0102"), "{printed}");
     }
     for store in ["redis://hunter2@127.0.0.1:1", "host=127.0.0.1 port=1 password=hunter2"] {
         for args in [&["status", "demo", "--timeout", store][..], &["run", "demo", "-s", store, "true"]] {
-            let output = env.leasehold(args).output().unwrap();
-            assert_eq!(code(output.status), 64, "{output:?}");
+            let output = env.run(args);
+            assert_eq!(output.exit_code(), 64, "{output:?}");
             assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
         }
     }
@@ -128,23 +128,23 @@ fn passwords_of_any_spelling_are_not_printed() {
 
 #[test]
 fn world_readable_password_of_any_spelling_is_refused() {
-    let env = TestEnv::uninitialized();
+    let env = Fixture::sqlite();
     for store in ["host=127.0.0.1 user=me password=a", "redis+sentinel://127.0.0.1/main?sentinel_password=a"]
     {
-        let path = env.write(".config/leasehold/config.toml", &format!("store = '{store}'\n"));
+        let path = env.write_config(&format!("store = '{store}'\n"));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-        let output = env.leasehold(["config", "show"]).output().unwrap();
-        assert!(stderr(&output).contains("LH0081"), "{output:?}");
+        let output = env.run(&["config", "show"]);
+        assert!(output.stderr.contains("LH0081"), "{output:?}");
     }
 }
 
 #[test]
 fn store_name_wins_over_a_connection_string() {
-    let env = TestEnv::uninitialized();
+    let env = Fixture::sqlite();
     for name in ["main", "REDIS", "zk", "host=a", "me@work"] {
         let text = format!("[stores.'{name}']\nurl = 'sqlite:{}'\n", env.path("named.db").display());
-        env.write(".config/leasehold/config.toml", &text);
-        let output = env.leasehold(["config", "show", "--store", name]).output().unwrap();
-        assert!(stdout(&output).contains("named.db"), "{name}: {output:?}");
+        env.write_config(&text);
+        let output = env.run(&["config", "show", "--store", name]);
+        assert!(output.stdout.contains("named.db"), "{name}: {output:?}");
     }
 }

@@ -3,7 +3,7 @@
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::{Redis, query, tls_url, url};
 
-use crate::fixture::{Fixture, Kind, Process};
+use crate::fixture::{Finish as _, Fixture, Kind};
 
 #[test]
 fn fail_open_does_not_cover_a_wrong_scheme_database_or_trust_store() {
@@ -21,7 +21,7 @@ fn fail_open_does_not_cover_a_wrong_scheme_database_or_trust_store() {
         let mut command =
             plain.leasehold(&["run", "job", "--store-down", "run", "--timeout", "30s", "--", "echo", "ran"]);
         command.env("LEASEHOLD_STORE", &store).envs(certificates.map(|file| ("SSL_CERT_FILE", file)));
-        let run = Process::spawn(&mut command).wait();
+        let run = command.finish();
         assert_eq!((run.code, run.stdout.as_str()), (Some(77), ""), "{store}: {run:?}");
         assert!(run.stderr.contains(cause), "{store}: {run:?}");
     }
@@ -41,15 +41,13 @@ fn a_marker_or_pause_in_a_newer_format_stops_the_job() {
 #[test]
 fn overdue_is_tracked_per_prefix() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
-    let run = |prefix: &str, command: &str| {
+    let run = |prefix: &str, limit: &str, command: &str| {
         let store = format!("{}?prefix={prefix}", fixture.url());
-        fixture.run(&["-s", &store, "run", "job", "--overdue", "1s", "--", command])
+        fixture.run(&["-s", &store, "run", "job", "--overdue", limit, "--", command])
     };
-    assert_eq!(run("prod:", "false").code, Some(1));
-    // The limit has to pass.
-    std::thread::sleep(std::time::Duration::from_millis(1100));
-    assert_eq!(run("staging:", "true").code, Some(0));
-    let prod = run("prod:", "false");
+    assert_eq!(run("prod:", "1h", "false").code, Some(1));
+    assert_eq!(run("staging:", "1h", "true").code, Some(0));
+    let prod = run("prod:", "1ms", "false");
     assert!(prod.stderr.contains("job is overdue: no successful run"), "{prod:?}");
 }
 

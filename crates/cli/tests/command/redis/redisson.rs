@@ -2,17 +2,17 @@
 
 use std::process::Command;
 
-use leasehold_testbed::servers::redis::query;
+use leasehold_testbed::wait;
 
-use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture, Kind, Process};
 
 const REDISSON_OWNER: &str = "8743c9c0-0795-4907-87fd-6c719a6b4586:1";
 
-struct Env(TestEnv);
+struct Env(Fixture);
 
 impl Env {
     fn start() -> Option<Self> {
-        let env = Self(TestEnv::redis()?);
+        let env = Self(Fixture::start(Kind::Redis)?.at_noon());
         env.redis("SET cart 3");
         env.redis("HSET session user 7");
         env.redis("EXPIRE session 600");
@@ -20,7 +20,7 @@ impl Env {
     }
 
     fn redis(&self, line: &str) -> String {
-        query(&self.0.redis_store().0, &line.split(' ').collect::<Vec<_>>()).unwrap()
+        self.0.redis(&Vec::from_iter(line.split(' ')))
     }
 
     fn url(&self) -> String {
@@ -38,9 +38,9 @@ impl Env {
     /// Runs a shell line, asserts its exit code, and returns its stdout and stderr.
     #[track_caller]
     fn expect(&self, exit_code: i32, line: &str) -> String {
-        let output = self.shell(line).output().unwrap();
-        assert_eq!(code(output.status), exit_code, "{line}: {output:?}");
-        stdout(&output) + &stderr(&output)
+        let output = self.shell(line).finish();
+        assert_eq!(output.exit_code(), exit_code, "{line}: {output:?}");
+        output.stdout + &output.stderr
     }
 }
 
@@ -63,15 +63,15 @@ fn a_standby_leads_after_a_break_on_redis() {
     let Some(env) = Env::start() else { return };
     let lease = env.expect(0, r#"eval "$($LH acquire demo --ttl 10m --print sh)" && echo $LEASE_TOKEN"#);
     let standby =
-        Running::spawn(env.shell("exec $LH lead demo -c 'echo $LEASE_TOKEN > term; exec sleep 600'"));
+        Process::spawn(&mut env.shell("exec $LH lead demo -c 'echo $LEASE_TOKEN > term; exec sleep 600'"));
     let is_subscribed = || env.redis("PUBSUB CHANNELS").contains("redisson_lock__channel:{demo}");
-    wait_until("the standby waits", is_subscribed);
+    wait::until("the standby waits", is_subscribed);
     assert_eq!(env.0.read("term"), "");
     env.expect(0, &format!("$LH break demo --yes --token {}", lease.trim()));
-    wait_until("the standby leads", || env.0.read("term").ends_with('\n'));
+    wait::until("the standby leads", || env.0.read("term").ends_with('\n'));
     assert!(env.0.read("term") > lease);
     standby.signal("TERM");
-    standby.output();
+    standby.wait();
     assert!(env.redis("TYPE demo").contains("none"));
 }
 
@@ -88,16 +88,16 @@ fn redissons_locks_are_shown_and_data_is_not_on_redis() {
     assert!(error.contains("remove it with its own client") && !error.contains("--token"), "{error}");
     let list = env.expect(0, "$LH list");
     assert!(list.contains("order:17") && !list.contains("cart") && !list.contains("session"), "{list}");
-    let doctor = stdout(&env.shell("$LH doctor").output().unwrap());
+    let doctor = env.shell("$LH doctor").finish().stdout;
     assert!(doctor.contains("1 of 1 locks") && !doctor.contains("session"), "{doctor}");
     assert!(doctor.contains("a waiter got the lock"), "{doctor}");
     let error = env.expect(76, "$LH run session -- true");
     assert!(error.contains("the key session holds a hash that is not a Redisson lock"), "{error}");
 
-    let mut watch = Running::spawn(env.shell("exec $LH watch 'order:*' --json > events"));
-    wait_until("the lock is reported", || env.0.read("events").contains("\"held\""));
+    let mut watch = Process::spawn(&mut env.shell("exec $LH watch 'order:*' --json > events"));
+    wait::until("the lock is reported", || env.0.read("events").contains("\"held\""));
     env.redis("DEL order:17");
-    wait_until("its end is reported", || env.0.read("events").lines().count() > 1);
+    wait::until("its end is reported", || env.0.read("events").lines().count() > 1);
     assert!(watch.is_running());
 }
 
@@ -107,9 +107,9 @@ fn what_the_layout_lacks_is_refused_on_redis() {
     for flags in
         ["--shared", "--slots 2", "--fair --wait 1s", "--also b --fair --wait 1s", "--shared --dry-run"]
     {
-        let output = env.shell(&format!("$LH run a {flags} -- echo ran")).output().unwrap();
-        assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
-        assert!(stderr(&output).contains("with layout=redisson"), "{output:?}");
+        let output = env.shell(&format!("$LH run a {flags} -- echo ran")).finish();
+        assert!(output.code != Some(0) && output.stdout.is_empty(), "{output:?}");
+        assert!(output.stderr.contains("with layout=redisson"), "{output:?}");
     }
 }
 

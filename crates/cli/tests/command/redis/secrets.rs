@@ -4,20 +4,21 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use leasehold_testbed::servers::redis::Redis;
+use leasehold_testbed::wait;
 
 use crate::any_store::guard::guard_of;
 use crate::any_store::kill_points::{KillOnDrop, test_processes};
-use crate::test_env::{Running, TestEnv, code, spawn_in_terminal, stdout, wait_until};
+use crate::fixture::{Finish as _, Fixture, Process};
 use crate::tools::has;
 
 const SECRET: &str = "hunter2-and-no-other-word";
 
-fn start_server() -> Option<TestEnv> {
-    TestEnv::redis_with(Redis::default().line(format!("user locks on >{SECRET} ~* &* +@all")))
+fn start_server() -> Option<Fixture> {
+    super::start(Redis::default().line(format!("user locks on >{SECRET} ~* &* +@all")))
 }
 
-fn url(env: &TestEnv) -> String {
-    format!("redis://locks:{SECRET}@{}", env.redis_store().server().address())
+fn url(env: &Fixture) -> String {
+    format!("redis://locks:{SECRET}@{}", env.server().address())
 }
 
 /// Returns a process's command line, which every user can read.
@@ -26,7 +27,7 @@ fn arguments(pid: u32) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn assert_no_secret_in_arguments(env: &TestEnv) {
+fn assert_no_secret_in_arguments(env: &Fixture) {
     let pids = test_processes(env);
     assert!(!pids.is_empty());
     for pid in pids {
@@ -41,18 +42,18 @@ fn password_is_never_shown() {
     let _cleanup = KillOnDrop(&env);
     let script = "env | grep ^LEASE_ > facts; echo up > up; until [ -e done ]; do sleep 0.02; done";
     let args = ["run", "demo", "-vv", "--once", "k", "--report", "report.json", "--", "sh", "-c", script];
-    let mut run = env.leasehold(args);
+    let mut run = env.leasehold(&args);
     run.env("LEASEHOLD_STORE", url(&env));
-    let running = Running::spawn(run);
-    wait_until("the command has started", || env.read("up") == "up\n");
+    let running = Process::spawn(&mut run);
+    wait::until("the command has started", || env.read("up") == "up\n");
     assert!(guard_of(&running).is_some());
     assert_no_secret_in_arguments(&env);
     let run_checked = |args: &[&str], exit: i32| {
         let mut command = env.leasehold(args);
-        let output = command.env("LEASEHOLD_STORE", url(&env)).output().unwrap();
-        assert_eq!(code(output.status), exit, "{args:?}: {output:?}");
+        let output = command.env("LEASEHOLD_STORE", url(&env)).finish();
+        assert_eq!(output.exit_code(), exit, "{args:?}: {output:?}");
         assert!(!format!("{output:?}").contains(SECRET), "{args:?}: {output:?}");
-        stdout(&output)
+        output.stdout
     };
     for args in [
         &["status", "demo"][..],
@@ -72,17 +73,17 @@ fn password_is_never_shown() {
     run_checked(&["try", "demo", "-v"], 75);
     run_checked(&["break", "demo", "--token", "1", "--yes"], 75);
     env.write("done", "");
-    let output = running.output();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let output = running.wait();
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(!format!("{output:?}").contains(SECRET), "{output:?}");
     for file in ["facts", "report.json"] {
         let text = env.read(file);
         assert!(!text.is_empty() && !text.contains(SECRET), "{file}: {text}");
     }
     // Every user of the store can read the stored data.
-    let stored = env.redis_store().query(&["EVAL", DUMP_ALL, "0"]);
+    let stored = env.redis(&["EVAL", DUMP_ALL, "0"]);
     assert!(stored.len() > 20 && !stored.contains("hunter2"), "{stored}");
-    let log = env.redis_store().server().log();
+    let log = env.server().log();
     assert!(!log.contains(SECRET), "{log}");
 }
 
@@ -100,24 +101,22 @@ fn password_argument_is_not_passed_to_children() {
     let Some(env) = start_server() else { return };
     let _cleanup = KillOnDrop(&env);
     let url = url(&env);
-    let holder = env.start(&["-s", &url], "until [ -e done ]; do sleep 0.02; done");
+    let holder = env.hold(&["-s", &url], "until [ -e done ]; do sleep 0.02; done");
     let exposing_pids = || {
         test_processes(&env).into_iter().filter(|pid| arguments(*pid).contains(SECRET)).collect::<Vec<_>>()
     };
     assert_eq!(exposing_pids(), [holder.pid()]);
-    let mut sleep = std::process::Command::new("sleep");
-    sleep.arg("60");
-    let script = Running::spawn(sleep);
+    let script = Process::spawn(env.command("sleep").arg("600"));
     let pid = script.pid().to_string();
-    let output = env.leasehold(["acquire", "other", "-s", &url, "--while-pid", &pid]).output().unwrap();
-    assert_eq!(code(output.status), 0, "{output:?}");
+    let output = env.run(&["acquire", "other", "-s", &url, "--while-pid", &pid]);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
     assert!(test_processes(&env).iter().any(|pid| arguments(*pid).contains("keeper")));
     assert_eq!(exposing_pids(), [holder.pid()], "the renewer's arguments contain the password");
     if has("script") {
         // At a terminal, a child process waits in the queue on behalf of `run`.
-        let line = format!("exec {} run demo -w60s -s \"$URL\" -- true", crate::test_env::BINARY);
-        let mut waiter = spawn_in_terminal(&env, &format!("URL='{url}'; {line}"));
-        wait_until("the waiter is queued", || {
+        let line = "exec $LH run demo -w60s -s \"$URL\" -- true";
+        let mut waiter = env.spawn_in_terminal(&format!("URL='{url}'; {line}"));
+        wait::until("the waiter is queued", || {
             test_processes(&env).iter().any(|pid| {
                 let comm = std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("comm"));
                 comm.is_ok_and(|comm| comm == "leasehold-queue\n")
@@ -129,11 +128,11 @@ fn password_argument_is_not_passed_to_children() {
             assert!(was_given_url || !arguments(pid).contains(SECRET), "{comm}: {:?}", arguments(pid));
         }
         env.write("done", "");
-        wait_until("the waiter has run", || !waiter.is_running());
+        wait::until("the waiter has run", || !waiter.is_running());
         assert!(!env.read("typescript").lines().skip(1).any(|line| line.contains(SECRET)));
     }
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
 }
 
 #[test]
@@ -141,36 +140,33 @@ fn password_file_stays_out_of_the_environment() {
     let Some(env) = start_server() else { return };
     let _cleanup = KillOnDrop(&env);
     let file = env.write("password", &format!("{SECRET}\n"));
-    let address = env.redis_store().server().address();
-    env.write(
-        ".config/leasehold/config.toml",
-        &format!(
-            "store = 'main'\n[stores.main]\nurl = 'redis://locks@{address}?password_file={}'\n",
-            file.display()
-        ),
-    );
+    let address = env.server().address();
+    env.write_config(&format!(
+        "store = 'main'\n[stores.main]\nurl = 'redis://locks@{address}?password_file={}'\n",
+        file.display()
+    ));
     let script = "echo up > up; until [ -e done ]; do sleep 0.02; done";
-    let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", script]);
+    let mut run = env.leasehold(&["run", "demo", "--", "sh", "-c", script]);
     run.env_remove("LEASEHOLD_STORE");
-    let running = Running::spawn(run);
-    wait_until("the command has started", || env.read("up") == "up\n");
+    let running = Process::spawn(&mut run);
+    wait::until("the command has started", || env.read("up") == "up\n");
     assert_no_secret_in_arguments(&env);
     for pid in test_processes(&env) {
         let bytes = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", arguments(pid));
     }
     env.write("done", "");
-    assert_eq!(code(running.output().status), 0);
+    assert_eq!(running.wait().exit_code(), 0);
 }
 
 /// Writes a configuration file whose store gets its password from `command`.
-fn configure_command(env: &TestEnv, command: &str, mode: u32) {
-    let address = env.redis_store().server().address();
+fn configure_command(env: &Fixture, command: &str, mode: u32) {
+    let address = env.server().address();
     let text = format!(
         "store = 'main'\n[stores.main]\nurl = 'redis://locks@{address}?timeout=20s'\ntimeout = '20s'\n\
          password_command = '{command}'\n"
     );
-    let file = env.write(".config/leasehold/config.toml", &text);
+    let file = env.write_config(&text);
     std::fs::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
 }
 
@@ -181,18 +177,18 @@ fn guard_gets_a_rotated_password_from_the_command() {
     let file = env.write("password", &format!("{SECRET}\n"));
     configure_command(&env, &format!("cat {}", file.display()), 0o644);
     let script = "env > facts; echo up > up; until [ -e done ]; do sleep 0.02; done";
-    let mut run = env.leasehold(["run", "demo", "--ttl", "10m", "--", "sh", "-c", script]);
+    let mut run = env.leasehold(&["run", "demo", "--ttl", "10m", "--", "sh", "-c", script]);
     run.env_remove("LEASEHOLD_STORE");
-    let running = Running::spawn(run);
-    wait_until("the command has started", || env.read("up") == "up\n");
+    let running = Process::spawn(&mut run);
+    wait::until("the command has started", || env.read("up") == "up\n");
     assert_no_secret_in_arguments(&env);
     assert!(!env.read("facts").contains(SECRET));
-    env.redis_store().query(&["ACL", "SETUSER", "locks", "resetpass", ">rotated"]);
+    env.redis(&["ACL", "SETUSER", "locks", "resetpass", ">rotated"]);
     env.write("password", "rotated\n");
-    let is_held = || env.redis_store().query(&["EXISTS", "lock:demo"]).contains('1');
+    let is_held = || env.redis(&["EXISTS", "lock:demo"]).contains('1');
     assert!(is_held());
     running.signal("KILL");
-    wait_until("the guard has released the lease", || !is_held());
+    wait::until("the guard has released the lease", || !is_held());
 }
 
 #[test]
@@ -202,10 +198,10 @@ fn unusable_password_command_is_not_an_outage() {
     let failing = format!("echo ran > {}; echo {SECRET}; echo {SECRET} >&2; exit 3", marker.display());
     for (mode, message, ran) in [(0o664, "another user may change", ""), (0o644, "exit status: 3", "ran\n")] {
         configure_command(&env, &failing, mode);
-        let mut run = env.leasehold(["run", "demo", "-vv", "--store-down", "run", "--", "true"]);
-        let output = run.env_remove("LEASEHOLD_STORE").output().unwrap();
+        let mut run = env.leasehold(&["run", "demo", "-vv", "--store-down", "run", "--", "true"]);
+        let output = run.env_remove("LEASEHOLD_STORE").finish();
         let printed = format!("{output:?}");
         assert!(printed.contains(message) && !printed.contains(SECRET), "{printed}");
-        assert_eq!((code(output.status), &*env.read("ran")), (78, ran));
+        assert_eq!((output.exit_code(), &*env.read("ran")), (78, ran));
     }
 }

@@ -3,18 +3,17 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
-use std::process::Output;
 
-use leasehold_testbed::faults::proxy::{Mode, Proxy};
-use leasehold_testbed::servers::redis::{LOGIN, Redis};
+use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::servers::redis::Redis;
 
 use crate::any_store::store_errors::run;
-use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed};
+use crate::fixture::{Finished, Fixture, Kind, MAX_DELAY, timed};
 
 /// Asserts the exit code and error message, and that the command did not run.
-fn assert_refused(env: &TestEnv, output: &Output, exit: i32, parts: &[&str]) {
-    let text = stderr(output);
-    assert_eq!(code(output.status), exit, "{text}");
+fn assert_refused(env: &Fixture, output: &Finished, exit: i32, parts: &[&str]) {
+    let text = &output.stderr;
+    assert_eq!(output.exit_code(), exit, "{text}");
     assert!(text.starts_with("error[LH"), "{text}");
     for part in ["effect   the command was not run"].iter().chain(parts) {
         assert!(text.contains(part), "{part:?} is missing in {text}");
@@ -25,17 +24,17 @@ fn assert_refused(env: &TestEnv, output: &Output, exit: i32, parts: &[&str]) {
 
 #[test]
 fn check_14_refused_connection_is_reported() {
-    let Some(env) = TestEnv::redis() else { return };
-    let (output, took) = timed(|| run(&env, &env.store.absent_url(), &["--timeout", "1s"]));
+    let env = Fixture::sqlite();
+    let (output, took) = timed(|| run(&env, "redis://127.0.0.1:1", &["--timeout", "1s"]));
     assert_refused(&env, &output, 69, &["Connection refused", "--store-down skip|run"]);
     assert!(took < MAX_DELAY, "{took:?}");
 }
 
 #[test]
 fn check_14_network_faults_follow_the_store_down_policy() {
-    let Some(env) = TestEnv::redis() else { return };
-    let network = Proxy::start(env.redis_store().server().address(), 1).unwrap();
-    let url = format!("redis://{LOGIN}{}", network.address());
+    let Some(env) = Fixture::start(Kind::Redis) else { return };
+    let network = env.proxy();
+    let url = env.url();
     for mode in [Mode::Freeze, Mode::Refuse, Mode::DropReplies] {
         network.set(mode);
         let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
@@ -44,11 +43,11 @@ fn check_14_network_faults_follow_the_store_down_policy() {
     }
     network.set(Mode::Freeze);
     let output = run(&env, &url, &["--timeout", "1s", "--store-down", "skip"]);
-    assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
+    assert_eq!((output.exit_code(), output.stderr.len()), (0, 0), "{output:?}");
     assert!(!env.path("ran").exists());
     let output = run(&env, &url, &["--timeout", "1s", "--store-down", "run"]);
-    assert_eq!(code(output.status), 0, "{output:?}");
-    assert!(stderr(&output).contains("WITHOUT A LOCK"), "{output:?}");
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    assert!(output.stderr.contains("WITHOUT A LOCK"), "{output:?}");
     assert!(env.path("ran").exists());
     // The delayed requests arrive now, and must leave no holder or waiter.
     network.set(Mode::Pass);
@@ -61,8 +60,8 @@ const STORE_DOWN_POLICIES: [&[&str]; 3] = [&[], &["--store-down", "run"], &["--s
 #[test]
 fn check_14_refused_login_is_not_an_outage() {
     let redis = Redis::default().without_login().line("requirepass hunter2");
-    let Some(env) = TestEnv::redis_with(redis) else { return };
-    let address = env.redis_store().server().address();
+    let Some(env) = super::start(redis) else { return };
+    let address = env.server().address();
     for flags in STORE_DOWN_POLICIES {
         let output = run(&env, &env.url(), flags);
         assert_refused(&env, &output, 77, &["error[LH0103]: ", "requires a password", "password_file="]);
@@ -72,18 +71,17 @@ fn check_14_refused_login_is_not_an_outage() {
         }
     }
     let output = run(&env, &format!("redis://:hunter2@{address}"), &[]);
-    assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
+    assert_eq!((output.exit_code(), output.stderr.len()), (0, 0), "{output:?}");
     assert!(env.path("ran").exists());
 }
 
 #[test]
 fn check_14_missing_permissions_are_reported() {
-    let Some(env) =
-        TestEnv::redis_with(Redis::default().line("user poor on >hunter2 ~lock:* +@all -evalsha -eval"))
+    let Some(env) = super::start(Redis::default().line("user poor on >hunter2 ~lock:* +@all -evalsha -eval"))
     else {
         return;
     };
-    let url = format!("redis://poor:hunter2@{}", env.redis_store().server().address());
+    let url = format!("redis://poor:hunter2@{}", env.server().address());
     for flags in STORE_DOWN_POLICIES {
         assert_refused(
             &env,
@@ -96,12 +94,12 @@ fn check_14_missing_permissions_are_reported() {
 
 #[test]
 fn check_14_replica_is_refused() {
-    let Some(master) = TestEnv::redis() else { return };
-    let port = master.redis_store().server().address().port();
-    let Some(env) = TestEnv::redis_with(Redis::default().line(format!("replicaof 127.0.0.1 {port}"))) else {
+    let Some(master) = Fixture::start(Kind::Redis) else { return };
+    let port = master.server().address().port();
+    let Some(env) = super::start(Redis::default().line(format!("replicaof 127.0.0.1 {port}"))) else {
         return;
     };
-    let output = run(&env, &env.url(), &["--timeout", "1s"]);
+    let output = run(&env, &env.url(), &[]);
     assert_refused(
         &env,
         &output,
@@ -112,48 +110,48 @@ fn check_14_replica_is_refused() {
 
 #[test]
 fn check_14_key_of_another_type_is_left_alone() {
-    let Some(env) = TestEnv::redis() else { return };
+    let Some(env) = Fixture::start(Kind::Redis) else { return };
     for (kind, args) in
         [("a hash", &["HSET", "lock:demo", "a", "b"][..]), ("a list", &["RPUSH", "lock:demo", "a"])]
     {
-        env.redis_store().query(&["DEL", "lock:demo"]);
-        env.redis_store().query(args);
+        env.redis(&["DEL", "lock:demo"]);
+        env.redis(args);
         for flags in STORE_DOWN_POLICIES {
             assert_refused(&env, &run(&env, &env.url(), flags), 76, &["the key lock:demo is ", kind]);
         }
-        assert_eq!(env.redis_store().query(&["EXISTS", "lock:demo"]), ":1\r\n");
+        assert_eq!(env.redis(&["EXISTS", "lock:demo"]), ":1\r\n");
         // With an expiry, it is another client's lock.
-        env.redis_store().query(&["PEXPIRE", "lock:demo", "600000"]);
+        env.redis(&["PEXPIRE", "lock:demo", "600000"]);
         let output = run(&env, &env.url(), &["--busy", "fail"]);
-        assert_eq!(code(output.status), 75, "{output:?}");
+        assert_eq!(output.exit_code(), 75, "{output:?}");
     }
     // A third-party client's lock counts as held.
-    env.redis_store().query(&["DEL", "lock:demo"]);
-    env.redis_store().query(&["SET", "lock:demo", "somebody", "PX", "60000"]);
+    env.redis(&["DEL", "lock:demo"]);
+    env.redis(&["SET", "lock:demo", "somebody", "PX", "60000"]);
     let output = run(&env, &env.url(), &["--busy", "fail"]);
-    assert_eq!(code(output.status), 75, "{output:?}");
-    assert!(env.redis_store().query(&["GET", "lock:demo"]).contains("somebody"));
+    assert_eq!(output.exit_code(), 75, "{output:?}");
+    assert!(env.redis(&["GET", "lock:demo"]).contains("somebody"));
     assert!(!env.path("ran").exists());
 }
 
 #[test]
 fn check_14_full_server_refuses_new_leases_but_renews() {
-    let Some(env) = TestEnv::redis() else { return };
-    let holder = env.start(&["--ttl", "6s"], "until [ -e done ]; do sleep 0.02; done; exit 8");
-    env.redis_store().query(&["CONFIG", "SET", "maxmemory", "1"]);
+    let Some(env) = Fixture::start(Kind::Redis) else { return };
+    let holder =
+        env.hold(&["--ttl", "6s", "--grace", "500ms"], "until [ -e done ]; do sleep 0.02; done; exit 8");
+    env.redis(&["CONFIG", "SET", "maxmemory", "1"]);
     let args = ["run", "other", "--", "touch", "ran"];
-    assert_refused(&env, &env.leasehold(args).output().unwrap(), 69, &["maxmemory"]);
-    // Wait longer than the TTL.
-    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    assert_refused(&env, &env.run(&args), 69, &["maxmemory"]);
+    env.assert_outlasts_its_ttl("demo");
     env.write("done", "");
-    let output = holder.output();
-    assert_eq!(code(output.status), 8, "{output:?}");
+    let output = holder.wait();
+    assert_eq!(output.exit_code(), 8, "{output:?}");
     assert!(env.is_free("demo"));
 }
 
 #[test]
 fn check_14_non_redis_server_is_reported() {
-    let Some(env) = TestEnv::redis() else { return };
+    let env = Fixture::sqlite();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("redis://{}", listener.local_addr().unwrap());
     // The thread is not joined; it ends with the test process.
@@ -164,15 +162,15 @@ fn check_14_non_redis_server_is_reported() {
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n");
         }
     });
-    let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
+    let (output, took) = timed(|| run(&env, &url, &[]));
     assert_refused(&env, &output, 76, &["does not use the Redis protocol", "rediss://"]);
     assert!(took < MAX_DELAY, "{took:?}");
 }
 
 #[test]
 fn check_14_tls_to_a_plain_server_fails() {
-    let Some(env) = TestEnv::redis() else { return };
-    let url = format!("rediss://{}", env.redis_store().server().address());
+    let Some(env) = Fixture::start(Kind::Redis) else { return };
+    let url = format!("rediss://{}", env.server().address());
     let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
     assert_refused(&env, &output, 69, &[]);
     assert!(took < MAX_DELAY, "{took:?}");

@@ -6,7 +6,7 @@ use leasehold_testbed::servers::redis::{LOGIN, query};
 use serde_json::Value;
 
 use super::three_nodes;
-use crate::fixture::{Finished, Fixture};
+use crate::fixture::{Finished, Fixture, Process, noon_zone};
 
 /// The ACL that version 0.1.0 documented.
 const RELEASED_ACL: &str = "ACL SETUSER locks on >password resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:* \
@@ -76,13 +76,9 @@ fn the_crontab_line_of_the_readme_runs_once_among_five_processes() {
     let Some(quorum) = Quorum::start() else { return };
     for (name, down) in [("all-up", None), ("one-down", Some(0))] {
         quorum.take_down(down);
-        // A zone in which it is about noon, so that the day does not end during the test.
-        let hour = jiff::Timestamp::now().as_second() / 3600 % 24;
-        let zone = format!("ZZZ{}", hour - 12);
         let line =
             format!("run {name} --once daily --tz local --ttl 2m --at-most 1h --overdue 26h -- echo ran");
-        let spawn =
-            || crate::fixture::Process::spawn(quorum.home.leasehold(&quorum.args(&line)).env("TZ", &zone));
+        let spawn = || Process::spawn(quorum.home.leasehold(&quorum.args(&line)).env("TZ", noon_zone()));
         let mut finished = Vec::from([(); 5].map(|()| spawn()).map(|process| process.wait()));
         finished.push(spawn().wait());
         assert!(finished.iter().all(|run| run.code == Some(0) && run.stderr.is_empty()), "{finished:#?}");

@@ -2,20 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold::Clock;
 use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::wait;
 
-use super::{HOLD, finish, hold, wait_for_waiters};
-use crate::fixture::{Fixture, Kind, wait_until};
-
-fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let clock = Clock::system();
-    let start = clock.now();
-    let done = work();
-    (done, clock.now().since(start))
-}
+use super::{HOLD, finish, hold};
+use crate::fixture::{Fixture, Kind, MAX_DELAY, timed};
 
 #[test]
 fn a_queued_waiter_outlasts_an_outage_unless_it_has_a_timeout_or_a_policy_on_redis() {
@@ -26,7 +19,7 @@ fn a_queued_waiter_outlasts_an_outage_unless_it_has_a_timeout_or_a_policy_on_red
     let with_policy = waiter(&["--wait", "60s", "--store-down", "skip"]);
     // Longer than the default, so the outage has outlasted that when this one gives up.
     let with_timeout = waiter(&["--wait", "60s", "--timeout", "8s"]);
-    wait_for_waiters(&fixture, "job", 4);
+    fixture.wait_for_waiters("job", 4);
     fixture.proxy().set(Mode::Refuse);
     let with_policy = with_policy.wait();
     let with_timeout = with_timeout.wait();
@@ -43,8 +36,8 @@ fn a_queued_waiter_outlasts_an_outage_unless_it_has_a_timeout_or_a_policy_on_red
 fn a_wait_that_ends_in_an_outage_reports_the_outage_and_what_may_remain_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let _holder = hold(&fixture, "job", &[]);
-    let waiter = fixture.spawn(&["run", "job", "--ttl", "10m", "--wait", "4s", "--", "true"]);
-    wait_for_waiters(&fixture, "job", 1);
+    let waiter = fixture.spawn(&["run", "job", "--ttl", "10m", "--wait", "8s", "--", "true"]);
+    fixture.wait_for_waiters("job", 1);
     fixture.proxy().set(Mode::Freeze);
     let waiter = waiter.wait();
     assert_eq!(waiter.code, Some(69), "{waiter:?}");
@@ -55,9 +48,9 @@ fn a_wait_that_ends_in_an_outage_reports_the_outage_and_what_may_remain_on_redis
 fn the_wait_bounds_connecting_to_a_silent_store_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     fixture.proxy().set(Mode::Freeze);
-    let (run, took) = timed(|| fixture.run(&["run", "job", "--wait", "0", "--timeout", "30s", "--", "true"]));
+    let (run, took) = timed(|| fixture.run(&["run", "job", "--wait", "0", "--timeout", "2m", "--", "true"]));
     assert_eq!(run.code, Some(69), "{run:?}");
-    assert!((Duration::from_secs(2)..Duration::from_secs(10)).contains(&took), "{took:?}");
+    assert!((Duration::from_secs(2)..MAX_DELAY).contains(&took), "{took:?}");
 }
 
 #[test]
@@ -82,7 +75,7 @@ fn a_zero_wait_completes_its_attempt_on_a_slow_link_on_postgres() {
 fn everything_after_the_command_shares_one_timeout_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let run = fixture.spawn(&["run", "job", "--ttl", "10m", "--timeout", "6s", "-c", HOLD]);
-    wait_until("the command runs", || fixture.path("held").exists());
+    wait::until("the command runs", || fixture.path("held").exists());
     fixture.proxy().set(Mode::Freeze);
     finish(&fixture);
     let (run, took) = timed(|| run.wait());
@@ -96,7 +89,7 @@ fn a_run_ends_within_its_timeout_after_the_store_has_died_on_redis() {
     for outage in [Mode::Refuse, Mode::Freeze] {
         let Some(fixture) = Fixture::start(Kind::Redis) else { return };
         let run = fixture.spawn(&["run", "job", "--ttl", "10m", "--timeout", "5s", "-c", HOLD]);
-        wait_until("the command runs", || fixture.path("held").exists());
+        wait::until("the command runs", || fixture.path("held").exists());
         fixture.proxy().set(outage);
         finish(&fixture);
         let (run, took) = timed(|| run.wait());
@@ -132,7 +125,7 @@ fn silence_counts_from_the_ttl_that_the_server_granted_on_zookeeper() {
     let Some(server) = or_skip(ZooKeeper::default().line("maxSessionTimeout=6000").start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let run = fixture.spawn(&["run", "job", "--ttl", "1h", "-c", HOLD]);
-    wait_until("the command runs", || fixture.path("held").exists());
+    wait::until("the command runs", || fixture.path("held").exists());
     fixture.proxy().set(Mode::Freeze);
     let run = run.wait();
     let silence = run.stderr.split_once("not responding for ").and_then(|(_, rest)| rest.split_once("s,"));

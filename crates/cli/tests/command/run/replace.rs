@@ -1,17 +1,17 @@
 //! `--busy replace`: no command starts until the replaced one has stopped.
 
 use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::wait;
 
-use super::wait_for_waiters;
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use crate::fixture::{Fixture, Kind, Process};
 
 /// Takes a while to stop.
 const OLD: &str = "trap 'sleep 0.5; echo stopped >> order; exit' TERM; echo old >> order; \
                    while [ -e order ]; do sleep 0.05; done";
 
 fn start_old(fixture: &Fixture, flags: &[&str]) -> Process {
-    let old = fixture.spawn(&[&["run", "job", "--ttl", "6s"], flags, &["-c", OLD]].concat());
-    wait_until("the old command runs", || fixture.read("order") == "old\n");
+    let old = fixture.spawn(&[&["run", "job", "--ttl", "9s"], flags, &["-c", OLD]].concat());
+    wait::until("the old command runs", || fixture.read("order") == "old\n");
     old
 }
 
@@ -30,7 +30,7 @@ fn waiter_does_not_overlap_the_replaced_command(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     let old = start_old(&fixture, &[]);
     let waiter = start_new(&fixture, &["job", "--wait", "50s"]);
-    wait_for_waiters(&fixture, "job", 1);
+    fixture.wait_for_waiters("job", 1);
     assert_succeed([start_new(&fixture, &["job", "--busy", "replace"]), waiter]);
     assert_eq!(fixture.read("order"), "old\nstopped\nnew\nnew\n", "{kind:?}");
     let old = old.wait();
@@ -68,9 +68,9 @@ fn the_cooldown_ends_when_the_replaced_command_has_stopped_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     // Unless it is ended early, the cooldown lasts as long as this TTL.
     let old = fixture.spawn(&["run", "job", "--ttl", "1h", "-c", super::HOLD]);
-    wait_until("the old command runs", || fixture.path("held").exists());
+    wait::until("the old command runs", || fixture.path("held").exists());
     let new = start_new(&fixture, &["job", "--busy", "replace"]);
-    wait_for_waiters(&fixture, "job", 1);
+    fixture.wait_for_waiters("job", 1);
     assert_eq!(fixture.read("order"), "");
     super::finish(&fixture);
     assert_eq!(old.wait().code, Some(79));
@@ -82,12 +82,12 @@ fn the_cooldown_ends_when_the_replaced_command_has_stopped_on_redis() {
 fn the_later_of_two_replacing_runs_replaces_the_earlier_on_sqlite() {
     let fixture = Fixture::sqlite();
     let old = start_old(&fixture, &[]);
-    let replace = || fixture.spawn(&["run", "job", "--ttl", "6s", "--busy", "replace", "-c", OLD]);
+    let replace = || fixture.spawn(&["run", "job", "--ttl", "9s", "--busy", "replace", "-c", OLD]);
     let mut runs = [replace(), replace()];
-    wait_until("both have started", || fixture.read("order").matches("old").count() == 3);
+    wait::until("both have started", || fixture.read("order").matches("old").count() == 3);
     assert_eq!(fixture.read("order"), "old\nstopped\nold\nstopped\nold\n");
     assert_eq!(old.wait().code, Some(79));
-    wait_until("one is left", || runs.iter_mut().map(Process::is_running).filter(|runs| *runs).count() == 1);
+    wait::until("one is left", || runs.iter_mut().map(Process::is_running).filter(|runs| *runs).count() == 1);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_holder_of_several_locks_is_replaced_through_any_of_them_on_sqlite() {
     let fixture = Fixture::sqlite();
     let _old = start_old(&fixture, &["--also", "other"]);
     let waiter = start_new(&fixture, &["other", "--wait", "50s"]);
-    wait_for_waiters(&fixture, "other", 1);
+    fixture.wait_for_waiters("other", 1);
     assert_succeed([start_new(&fixture, &["other", "--also", "third", "--busy", "replace"]), waiter]);
     assert_eq!(fixture.read("order"), "old\nstopped\nnew\nnew\n");
 }
@@ -106,7 +106,7 @@ fn replaced_slot_stays_taken_and_outlasts_a_short_wait_on_sqlite() {
     let _old = start_old(&fixture, &["--slots", "2"]);
     let mut newer = super::hold(&fixture, "job", &["--slots", "2"]);
     let waiter = start_new(&fixture, &["job", "--slots", "2", "--wait", "50s"]);
-    wait_for_waiters(&fixture, "job", 1);
+    fixture.wait_for_waiters("job", 1);
     let replacer = start_new(&fixture, &["job", "--slots", "2", "--busy", "replace", "--wait", "0"]);
     assert_succeed([replacer, waiter]);
     assert_eq!(fixture.read("order"), "old\nstopped\nnew\nnew\n");
@@ -117,7 +117,7 @@ fn replaced_slot_stays_taken_and_outlasts_a_short_wait_on_sqlite() {
 fn unreachable_holder_is_waited_out_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let _old = fixture.spawn(&["run", "job", "--ttl", "9s", "--grace", "1s", "-c", OLD]);
-    wait_until("the old command runs", || fixture.read("order") == "old\n");
+    wait::until("the old command runs", || fixture.read("order") == "old\n");
     fixture.proxy().set(Mode::Freeze);
     assert_succeed([start_new(&fixture, &["job", "--busy", "replace"])]);
     assert_eq!(fixture.read("order"), "old\nstopped\nnew\n");

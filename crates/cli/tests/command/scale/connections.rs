@@ -4,8 +4,9 @@ use leasehold_testbed::servers::mysql::{self, Mysqld};
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::postgres::{self, Postgres};
 use leasehold_testbed::servers::zookeeper::{self, ZooKeeper};
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use crate::fixture::{Fixture, Kind, Process};
 
 const HOLD: &str = "touch held; until [ -e done ]; do sleep 0.05; done";
 
@@ -38,15 +39,15 @@ fn all_waiters_run(fixture: Option<Fixture>) {
     let script = format!(
         "lease=$($LH acquire c --ttl 10m --print sh) && eval \"$lease\" && {{ {HOLD}; }} && $LH release"
     );
-    let holder = Process::spawn(fixture.command("sh").args(["-c", &script]));
-    wait_until("the lock is held", || fixture.path("held").exists());
+    let holder = Process::spawn(&mut fixture.shell(&script));
+    wait::until("the lock is held", || fixture.path("held").exists());
     let waiters: Vec<_> = (0..30).map(|_| start_waiter(&fixture)).collect();
-    wait_until("more processes wait than the server has connections", || {
+    wait::until("more processes wait than the server has connections", || {
         let status = fixture.run(&["status", "c", "--json"]).stdout;
         let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
         status["waiters"].as_array().is_some_and(|waiters| waiters.len() > 26)
     });
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     let holder = holder.wait();
     assert_eq!((holder.code, holder.stderr.as_str()), (Some(0), ""));
     assert_all_ran(&fixture, waiters);
@@ -76,7 +77,7 @@ fn thirty_waiters_create_the_tables_on_postgres() {
 /// Starts `count` waiters behind a holder, and returns the holder too.
 fn queue_on_zookeeper(fixture: &Fixture, count: usize) -> (Process, Vec<Process>) {
     let holder = fixture.spawn(&["run", "c", "--", "sh", "-c", HOLD]);
-    wait_until("the lock is held", || fixture.path("held").exists());
+    wait::until("the lock is held", || fixture.path("held").exists());
     (holder, (0..count).map(|_| start_waiter(fixture)).collect())
 }
 
@@ -84,7 +85,7 @@ fn queue_on_zookeeper(fixture: &Fixture, count: usize) -> (Process, Vec<Process>
 fn forty_waiters_leave_connections_for_others_on_zookeeper() {
     let Some(fixture) = Fixture::start(Kind::Zookeeper) else { return };
     let (holder, waiters) = queue_on_zookeeper(&fixture, 40);
-    wait_until("all wait, and only the first has a second connection", || {
+    wait::until("all wait, and only the first has a second connection", || {
         let ask = |command| zookeeper::query(fixture.server(), command).unwrap_or_default();
         // That includes the holder's and the one that asks.
         let reply = ask("srvr");
@@ -92,7 +93,7 @@ fn forty_waiters_leave_connections_for_others_on_zookeeper() {
             reply.lines().find_map(|line| line.strip_prefix("Connections: ")?.parse::<u32>().ok());
         ask("dump").matches("/leasehold/c/").count() == 41 && connections.is_some_and(|count| count <= 43)
     });
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     assert_eq!(holder.wait().code, Some(0));
     assert_all_ran(&fixture, waiters);
 }
@@ -104,11 +105,11 @@ fn more_waiters_than_connections_run_on_zookeeper() {
     let (holder, waiters) = queue_on_zookeeper(&fixture, 16);
     // Each of these takes a whole timeout, which the waiters without a connection have to outlast.
     for _ in 0..2 {
-        wait_until("the server is full", || {
+        wait::until("the server is full", || {
             fixture.run(&["-s", &fixture.direct_url(), "status", "c"]).stderr.contains("maxClientCnxns")
         });
     }
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     assert_eq!(holder.wait().code, Some(0));
     assert_all_ran(&fixture, waiters);
 }
@@ -135,15 +136,15 @@ fn one_connection_is_enough_to_create_the_tables() {
 fn a_postgres_waiter_listens_on_its_only_connection() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
     let holder = fixture.spawn(&["run", "c", "--", "sh", "-c", HOLD]);
-    wait_until("the lock is held", || fixture.path("held").exists());
+    wait::until("the lock is held", || fixture.path("held").exists());
     let url = format!("{}?application_name=waiter", fixture.direct_url());
     let waiter = fixture.spawn(&["-s", &url, "run", "c", "--wait", "2m", "--", "true"]);
     let settled = "SELECT count(*) = 1 AND bool_and(EXISTS (SELECT FROM leasehold_claim WHERE renewed > since + 1000000))
                    FROM pg_stat_activity WHERE application_name = 'waiter'";
-    wait_until("the waiter has one connection", || {
+    wait::until("the waiter has one connection", || {
         postgres::query(fixture.server(), settled).unwrap() == "t"
     });
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     assert_eq!((holder.wait().code, waiter.wait().code), (Some(0), Some(0)));
 }
 

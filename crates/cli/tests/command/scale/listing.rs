@@ -11,8 +11,7 @@ use leasehold_testbed::servers::redis;
 use leasehold_testbed::servers::redis::LOGIN;
 
 use super::round_trips::RoundTrips;
-use crate::fixture::{Finished, Fixture, Kind};
-use crate::test_env::{BINARY, TestEnv, spawn_in_terminal, stdout};
+use crate::fixture::{Finished, Fixture, Kind, Process};
 
 const LOCKS: usize = 10_000;
 
@@ -46,10 +45,10 @@ fn needs_few_round_trips(kind: Kind) {
         let proxy = RoundTrips::to(fixture.server().address());
         let url = url.replace(&fixture.server().address().to_string(), &proxy.address.to_string());
         let mut list = fixture.leasehold(&["-s", &url, "--timeout", "60s", "list", "--all", "--json"]);
-        let list = list.stderr(Stdio::inherit()).spawn().unwrap();
-        proxy.watch(list.id());
+        let list = Process::spawn(list.stderr(Stdio::inherit()));
+        proxy.watch(list.pid());
         proxy.watch(fixture.server().pid().unwrap().as_raw_pid().unsigned_abs());
-        let listed = stdout(&list.wait_with_output().unwrap());
+        let listed = list.wait().stdout;
         assert_eq!(listed.lines().count(), LOCKS);
         let last: serde_json::Value = serde_json::from_str(listed.lines().last().unwrap()).unwrap();
         assert!(last["name"] == "job:09999" && last["last_ok"].is_object(), "{last}");
@@ -115,8 +114,8 @@ fn a_scan_may_outlast_the_timeout(servers: usize, url: impl Fn(Vec<String>) -> S
     let url = url(fixtures.iter().map(|fixture| fixture.proxy().address().to_string()).collect());
     holding(&url, 3, || {
         fixtures.iter().for_each(|fixture| fixture.proxy().set(Mode::Delay(Duration::from_millis(50))));
-        let line = format!("{BINARY} -s '{url}' --timeout 2s list");
-        let shown = stdout(&spawn_in_terminal(&TestEnv::sqlite(), &line).output());
+        let line = format!("$LH -s '{url}' --timeout 2s list");
+        let shown = Fixture::sqlite().spawn_in_terminal(&line).wait().stdout;
         assert!(shown.contains("searching the store for locks") && shown.contains("3 locks"), "{shown}");
     });
 }

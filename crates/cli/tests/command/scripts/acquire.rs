@@ -4,14 +4,15 @@ use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis::Redis;
 use leasehold_testbed::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::wait;
 
-use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use super::{expect, hold, run, shell, spawn, spawn_to_files};
+use crate::fixture::{Fixture, Kind, Process};
 
 fn run_reuses_an_acquired_lease_and_leaves_it_held(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     expect(&shell(&fixture, "$LH acquire dep --ttl 5m --print sh > vars"), 0, "");
-    let token = status(&fixture, "dep")["token"].to_string();
+    let token = fixture.status("dep")["token"].to_string();
     for (line, code, text) in [
         ("$LH run dep -c 'echo under $LEASE_TOKEN; $LH check'", 0, format!("under {token}")),
         ("$LH run dep --wait 20s -c 'exit 9'", 9, String::new()),
@@ -24,7 +25,7 @@ fn run_reuses_an_acquired_lease_and_leaves_it_held(kind: Kind) {
         ("LEASE_HOLDER=other $LH run dep --busy fail -- true", 75, "LH0011".to_owned()),
     ] {
         expect(&shell(&fixture, &format!(". ./vars; {line}")), code, &text);
-        assert_eq!(status(&fixture, "dep")["token"].to_string(), token, "{line}");
+        assert_eq!(fixture.status("dep")["token"].to_string(), token, "{line}");
     }
     let after = shell(&fixture, ". ./vars; $LH release && $LH run dep -c 'echo $LEASE_TOKEN'");
     assert!(after.stdout.trim().parse::<u64>().unwrap() > token.parse().unwrap(), "{after:?}");
@@ -43,12 +44,12 @@ fn run_reuses_an_acquired_lease_and_leaves_it_held_on_redis() {
 #[test]
 fn run_renews_the_lease_of_a_script_and_stops_when_it_is_broken_on_sqlite() {
     let fixture = Fixture::sqlite();
-    let script = "eval \"$($LH acquire dep --ttl 6s --print sh)\"; exec $LH run dep -c 'touch up; sleep 50'";
-    let running = Process::spawn(fixture.command("sh").args(["-c", script]));
-    wait_until("the command runs", || fixture.path("up").exists());
-    let before = status(&fixture, "dep");
+    let script = "eval \"$($LH acquire dep --ttl 9s --print sh)\"; exec $LH run dep -c 'touch up; sleep 50'";
+    let running = Process::spawn(&mut fixture.shell(script));
+    wait::until("the command runs", || fixture.path("up").exists());
+    let before = fixture.status("dep");
     let renewals = |status: &serde_json::Value| status["holders"][0]["renewals"].as_u64();
-    wait_until("the lease is renewed", || renewals(&status(&fixture, "dep")) > renewals(&before));
+    wait::until("the lease is renewed", || renewals(&fixture.status("dep")) > renewals(&before));
     expect(&run(&fixture, &format!("break dep --yes --note stuck --token {}", before["token"])), 0, "broken");
     expect(&running.wait(), 79, "(\"stuck\")");
 }
@@ -100,7 +101,7 @@ fn exports_have_no_password_and_release_uses_the_configured_one_on_redis() {
     assert!(!exports.contains("hunter2") && !exports.contains("LEASEHOLD_"), "{exports}");
     let release = format!("{exports} LEASEHOLD_STORE=sqlite:other.db $LH release");
     expect(&shell(&fixture, &release), 77, "LEASE_STORE has no password");
-    write_config(&fixture, &format!("[stores.main]\nurl = '{url}'\n"));
+    fixture.write_config(&format!("[stores.main]\nurl = '{url}'\n"));
     expect(&shell(&fixture, &release), 0, "");
     expect(&run(&fixture, "-s main status x"), 1, "FREE");
 }
@@ -113,13 +114,13 @@ fn try_refuses_a_paused_lock_and_acquire_waits_for_the_pause_to_end_on_sqlite() 
         let refused = run(&fixture, line);
         expect(&refused, 75, "dep1 is paused until");
         assert_eq!(refused.stdout, "");
-        assert_eq!(status(&fixture, "dep1")["state"], "paused", "{line}");
+        assert_eq!(fixture.status("dep1")["state"], "paused", "{line}");
     }
     let waiter = spawn_to_files(&fixture, "acquire dep1 --wait 50s");
-    wait_until("the progress line is shown", || fixture.read("err").contains("paused until"));
+    wait::until("the progress line is shown", || fixture.read("err").contains("paused until"));
     expect(&run(&fixture, "resume dep*"), 0, "");
     expect(&waiter.wait(), 0, "");
-    assert_eq!(status(&fixture, "dep1")["token"].to_string(), fixture.read("out").trim());
+    assert_eq!(fixture.status("dep1")["token"].to_string(), fixture.read("out").trim());
 }
 
 #[test]
@@ -127,14 +128,14 @@ fn acquire_respects_a_pause_that_begins_while_it_waits_on_sqlite() {
     let fixture = Fixture::sqlite();
     let holder = hold(&fixture, "dep");
     let waiter = spawn_to_files(&fixture, "acquire dep");
-    wait_until("the waiter is queued", || status(&fixture, "dep")["waiters"][0].is_object());
+    wait::until("the waiter is queued", || fixture.status("dep")["waiters"][0].is_object());
     expect(&run(&fixture, "pause dep --for 10m"), 0, "");
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     expect(&holder.wait(), 0, "");
-    wait_until("the waiter sees the pause", || fixture.read("err").contains("paused until"));
+    wait::until("the waiter sees the pause", || fixture.read("err").contains("paused until"));
     waiter.signal("TERM");
     expect(&waiter.wait(), 143, "");
-    assert_eq!((fixture.read("out").as_str(), &status(&fixture, "dep")["state"]), ("", &"paused".into()));
+    assert_eq!((fixture.read("out").as_str(), &fixture.status("dep")["state"]), ("", &"paused".into()));
 }
 
 #[test]
@@ -143,7 +144,7 @@ fn acquire_keeps_waiting_through_an_outage_on_redis() {
     let direct = fixture.direct_url();
     let token = run(&fixture, &format!("-s {direct} acquire a --ttl 5m")).stdout;
     let mut waiter = spawn(&fixture, "acquire a --wait 50s");
-    wait_until("the waiter is queued", || status(&fixture, "a")["waiters"][0].is_object());
+    wait::until("the waiter is queued", || fixture.status("a")["waiters"][0].is_object());
     fixture.proxy().set(Mode::Refuse);
     // Longer than the default timeout.
     std::thread::sleep(std::time::Duration::from_secs(7));
@@ -160,11 +161,11 @@ fn ttl_capped_by_zookeeper_is_reported() {
     let refused = run(&fixture, "acquire import --ttl 5m");
     expect(&refused, 78, "the TTL is 40s, not 5m");
     expect(&refused, 78, "maxSessionTimeout");
-    assert_eq!(status(&fixture, "import")["state"], "free");
+    assert_eq!(fixture.status("import")["state"], "free");
     let taken = run(&fixture, "acquire import --ttl 45s --json");
     expect(&taken, 0, "\"ttl_ms\":40000");
     expect(&taken, 0, "maxSessionTimeout");
-    assert_eq!(status(&fixture, "import")["holders"][0]["ttl_ms"], 40_000);
+    assert_eq!(fixture.status("import")["holders"][0]["ttl_ms"], 40_000);
     expect(&run(&fixture, "status import"), 0, "maxSessionTimeout");
     let under_run = shell(&fixture, "$LH run long --ttl 20m -c '$LH renew && echo $LEASE_TTL_MS'");
     assert!(under_run.stdout.trim().parse::<u64>().is_ok_and(|ttl| ttl <= 40_000), "{under_run:?}");

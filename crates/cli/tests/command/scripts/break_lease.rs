@@ -2,7 +2,7 @@
 
 use leasehold_testbed::servers::redis;
 
-use super::{expect, hold, run, shell, status};
+use super::{expect, hold, run, shell};
 use crate::fixture::{Fixture, Kind};
 
 #[test]
@@ -12,14 +12,14 @@ fn break_ends_a_cooldown_and_records_the_user_on_sqlite() {
     expect(&run(&fixture, "status k"), 0, "leasehold break k");
     expect(&run(&fixture, "break k"), 64, "leasehold break k --yes");
     expect(&run(&fixture, "break k --token 7 --yes"), 75, "k is in cooldown");
-    assert_eq!(status(&fixture, "k")["state"], "cooling");
+    assert_eq!(fixture.status("k")["state"], "cooling");
     expect(&run(&fixture, "break k --yes --note typo"), 0, "ended the cooldown of k");
     expect(&run(&fixture, "run k -- echo ran"), 0, "ran");
     expect(&run(&fixture, "history k"), 0, "(\"typo\")");
     // Without a token it never ends a lease.
     expect(&run(&fixture, "acquire k"), 0, "");
     expect(&run(&fixture, "break k --yes"), 64, "--yes needs --token");
-    assert_eq!(status(&fixture, "k")["state"], "held");
+    assert_eq!(fixture.status("k")["state"], "held");
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_run_that_never_gets_all_its_locks_starts_no_cooldown_on_sqlite() {
     let fixture = Fixture::sqlite();
     let _holder = hold(&fixture, "b");
     expect(&run(&fixture, "run a --also b --at-least 10h --wait 1s -- true"), 75, "still busy");
-    assert_eq!(status(&fixture, "a")["state"], "free");
+    assert_eq!(fixture.status("a")["state"], "free");
 }
 
 #[test]

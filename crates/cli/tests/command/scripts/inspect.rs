@@ -1,31 +1,32 @@
 //! `status`, `list`, `history` and `watch`, and which store a command uses.
 
 use leasehold_testbed::faults::proxy::Mode;
+use leasehold_testbed::wait;
 
-use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use super::{expect, hold, run, shell, spawn, spawn_to_files};
+use crate::fixture::{Finish as _, Fixture, Kind, Process};
 
 fn reserved_lock_is_shown_as_reserved(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     let _holder = hold(&fixture, "b");
     let command = "touch started; until [ -e end ]; do sleep 0.05; done";
     let waiter = fixture.spawn(&["run", "a", "--also", "b", "--wait", "50s", "-c", command]);
-    wait_until("a is reserved", || status(&fixture, "a")["reserved"] == true);
-    assert_eq!(status(&fixture, "a")["state"], "held");
-    assert_eq!(status(&fixture, "b")["reserved"], false);
+    wait::until("a is reserved", || fixture.status("a")["reserved"] == true);
+    assert_eq!(fixture.status("a")["state"], "held");
+    assert_eq!(fixture.status("b")["reserved"], false);
     expect(&run(&fixture, "status a"), 0, "it is waiting for b");
     expect(&run(&fixture, "list"), 0, "reserved: waiting for b");
     assert_eq!(run(&fixture, "list -o name").stdout, "a\nb\n");
     expect(&run(&fixture, "history a"), 0, "reserved (waiting for b)");
     expect(&run(&fixture, "history a --json"), 0, "\"reserved\":true");
     let _watch = spawn_to_files(&fixture, "watch a");
-    wait_until("watch shows the reservation", || fixture.read("out").contains("reserved"));
+    wait::until("watch shows the reservation", || fixture.read("out").contains("reserved"));
 
-    std::fs::write(fixture.path("done"), "").unwrap();
-    wait_until("the command starts", || fixture.path("started").exists());
-    assert_eq!(status(&fixture, "a")["reserved"], false);
-    wait_until("watch shows the start", || fixture.read("out").contains("held"));
-    std::fs::write(fixture.path("end"), "").unwrap();
+    fixture.write("done", "");
+    wait::until("the command starts", || fixture.path("started").exists());
+    assert_eq!(fixture.status("a")["reserved"], false);
+    wait::until("watch shows the start", || fixture.read("out").contains("held"));
+    fixture.write("end", "");
     expect(&waiter.wait(), 0, "");
 }
 
@@ -44,7 +45,7 @@ fn list_and_watch_use_or_name_the_store_that_a_rule_selects_on_sqlite() {
     let fixture = Fixture::sqlite();
     let main = fixture.url();
     let pay = format!("sqlite:{}", fixture.path("pay.db").display());
-    write_config(&fixture, &format!("store = '{main}'\n[[lock]]\nmatch = 'pay:*'\nstore = '{pay}'\n"));
+    fixture.write_config(&format!("store = '{main}'\n[[lock]]\nmatch = 'pay:*'\nstore = '{pay}'\n"));
     let lh = |line: &str| shell(&fixture, &format!("unset LEASEHOLD_STORE; $LH {line}"));
     expect(&lh("acquire pay:1 --ttl 5m"), 0, "");
     expect(&lh("list"), 0, &format!("'pay:*' are in the store {pay}"));
@@ -61,13 +62,13 @@ fn watch_continues_after_an_outage_on_redis() {
     let file = |name| std::fs::File::create(fixture.path(name)).unwrap();
     let mut watch = fixture.leasehold(&["watch", "*"]);
     let _watch = Process::spawn(watch.env("LEASEHOLD_TIMEOUT", "2s").stdout(file("out")).stderr(file("err")));
-    wait_until("watch shows the holder", || fixture.read("out").contains("held"));
+    wait::until("watch shows the holder", || fixture.read("out").contains("held"));
     fixture.proxy().set(Mode::Refuse);
-    wait_until("watch reports the outage", || fixture.read("err").ends_with('\n'));
+    wait::until("watch reports the outage", || fixture.read("err").ends_with('\n'));
     assert!(fixture.read("err").contains("still trying"), "{}", fixture.read("err"));
     fixture.proxy().set(Mode::Pass);
     expect(&spawn(&fixture, "acquire b --ttl 5m").wait(), 0, "");
-    wait_until("watch shows the next holder", || fixture.read("out").contains("acquired"));
+    wait::until("watch shows the next holder", || fixture.read("out").contains("acquired"));
 }
 
 #[test]
@@ -76,10 +77,9 @@ fn whitespace_around_a_store_is_ignored_on_sqlite() {
     let url = fixture.url();
     expect(&run(&fixture, "acquire a --ttl 5m"), 0, "");
     expect(&fixture.run(&["try", "a", "--store", &format!("{url} ")]), 75, "is held");
-    let with_variable =
-        |value: &str| Process::spawn(fixture.leasehold(&["try", "a"]).env("LEASEHOLD_STORE", value)).wait();
+    let with_variable = |value: &str| fixture.leasehold(&["try", "a"]).env("LEASEHOLD_STORE", value).finish();
     expect(&with_variable(&format!("{url}\r")), 75, "is held");
-    write_config(&fixture, &format!("store = ' main'\n[stores.main]\nurl = '{url} '\n"));
+    fixture.write_config(&format!("store = ' main'\n[stores.main]\nurl = '{url} '\n"));
     expect(&with_variable("main\r"), 75, "is held");
     expect(&with_variable(""), 75, "is held");
 }
@@ -91,8 +91,8 @@ fn falling_back_to_the_local_file_warns_if_a_store_seems_intended_on_sqlite() {
     let lh = |setup: &str| shell(&fixture, &format!("{setup}; $LH run a --scope fleet -- true"));
     expect(&lh("export LEASEHOLD_STORE="), 78, "warning: LEASEHOLD_STORE is set but empty");
     assert!(!lh("unset LEASEHOLD_STORE").stderr.contains("warning"));
-    write_config(&fixture, "[stores.main]\nurl = 'memory:'\n");
+    fixture.write_config("[stores.main]\nurl = 'memory:'\n");
     expect(&lh("unset LEASEHOLD_STORE"), 78, "has no line `store = \"main\"`");
-    write_config(&fixture, "[stores.main]\nurl = 'memory:'\n[[lock]]\nmatch = 'pay:*'\nstore = 'main'\n");
+    fixture.write_config("[stores.main]\nurl = 'memory:'\n[[lock]]\nmatch = 'pay:*'\nstore = 'main'\n");
     assert!(!lh("unset LEASEHOLD_STORE").stderr.contains("warning"));
 }

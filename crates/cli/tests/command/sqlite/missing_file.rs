@@ -2,8 +2,9 @@
 
 use std::process::Stdio;
 
-use crate::fixture::{Fixture, Process, wait_until};
-use crate::test_env::{BINARY, TestEnv, code};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Fixture, Process};
 
 #[test]
 fn read_only_commands_create_nothing() {
@@ -27,22 +28,19 @@ fn read_only_commands_create_nothing() {
 #[test]
 fn watch_reports_the_run_that_creates_the_file() {
     let fixture = Fixture::sqlite();
-    let _watch = Process::spawn(fixture.command("sh").args(["-c", "exec $LH -v watch '*' > events 2>&1"]));
-    wait_until("the watch has started", || fixture.read("events").contains("does not exist yet"));
+    let _watch = Process::spawn(&mut fixture.shell("exec $LH -v watch '*' > events 2>&1"));
+    wait::until("the watch has started", || fixture.read("events").contains("does not exist yet"));
     let hold = "until grep -q job events; do sleep 0.05; done";
     assert_eq!(fixture.run(&["run", "job", "--", "sh", "-c", hold]).code, Some(0));
-    wait_until("the release is reported", || fixture.read("events").contains("released"));
+    wait::until("the release is reported", || fixture.read("events").contains("released"));
 }
 
 #[test]
 fn top_opens_the_file_when_it_appears() {
-    let env = TestEnv::uninitialized_sqlite();
-    let mut script = crate::tools::tool("script");
-    env.configure(&mut script);
-    script.args(["-qefc", &format!("stty rows 24 cols 120; exec {BINARY} top"), "screen"]);
-    let _top = Process::spawn(script.stdin(Stdio::piped()).stdout(Stdio::null()));
-    wait_until("top has started", || env.read("screen").contains("quit"));
+    let env = Fixture::sqlite();
+    let _top = Process::spawn(env.terminal("stty rows 24 cols 120; exec $LH top").stdout(Stdio::null()));
+    wait::until("top has started", || env.read("typescript").contains("quit"));
     assert!(!env.path("locks.db").exists());
-    assert_eq!(code(env.leasehold(["acquire", "latecomer"]).output().unwrap().status), 0);
-    wait_until("top shows the lock", || env.read("screen").contains("latecomer"));
+    assert_eq!(env.run(&["acquire", "latecomer"]).exit_code(), 0);
+    wait::until("top shows the lock", || env.read("typescript").contains("latecomer"));
 }

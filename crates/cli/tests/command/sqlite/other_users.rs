@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
 
+use leasehold_testbed::wait;
 use rustix::process::{Uid, geteuid};
 use rustix::thread::set_thread_res_uid;
 
-use crate::test_env::{BINARY, TestEnv, code, wait_until};
+use crate::fixture::{Finish as _, Fixture, binary};
 
 const REQUEST: &[u8] = b"GET /lease HTTP/1.1\r\n\r\n";
 
@@ -41,9 +41,9 @@ fn requests_from_another_user_are_refused() {
     if !is_root() {
         return;
     }
-    let env = TestEnv::sqlite();
-    let holder = env.start(&[], "echo $LEASE_SOCK > sock; until [ -e done ]; do sleep 0.02; done");
-    wait_until("the socket path is written", || env.read("sock").ends_with('\n'));
+    let env = Fixture::sqlite().initialized();
+    let holder = env.hold(&[], "echo $LEASE_SOCK > sock; until [ -e done ]; do sleep 0.02; done");
+    wait::until("the socket path is written", || env.read("sock").ends_with('\n'));
     let path = env.path(env.read("sock").trim_end());
     let request_lease = || {
         let mut stream = UnixStream::connect(&path)?;
@@ -62,7 +62,7 @@ fn requests_from_another_user_are_refused() {
     assert_eq!(as_other_user(request_lease).unwrap(), b"", "another user got a response");
     assert!(request_lease().unwrap().starts_with(b"HTTP/1.1 200 OK\r\n"));
     env.write("done", "");
-    assert_eq!(code(holder.output().status), 0);
+    assert_eq!(holder.wait().exit_code(), 0);
 }
 
 #[test]
@@ -70,15 +70,15 @@ fn responses_from_another_user_are_ignored() {
     if !is_root() {
         return;
     }
-    let env = TestEnv::sqlite();
+    let env = Fixture::sqlite().initialized();
     let dir = env.path("theirs");
     std::fs::create_dir(&dir).unwrap();
     open_to_all(&env.path(""));
     open_to_all(&dir);
     let check = |path: &Path| {
-        let mut check = env.leasehold(["check"]);
+        let mut check = env.leasehold(&["check"]);
         check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", "7").env("LEASE_SOCK", path);
-        code(check.output().unwrap().status)
+        check.finish().exit_code()
     };
     let body = r#"{"v":1,"name":"demo","token":7,"state":"held","left_ms":60000,"problem":null}"#;
     let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len());
@@ -112,20 +112,19 @@ fn inaccessible_home_of_another_user_is_skipped() {
     if !is_root() {
         return;
     }
-    let env = TestEnv::uninitialized_sqlite();
-    env.write(".config/leasehold/config.toml", "");
+    let env = Fixture::sqlite();
+    env.write_config("");
     let status = || {
         // The other user may be unable to reach the binary by its path.
-        let mut command = Command::new("/proc/self/fd/0");
-        env.configure(&mut command);
-        command.stdin(std::fs::File::open(BINARY).unwrap()).current_dir("/").uid(65534).gid(65534);
-        command.args(["status", "a", "--store", "memory:"]).output().unwrap()
+        let mut command = env.command("/proc/self/fd/0");
+        command.stdin(std::fs::File::open(binary()).unwrap()).current_dir("/").uid(65534).gid(65534);
+        command.args(["status", "a", "--store", "memory:"]).finish()
     };
     std::fs::set_permissions(env.path(""), std::fs::Permissions::from_mode(0o700)).unwrap();
     let output = status();
-    assert_eq!(code(output.status), 1, "{output:?}");
+    assert_eq!(output.exit_code(), 1, "{output:?}");
     // In the user's own home, an unreadable file is still an error.
     std::os::unix::fs::chown(env.path(""), Some(65534), None).unwrap();
     let output = status();
-    assert_eq!(code(output.status), 78, "{output:?}");
+    assert_eq!(output.exit_code(), 78, "{output:?}");
 }

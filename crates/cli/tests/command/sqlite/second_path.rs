@@ -3,7 +3,9 @@
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
-use crate::fixture::{Finished, Fixture, Process, wait_until};
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Finished, Fixture, Process};
 use crate::tools::{has, unshare};
 
 const HOLD: &str = "touch held; until [ -e done ]; do sleep 0.02; done";
@@ -12,7 +14,7 @@ const HOLD: &str = "touch held; until [ -e done ]; do sleep 0.02; done";
 fn start() -> Fixture {
     let fixture = Fixture::sqlite();
     let init = "mkdir host box && $LH init -s sqlite:host/locks.db";
-    assert_eq!(Process::spawn(fixture.command("sh").args(["-c", init])).wait().code, Some(0));
+    assert_eq!(fixture.shell(init).finish().code, Some(0));
     fixture
 }
 
@@ -38,10 +40,10 @@ fn container(mounts: &[&str]) -> Option<String> {
 fn contend(fixture: &Fixture, first: &str, second: &str) -> Finished {
     assert_eq!(on_host(fixture, "rm -f held done").wait().code, Some(0));
     let mut holder = on_host(fixture, &format!("exec {first} run job -- sh -c '{HOLD}'"));
-    wait_until("the first job runs", || fixture.path("held").exists() || !holder.is_running());
+    wait::until("the first job runs", || fixture.path("held").exists() || !holder.is_running());
     let tried =
         on_host(fixture, &format!("{second} run job --busy fail --store-down run -- touch ran")).wait();
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     let held = holder.wait();
     assert!(held.code == Some(0) && !fixture.path("ran").exists(), "{held:?} {tried:?}");
     tried
@@ -118,11 +120,11 @@ fn of_two_paths_that_start_together_at_most_one_is_used() {
         )
     };
     let mut all: Vec<_> = (0..8).map(run).collect();
-    wait_until("each has run or given up", || {
+    wait::until("each has run or given up", || {
         all.iter_mut().map(|it| usize::from(it.is_running())).sum::<usize>() == fixture.read("ran").len()
     });
     assert_eq!(fixture.read("ran"), "\n");
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     all.into_iter().for_each(|process| drop(process.wait()));
 }
 
@@ -162,10 +164,10 @@ fn the_container_recipe_excludes_the_host() {
     for (first, second) in [(0, 1), (1, 0), (1, 1)] {
         assert_eq!(on_host(&fixture, "rm -f held done ran").wait().code, Some(0));
         let mut holder = spawn(first);
-        wait_until("the first job runs", || fixture.path("held").exists() || !holder.is_running());
+        wait::until("the first job runs", || fixture.path("held").exists() || !holder.is_running());
         let skipped = spawn(second).wait();
         assert_eq!((skipped.code, &*skipped.stderr, &*fixture.read("ran")), (Some(0), "", "\n"));
-        std::fs::write(fixture.path("done"), "").unwrap();
+        fixture.write("done", "");
         assert_eq!(holder.wait().code, Some(0));
     }
 }

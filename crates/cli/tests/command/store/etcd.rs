@@ -9,7 +9,7 @@ use leasehold_testbed::servers::etcd::{Etcd, keys, remove, url_at};
 
 use super::{Capabilities, Driver};
 
-pub(super) const CAPABILITIES: Capabilities = Capabilities {
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "etcd",
     start: |_| Ok(Box::new(Store(Etcd::default().start()?))),
     display_prefix: "etcd://127.0.0.1:",
@@ -23,7 +23,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     release_calls: ["writev(", "recvfrom("],
 };
 
-struct Store(Server);
+pub(crate) struct Store(pub(crate) Server);
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_testbed::servers::Server;
-use leasehold_testbed::servers::mysql::{LOGIN, Mysqld, query};
+use leasehold_testbed::servers::mysql::{Mysqld, query};
 
 use super::{Capabilities, Driver};
 
-pub(super) const MARIADB: Capabilities = Capabilities {
+pub(crate) const MARIADB: Capabilities = Capabilities {
     name: "mariadb",
     start: |_| Ok(Box::new(Store(Mysqld::mariadb().start()?))),
     display_prefix: "mysql://127.0.0.1:",
@@ -25,7 +25,7 @@ pub(super) const MARIADB: Capabilities = Capabilities {
 pub(super) const MYSQL: Capabilities =
     Capabilities { name: "mysql", start: |_| Ok(Box::new(Store(Mysqld::mysql().start()?))), ..MARIADB };
 
-struct Store(Server);
+pub(crate) struct Store(pub(crate) Server);
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {
@@ -33,13 +33,13 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("mysql://{LOGIN}{}/locks", addresses[0])
+        format!("mysql://{}{}/locks", self.0.login(), addresses[0])
     }
 
     fn other_url(&self) -> String {
         let create = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
         query(&self.0, create).unwrap();
-        format!("mysql://{LOGIN}{}/other", self.0.address())
+        format!("mysql://{}{}/other", self.0.login(), self.0.address())
     }
 
     fn same_url(&self) -> String {

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_testbed::servers::Server;
-use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query};
+use leasehold_testbed::servers::postgres::{Postgres, query};
 
 use super::{Capabilities, Driver};
 
-pub(super) const CAPABILITIES: Capabilities = Capabilities {
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "postgres",
     start: |_| Ok(Box::new(Store(Postgres::default().start()?))),
     display_prefix: "postgres://127.0.0.1:",
@@ -22,7 +22,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     release_calls: ["sendto(", "recvfrom("],
 };
 
-struct Store(Server);
+pub(crate) struct Store(pub(crate) Server);
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {
@@ -30,7 +30,7 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("postgres://{LOGIN}{}/locks", addresses[0])
+        format!("postgres://{}{}/locks", self.0.login(), addresses[0])
     }
 
     fn other_url(&self) -> String {

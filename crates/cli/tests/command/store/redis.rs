@@ -25,12 +25,8 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
 pub(crate) struct Store(pub(crate) Server);
 
 impl Store {
-    pub(crate) fn server(&self) -> &Server {
-        &self.0
-    }
-
     /// Sends a command and returns the raw reply.
-    pub(crate) fn query(&self, args: &[&str]) -> String {
+    fn query(&self, args: &[&str]) -> String {
         query(&self.0, args).unwrap()
     }
 }

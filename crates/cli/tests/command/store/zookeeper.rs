@@ -9,10 +9,9 @@ use leasehold_testbed::servers::zookeeper::{ZooKeeper, nodes, remove, url_at};
 
 use super::{Capabilities, Driver};
 
-pub(super) const CAPABILITIES: Capabilities = Capabilities {
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "zookeeper",
-    // The default limit of 40 s is shorter than the TTLs in these tests.
-    start: |_| Ok(Box::new(Store(ZooKeeper::default().line("maxSessionTimeout=600000").start()?))),
+    start: |_| Ok(Box::new(Store(config().start()?))),
     display_prefix: "zookeeper://127.0.0.1:",
     is_server: true,
     has_queue: true,
@@ -24,7 +23,17 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     release_calls: ["sendto(", "recvfrom("],
 };
 
-struct Store(Server);
+fn config() -> ZooKeeper {
+    // The default limit is shorter than the TTLs in these tests.
+    let config = ZooKeeper::default().line("maxSessionTimeout=600000");
+    match env!("CARGO_CRATE_NAME") {
+        // These load the data of version 0.1.0 or run it, and it has no SASL. Many cases share a server.
+        "compat" | "extended" => config.without_login().for_many_hosts(),
+        _ => config,
+    }
+}
+
+pub(crate) struct Store(pub(crate) Server);
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {

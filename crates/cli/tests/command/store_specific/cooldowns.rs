@@ -1,16 +1,14 @@
 //! Ending a cooldown early, on each store.
 
-use crate::fixture::{Fixture, Kind, wait_until};
+use leasehold_testbed::wait;
 
-fn status(fixture: &Fixture, name: &str) -> serde_json::Value {
-    serde_json::from_str(&fixture.run(&["status", name, "--json"]).stdout).unwrap()
-}
+use crate::fixture::{Fixture, Kind};
 
 fn break_lets_a_waiter_in(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     assert_eq!(fixture.run(&["run", "job", "--at-least", "10h", "--", "true"]).code, Some(0));
     let waiter = fixture.spawn(&["run", "job", "--wait", "50s", "--", "echo", "ran"]);
-    wait_until("the waiter queues", || status(&fixture, "job")["waiters"][0].is_object());
+    wait::until("the waiter queues", || fixture.status("job")["waiters"][0].is_object());
     let broken = fixture.run(&["break", "job", "--yes"]);
     assert_eq!(broken.code, Some(0), "{broken:?}");
     let waiter = waiter.wait();

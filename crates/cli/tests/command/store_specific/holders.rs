@@ -2,8 +2,9 @@
 
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::zookeeper::ZooKeeper;
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, wait_until};
+use crate::fixture::{Fixture, Kind};
 
 #[test]
 fn a_holder_stops_when_the_sqlite_files_are_deleted() {
@@ -14,7 +15,7 @@ fn a_holder_stops_when_the_sqlite_files_are_deleted() {
         std::fs::create_dir(fixture.path("db")).unwrap();
         let url = format!("sqlite:{}", fixture.path("db/locks.db").display());
         // The first renewal is due long after the command's end, so only the store can report the loss.
-        let job = format!("{deleted}; sleep 10 && echo finished");
+        let job = format!("{deleted}; sleep 50 && echo finished");
         let run = fixture.run(&["-s", &url, "run", "job", "--ttl", "10m", "--", "sh", "-c", &job]);
         assert_eq!((run.code, run.stdout.as_str()), (Some(79), ""), "{deleted}: {run:?}");
     }
@@ -23,7 +24,7 @@ fn a_holder_stops_when_the_sqlite_files_are_deleted() {
 #[test]
 fn a_sqlite_path_through_a_file_is_not_an_outage() {
     let fixture = Fixture::sqlite();
-    std::fs::write(fixture.path("file"), "").unwrap();
+    fixture.write("file", "");
     let run =
         fixture.run(&["-s", "sqlite:file/db/locks.db", "run", "job", "--store-down", "skip", "--", "true"]);
     assert_eq!(run.code, Some(77), "{run:?}");
@@ -35,9 +36,9 @@ fn zookeeper_shows_the_session_timeout_as_the_ttl() {
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let holder = fixture.spawn(&["run", "job", "--ttl", "20m", "--", "sh", "-c", hold]);
-    wait_until("the command starts", || fixture.path("held").exists());
+    wait::until("the command starts", || fixture.path("held").exists());
     let status = fixture.run(&["status", "job", "--json"]);
-    std::fs::write(fixture.path("done"), "").unwrap();
+    fixture.write("done", "");
     assert_eq!(holder.wait().code, Some(0));
     let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
     let entry = &status["holders"][0];

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::Clock;
 use leasehold_testbed::servers::etcd::{self, Etcd};
 use leasehold_testbed::servers::{or_skip, zookeeper};
 
-use crate::fixture::{Fixture, Kind, wait_until};
+use crate::fixture::{Fixture, Kind, now, sleep_until};
 
 const ONCE: &[&str] = &["run", "done", "--once", "order-17", "--", "echo", "ran"];
 const PAUSED: &[&str] = &["run", "paused", "--", "echo", "ran"];
@@ -77,11 +76,10 @@ fn etcd_ages_and_pauses_survive_a_new_leader() {
     let run = |args: &[&str]| fixture.run(&[&["-s", &url], args].concat());
     assert_eq!(run(ONCE).stdout, "ran\n");
     assert_eq!(run(&["pause", "paused", "--for", "6s"]).code, Some(0));
-    let clock = Clock::system();
-    let written = clock.now();
+    let written = now();
     // A restart elects a leader, which restarts every lease.
     server.kill();
-    wait_until("the pause is over", || clock.now().since(written) > AGE);
+    sleep_until(written + AGE);
     server.restart().unwrap();
 
     assert_eq!(run(PAUSED).stdout, "ran\n");

@@ -3,8 +3,9 @@
 use leasehold_testbed::servers::mysql::{self, Flavor, Mysqld};
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
 use leasehold_testbed::servers::{or_skip, postgres};
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, Process, wait_until};
+use crate::fixture::{Fixture, Kind, Process};
 
 #[test]
 fn only_init_creates_a_postgres_schema() {
@@ -40,13 +41,13 @@ fn table_lock_is_named(flavor: Flavor) {
         || query("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'").unwrap();
     let holder =
         fixture.spawn(&["run", "backup", "--ttl", "15s", "--", "sh", "-c", "touch held; exec sleep 60"]);
-    wait_until("the job runs", || fixture.path("held").exists());
+    wait::until("the job runs", || fixture.path("held").exists());
     let (stopped, refused) = std::thread::scope(|scope| {
         // What mariadb-dump and mysqldump do by default.
         scope.spawn(|| {
             drop(query("LOCK TABLES leasehold_claim READ LOCAL, leasehold_name READ LOCAL; SELECT SLEEP(60)"))
         });
-        wait_until("the tables are locked", || !sleeper().is_empty());
+        wait::until("the tables are locked", || !sleeper().is_empty());
         let refused = fixture.run(&["run", "other", "--", "true"]);
         let stopped = holder.wait();
         query(&format!("KILL {}", sleeper())).unwrap();
@@ -97,12 +98,14 @@ fn the_advised_ttl_outlasts_a_restart_behind_pgbouncer() {
     let mut holder =
         fixture.leasehold(&["-s", &url, "run", "job", "--ttl", "60s", "-vv", "--", "sh", "-c", hold]);
     let mut holder = Process::spawn(holder.stderr(std::fs::File::create(fixture.path("log")).unwrap()));
-    wait_until("the job runs", || fixture.path("held").exists());
+    wait::until("the job runs", || fixture.path("held").exists());
     // The worst moment: the lease is due for renewal, and the pooler's pause has just begun.
     server.kill();
-    wait_until("a renewal fails", || fixture.read("log").contains("renewal failed"));
+    wait::until("a renewal fails", || fixture.read("log").contains("renewal failed"));
     server.restart().unwrap();
-    wait_until("a renewal succeeds", || fixture.read("log").contains("job: renewed") || !holder.is_running());
-    std::fs::write(fixture.path("done"), "").unwrap();
+    wait::until("a renewal succeeds", || {
+        fixture.read("log").contains("job: renewed") || !holder.is_running()
+    });
+    fixture.write("done", "");
     assert_eq!(holder.wait().code, Some(0), "{}", fixture.read("log"));
 }

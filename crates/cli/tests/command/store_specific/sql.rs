@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use leasehold::Clock;
 use leasehold_testbed::servers::mysql::{self, Mysqld};
 use leasehold_testbed::servers::{or_skip, postgres};
+use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Kind, wait_until};
+use crate::fixture::{Fixture, Kind};
 
 /// Runs a job as `url`'s user, and asserts that its history shows it.
 fn assert_records_history(fixture: &Fixture, url: &str) {
@@ -28,12 +28,12 @@ fn a_new_mysql_database_locks_waits_and_keeps_history() {
     let fixture = Fixture::with_server(Kind::Mysql, server);
     let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
     let mut holder = fixture.spawn(&["run", "queue", "--", "sh", "-c", hold]);
-    wait_until("the holder starts or fails", || fixture.path("held").exists() || !holder.is_running());
+    wait::until("the holder starts or fails", || fixture.path("held").exists() || !holder.is_running());
     assert!(holder.is_running(), "{:?}", holder.wait());
     let waiter = fixture.spawn(&["run", "queue", "--wait", "60s", "--", "test", "-e", "done"]);
     let waiting = "SELECT COUNT(*) FROM leasehold_locks WHERE state = 'waits'";
-    wait_until("the waiter queues", || mysql::query(fixture.server(), waiting).unwrap() == "1");
-    std::fs::write(fixture.path("done"), "").unwrap();
+    wait::until("the waiter queues", || mysql::query(fixture.server(), waiting).unwrap() == "1");
+    fixture.write("done", "");
     assert_eq!((holder.wait().code, waiter.wait().code), (Some(0), Some(0)));
 
     let url = format!("mysql://least@{}/locks", fixture.server().address());
@@ -82,16 +82,15 @@ fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
         // Locks the table's gaps, as `KEEP_LEASE` does for a lease that is gone.
         let blocker = "START TRANSACTION; SELECT 1 FROM leasehold_claim LOCK IN SHARE MODE; SELECT SLEEP(60)";
         scope.spawn(|| drop(mysql::query(fixture.server(), blocker)));
-        wait_until("the transaction has its locks", || !sessions("state = 'User sleep'").is_empty());
+        wait::until("the transaction has its locks", || !sessions("state = 'User sleep'").is_empty());
         let url = format!("{}?timeout=30s", fixture.direct_url());
         let client = fixture.spawn(&["-s", &url, "run", "job", "--ttl", "10m", "--", "true"]);
-        wait_until("the grant is blocked", is_blocked);
+        wait::until("the grant is blocked", is_blocked);
         drop(client);
-        let clock = Clock::system();
-        let limit = clock.now().after(Duration::from_secs(10));
-        wait_until("the server gives up", || sessions("user = 'locks'").is_empty() || clock.now() > limit);
+        // The server should give up by itself.
+        wait::within(Duration::from_secs(10), || sessions("user = 'locks'").is_empty());
         query(&format!("KILL {}", sessions("state = 'User sleep'")));
     });
-    wait_until("the server has finished the client's work", || sessions("user = 'locks'").is_empty());
+    wait::until("the server has finished the client's work", || sessions("user = 'locks'").is_empty());
     assert_eq!(query("SELECT name FROM leasehold_locks"), "");
 }

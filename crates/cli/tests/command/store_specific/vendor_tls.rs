@@ -6,7 +6,7 @@ use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::postgres::Postgres;
 
 use self::Outcome::{Connects, Exits, Warns};
-use crate::fixture::{Fixture, Kind, Process};
+use crate::fixture::{Finish as _, Fixture, Kind};
 
 enum Outcome {
     Connects,
@@ -26,7 +26,7 @@ fn check(fixture: &Fixture, scheme: &str, rows: &[(&str, &str, Outcome)]) {
         let set = expand(variables);
         let run = |command: &str| {
             let set = set.split(' ').filter_map(|pair| pair.split_once('='));
-            Process::spawn(fixture.leasehold(&["-s", &url, "--timeout", "30s", command]).envs(set)).wait()
+            fixture.leasehold(&["-s", &url, "--timeout", "30s", command]).envs(set).finish()
         };
         let init = run("init");
         let context = format!("{options} {variables}: {init:?}");
@@ -121,8 +121,7 @@ fn postgres_with_scram_over_tls_1_3() {
     let url = leasehold_testbed::servers::postgres::url(&server);
     let fixture = Fixture::sqlite();
     let variables = [("PGREQUIREAUTH", "scram-sha-256"), ("PGSSLMINPROTOCOLVERSION", "TLSv1.3")];
-    let init =
-        Process::spawn(fixture.leasehold(&["-s", &url, "--timeout", "30s", "init"]).envs(variables)).wait();
+    let init = fixture.leasehold(&["-s", &url, "--timeout", "30s", "init"]).envs(variables).finish();
     assert_eq!((init.code, &*init.stderr), (Some(0), ""));
 }
 
