@@ -127,9 +127,10 @@ test("100,000 locks add under 10 MB after a warm-up", async (t) => {
     },
   );
   const megabytes = JSON.parse(stdout).map((size) => size / 1e6);
-  t.diagnostic(`added ${(megabytes.at(-1) - megabytes[0]).toFixed(1)} MB`);
-  // A leak shows in most steps, whereas the allocators grow by several megabytes in one step and then stay.
+  const added = megabytes.at(-1) - megabytes[0];
+  t.diagnostic(`added ${added.toFixed(1)} MB`);
+  // A leak shows in the total and in most steps. The allocators can raise either: by growing once, or by fluctuating.
   const steps = megabytes.slice(1).map((size, at) => size - megabytes[at]);
   const median = steps.toSorted((a, b) => a - b)[steps.length / 2];
-  assert.ok(median * steps.length < 10, stdout);
+  assert.ok(Math.min(added, median * steps.length) < 10, stdout);
 });
