@@ -40,7 +40,11 @@ pub(crate) fn load(kind: Kind, fixture: &Fixture, dump: &str) {
                     ask_etcd(fixture, "lease/grant", &json!({"ID": value["lease"], "TTL": value["ttl"]}));
                     granted.push(value["lease"].clone());
                 }
-                let [key, text] = ["key", "value"].map(|field| etcd::written(value[field].as_str().unwrap()));
+                let [key, text] = ["key", "value"].map(|field| value[field].as_str().unwrap());
+                // A marker's age comes from its timestamp only if that is of an earlier Raft term. A new server is in term 2.
+                let timestamp = text.rsplit_once(' ').filter(|_| key.contains("/~time/"));
+                let text = timestamp.map_or_else(|| text.to_owned(), |(time, _term)| format!("{time} 1"));
+                let [key, text] = [key, &text].map(etcd::written);
                 ask_etcd(fixture, "kv/put", &json!({"key": key, "value": text, "lease": value["lease"]}));
             }
         }

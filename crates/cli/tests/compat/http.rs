@@ -2,16 +2,15 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::Duration;
 
+use leasehold_testbed::wait;
 use regex::Regex;
 use serde_json::Value;
 
 use crate::facts::{self, Facts};
-use crate::fixture::{Fixture, wait_until};
+use crate::fixture::Fixture;
 use crate::json::collect;
 use crate::service::Service;
-use crate::tools::poll;
 
 const REQUIRED: &str = " is required";
 
@@ -90,7 +89,7 @@ fn use_routes(service: &Service) {
     service.release(&broken, "").text(410);
     assert_eq!(service.acquire("-", &["Lock-Name: e%2Ff"], "").json(201)["name"], "e/f");
     service.request("PUT /v1/pauses/c", &[], r#"{"for": "1h"}"#).text(200);
-    wait_until("the server leads", || service.request("GET /v1/leader/leader", &[], "").status == 200);
+    wait::until("the server leads", || service.request("GET /v1/leader/leader", &[], "").status == 200);
     for route in [
         "DELETE /v1/pauses/c",
         "POST /v1/locks/d/hold",
@@ -134,8 +133,7 @@ fn metrics(is_complete: impl Fn(&Facts) -> bool) -> Facts {
     // Which requests reach the store is not promised.
     let varying = Regex::new(r#"\b(le|op)="[^"]*""#).unwrap();
     let mut facts = Facts::new();
-    poll(Duration::from_secs(60), || {
-        std::thread::sleep(Duration::from_millis(100));
+    wait::within(wait::TIMEOUT, || {
         let text = service.request("GET /metrics", &[], "").text(200);
         for line in varying.replace_all(&text, "$1").lines() {
             let series = line.split(' ').next().filter(|name| name.starts_with("leasehold_"));

@@ -1,14 +1,17 @@
 //! Every released notification of `leasehold serve` keeps its request and its JSON keys.
 
+use leasehold::blocking::Leasehold;
 use serde_json::Value;
 
 use crate::facts::{self, Facts};
 use crate::fixture::Fixture;
+use crate::markers;
 use crate::service::Service;
 use crate::webhook::{Notification, Webhook};
 
 /// The keys whose values do not depend on the time or the host, and are not prose.
 const CONSTANT: [&str; 5] = ["/v", "/event", "/namespace", "/job/name", "/job/state"];
+const CHAT_FORMATS: [&str; 3] = ["slack", "discord", "teams"];
 
 /// Adds the type of a value, and of all that it contains.
 fn collect(value: &Value, path: &str, facts: &mut Facts) {
@@ -38,7 +41,8 @@ fn describe(notification: &Notification, facts: &mut Facts) {
     }
     collect(body, event, facts);
     for pointer in CONSTANT {
-        facts.insert(format!("{event}{} = {}", pointer.replace('/', "."), body.pointer(pointer).unwrap()));
+        let path = pointer.replace('/', ".");
+        facts.extend(body.pointer(pointer).map(|value| format!("{event}{path} = {value}")));
     }
 }
 
@@ -53,6 +57,11 @@ fn facts() -> Facts {
     serve.env("LEASEHOLD_NOTIFY_URL", webhook.url());
     let mut facts = Facts::new();
 
+    // These give the loss of data something to name.
+    for line in ["pause paused --for 1h --note n", "run done --once 3650d -- true"] {
+        let args: Vec<_> = ["--namespace", "ns"].into_iter().chain(line.split(' ')).collect();
+        assert_eq!(fixture.run(&args).code, Some(0), "{line}");
+    }
     assert_eq!(run("backup", "26h", "exit 3"), Some(3));
     let _service = Service::start(serve, &[]);
     describe(&webhook.next_of("backup"), &mut facts);
@@ -60,6 +69,21 @@ fn facts() -> Facts {
     describe(&webhook.next_of("backup"), &mut facts);
     assert_eq!(run("report", "1s", "true"), Some(0));
     describe(&webhook.next_of("report"), &mut facts);
+    markers::remove_epoch(&Leasehold::connect(&fixture.url()).unwrap(), "ns:");
+    describe(&webhook.next_with("/event", "data_lost"), &mut facts);
+    facts.extend(CHAT_FORMATS.into_iter().flat_map(chat_facts));
+    facts
+}
+
+fn chat_facts(format: &str) -> Facts {
+    let fixture = Fixture::sqlite();
+    assert_eq!(fixture.run(&["run", "backup", "--overdue", "26h", "-c", "exit 3"]).code, Some(3));
+    let webhook = Webhook::start();
+    let mut serve = fixture.leasehold(&[]);
+    serve.env("LEASEHOLD_NOTIFY_FORMAT", format);
+    let _service = Service::start(serve, &["--notify-url", &webhook.url()]);
+    let mut facts = Facts::new();
+    collect(&webhook.accept().body, format, &mut facts);
     facts
 }
 

@@ -1,8 +1,13 @@
 //! Data that a release wrote still counts, on every store.
 
+mod attempts;
 mod clients;
+mod epoch;
 mod export;
+mod idempotent;
 mod jobs;
+mod past;
+mod times;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,12 +19,14 @@ use leasehold::blocking::Leasehold;
 use leasehold_testbed::servers::kubernetes::Kubernetes;
 use leasehold_testbed::servers::mongodb::MongoDb;
 use leasehold_testbed::servers::or_skip;
-use regex::{Captures, Regex};
 use serde_json::Value;
 
+use self::times::{backdate, now_within_one_hour, shift};
 use crate::documents::Documents;
 use crate::fixture::{Finished, Fixture, Kind, Process, binary};
+use crate::service::Service;
 use crate::version::Version;
+use crate::webhook::Webhook;
 use crate::{data, dump};
 
 /// Each lock that has a marker, and the arguments that wrote it.
@@ -33,6 +40,8 @@ const MARKERS: [(&str, &[&str]); 6] = [
 ];
 /// Tokens are at least the time in microseconds, so only a counter far ahead of the clock shows that it is read.
 const COUNTER: u64 = 8_000_000_000_000_000;
+/// The timeout of a request to the store, which outlasts the stalls of a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The release that `record` writes the dumps of.
 const LATEST: Version = Version::RELEASES[Version::RELEASES.len() - 1];
@@ -84,6 +93,10 @@ impl Store {
         !matches!(self.target, Target::Plain(Kind::Sqlite | Kind::Zookeeper))
     }
 
+    fn restores_ages(&self) -> bool {
+        self.target != Target::Plain(Kind::Zookeeper)
+    }
+
     fn has_counter(&self) -> bool {
         !matches!(self.target, Target::Plain(Kind::Etcd | Kind::Zookeeper) | Target::Kubernetes)
     }
@@ -131,12 +144,20 @@ impl Store {
 
     fn leasehold(&self, args: &[&str]) -> Command {
         let mut command = self.fixture.leasehold(args);
-        command.env("LEASEHOLD_STORE", &self.url);
+        command.env("LEASEHOLD_STORE", &self.url).env("LEASEHOLD_TIMEOUT", format!("{}s", TIMEOUT.as_secs()));
         command
     }
 
     fn run(&self, args: &[&str]) -> Finished {
         Process::spawn(&mut self.leasehold(args)).wait()
+    }
+
+    fn client(&self) -> Leasehold {
+        Leasehold::builder().timeout(TIMEOUT).connect(&self.url).unwrap()
+    }
+
+    fn serve(&self, flags: &[&str]) -> Service {
+        Service::start(self.leasehold(&[]), flags)
     }
 
     /// Runs a program on the library of a release, and returns the line that it prints.
@@ -146,41 +167,6 @@ impl Store {
         assert_eq!(finished.code, Some(0), "{args:?}: {finished:?}");
         finished.stdout.trim().to_owned()
     }
-}
-
-/// The current time, once it is far enough from the full hour that a test stays within one period.
-fn now_within_one_hour() -> Timestamp {
-    loop {
-        let now = Timestamp::now();
-        if (30..3540).contains(&(now.as_second() % 3600)) {
-            return now;
-        }
-        std::thread::sleep(Duration::from_secs(1));
-    }
-}
-
-/// Moves the timestamps and period keys in a dump, as if it had been written at `now`.
-fn shift(dump: &str, recorded: Timestamp, now: Timestamp) -> String {
-    let delta = now.as_second() - recorded.as_second();
-    let token = Regex::new(r"\d{4}-(W\d\d|\d\d(-\d\d(T\d\d)?)?)|\d+").unwrap();
-    let shifted = token.replace_all(dump, |found: &Captures<'_>| {
-        let text = &found[0];
-        for format in ["%Y-%m-%dT%H", "%Y-%m-%d", "%Y-%m", "%G-W%V"] {
-            if text == recorded.strftime(format).to_string() {
-                return now.strftime(format).to_string();
-            }
-        }
-        let number: i64 = text.parse().unwrap_or(0);
-        let is_time = |per_second: &i64| (number / per_second - recorded.as_second()).abs() < 100 * 86_400;
-        let unit = [1000, 1_000_000].into_iter().find(is_time);
-        // Some fields have a fixed width.
-        let width = text.len();
-        unit.map_or_else(|| text.to_owned(), |per_second| format!("{:0width$}", number + delta * per_second))
-    });
-    // The list of jobs counts days since 1970.
-    let [then, today] = [recorded, now].map(|time| time.as_second() / 86_400);
-    let day = Regex::new(&format!(r#"(last\\*":){then}\b"#)).unwrap();
-    day.replace_all(&shifted, format!("${{1}}{today}")).into_owned()
 }
 
 fn json_lines(store: &Store, args: &[&str]) -> Vec<Value> {
@@ -207,6 +193,10 @@ fn check(release: Version, target: Target) {
     let kept: Value = serde_json::from_str(kept).unwrap();
     store.load(contents);
 
+    // What counts only in the current period comes first.
+    if release >= Version::V0_1_3 {
+        attempts::check_periods(&store);
+    }
     for (name, flags) in MARKERS {
         assert_eq!(report(&store, name, flags)["reason"], "done", "the marker of {name}");
     }
@@ -228,8 +218,20 @@ fn check(release: Version, target: Target) {
     if release > Version::V0_1_0 {
         clients::check(&store, &kept);
     }
+    if release >= Version::V0_1_3 {
+        attempts::check(&store);
+        idempotent::check(&store);
+        past::check(&store);
+        let service = store.serve(&[]);
+        attempts::check_handle(&store, &service, &kept["attempt"]);
+        idempotent::check_handle(&service, &kept["idempotent"]);
+    }
     if release >= Version::V0_1_2 {
-        jobs::check(&store);
+        let webhook = Webhook::start();
+        let _service = jobs::check(&store, &webhook);
+        if release >= Version::V0_1_3 {
+            epoch::check(&store, &webhook);
+        }
         export::check(&store, &kept["exported"]);
     }
 
@@ -254,7 +256,7 @@ fn check_lease(store: &Store, ticket: LeaseTicket) {
     assert!(renewed.status.success(), "{renewed:?}");
     if store.has_counter() {
         assert_eq!(status["token"], ticket.token().get());
-        let client = Leasehold::connect(&store.url).unwrap();
+        let client = store.client();
         client.resume(ticket).unwrap().release().unwrap();
         assert_eq!(report(store, "held", &[])["outcome"], "ok");
     }
@@ -263,10 +265,13 @@ fn check_lease(store: &Store, ticket: LeaseTicket) {
 fn record(target: Target) {
     assert_eq!(binary(), LATEST.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
     let store = Store::start(target).unwrap();
-    let started = now_within_one_hour();
-    for (name, flags) in MARKERS {
-        report(&store, name, flags);
-    }
+    let began = Timestamp::now();
+    past::record_earlier(&store);
+    let earlier = began..Timestamp::now();
+    past::record(&store);
+    epoch::record(&store);
+    attempts::record(&store);
+    idempotent::record(&store);
     assert_eq!(store.run(&["pause", "paused:*", "--for", "2h", "--note", "maintenance"]).code, Some(0));
     report(&store, "history", &[]);
     assert_eq!(store.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
@@ -274,6 +279,10 @@ fn record(target: Target) {
     let ticket = store.output(&LATEST.client(), &["find", "held", token.trim()]);
     let mut kept = clients::record(&store);
     kept["exported"] = export::record(&store);
+    let service = store.serve(&[]);
+    kept["attempt"] = attempts::record_handle(&store, &service);
+    kept["idempotent"] = idempotent::record_handle(&service);
+    drop(service);
     jobs::record(&store);
 
     if store.has_counter() {
@@ -281,9 +290,16 @@ fn record(target: Target) {
         store.raise_counter();
         report(&store, "counter", &[]);
     }
-    let contents = store.save();
+
+    let started = now_within_one_hour();
+    for (name, flags) in MARKERS {
+        report(&store, name, flags);
+    }
+    attempts::record_periods(&store);
     let ended = Timestamp::now();
     assert!(ended.duration_since(started).as_secs() < 30, "the dump would not fit into one period");
+    assert_eq!(times::day(began), times::day(ended), "the dump would not fit into one day");
+    let contents = backdate(&store.save(), &earlier, past::AGE);
     std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
 }
 
@@ -314,6 +330,10 @@ macro_rules! store {
     };
     (V0_1_2) => {
         store!(data_of_0_1_2_still_counts = V0_1_2);
+        store!(V0_1_3);
+    };
+    (V0_1_3) => {
+        store!(data_of_0_1_3_still_counts = V0_1_3);
     };
     ($test:ident = $release:ident) => {
         #[test]

@@ -9,11 +9,12 @@ pub(crate) enum Version {
     V0_1_0,
     V0_1_1,
     V0_1_2,
+    V0_1_3,
     Current,
 }
 
 impl Version {
-    pub(crate) const RELEASES: [Self; 3] = [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2];
+    pub(crate) const RELEASES: [Self; 4] = [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3];
 
     /// The commit of a release.
     pub(crate) fn name(self) -> &'static str {
@@ -21,6 +22,7 @@ impl Version {
             Self::V0_1_0 => "45515a8",
             Self::V0_1_1 => "fd507719",
             Self::V0_1_2 => "344ab8f8",
+            Self::V0_1_3 => "858e688e",
             Self::Current => "current",
         }
     }

@@ -2,11 +2,9 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
-use std::time::Duration;
 
+use leasehold_testbed::wait;
 use serde_json::Value;
-
-use crate::fixture::wait_until;
 
 pub(crate) struct Webhook(TcpListener);
 
@@ -29,23 +27,28 @@ impl Webhook {
 
     /// Accepts notifications until one is about this job.
     pub(crate) fn next_of(&self, job: &str) -> Notification {
+        self.next_with("/job/name", job)
+    }
+
+    /// Accepts notifications until one has this value at the JSON pointer.
+    pub(crate) fn next_with(&self, pointer: &str, value: &str) -> Notification {
         loop {
             let notification = self.accept();
-            if notification.body["job"]["name"].as_str().unwrap() == job {
+            if notification.body.pointer(pointer).is_some_and(|found| found == value) {
                 return notification;
             }
         }
     }
 
-    fn accept(&self) -> Notification {
+    pub(crate) fn accept(&self) -> Notification {
         let mut accepted = None;
-        wait_until("a notification arrives", || {
+        wait::until("a notification arrives", || {
             accepted = self.0.accept().ok();
             accepted.is_some()
         });
         let (mut stream, _) = accepted.unwrap();
         stream.set_nonblocking(false).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
         let mut reader = BufReader::new(&stream);
         let lines = reader.by_ref().lines().map(|line| line.unwrap().to_lowercase());
         let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();

@@ -1,11 +1,9 @@
 //! What the library and the HTTP service left in a store. Dumps have this since 0.1.1.
 
-use leasehold::blocking::Leasehold;
 use leasehold::{LeaseTicket, OnceOutcome};
 use serde_json::{Value, json};
 
 use super::{LATEST, Store, Target, report};
-use crate::service::Service;
 
 const KEY: &str = "Idempotency-Key: 7b0f5c1e-93ad-4f6b-a2c8-5de1b94c07fa";
 
@@ -26,7 +24,7 @@ pub(super) fn record(store: &Store) -> Value {
         return json!({});
     }
     report(store, "cooling", &["--at-least", "10m"]);
-    let service = Service::start(store.leasehold(&[]), &[]);
+    let service = store.serve(&[]);
     let mut leases = Vec::new();
     let has_queue = !matches!(store.target, Target::Layout(_) | Target::Kubernetes);
     for (name, headers, body) in &ACQUIRES[..if has_queue { ACQUIRES.len() } else { 3 }] {
@@ -37,7 +35,7 @@ pub(super) fn record(store: &Store) -> Value {
 }
 
 pub(super) fn check(store: &Store, kept: &Value) {
-    let client = Leasehold::connect(&store.url).unwrap();
+    let client = store.client();
     match client.once("remembered").run(|run| run.remember_text("second")).unwrap() {
         OnceOutcome::AlreadyDone { remembered, .. } => assert_eq!(remembered.unwrap().text(), "first"),
         other => panic!("{other:?}"),
@@ -54,7 +52,7 @@ pub(super) fn check(store: &Store, kept: &Value) {
         assert!(is_free("kept"));
     }
 
-    let service = Service::start(store.leasehold(&[]), &[]);
+    let service = store.serve(&[]);
     for lease in kept["leases"].as_array().unwrap() {
         let (name, headers, body) = ACQUIRES.into_iter().find(|(name, ..)| lease["name"] == *name).unwrap();
         assert!(!is_free(name), "{name}");

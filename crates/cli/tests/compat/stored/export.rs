@@ -4,7 +4,7 @@ use leasehold::Leasehold;
 use leasehold::bindings::export;
 use serde_json::Value;
 
-use super::{LATEST, Store, Target, report};
+use super::{LATEST, Store, TIMEOUT, Target, report};
 use crate::fixture::Kind;
 
 fn can_export(store: &Store) -> bool {
@@ -28,7 +28,7 @@ pub(super) fn check(store: &Store, text: &Value) {
     assert_eq!(report(store, "exported", &[])["reason"], "busy");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let client = Leasehold::connect(&store.url).await.unwrap();
+        let client = Leasehold::builder().timeout(TIMEOUT).connect(&store.url).await.unwrap();
         let (name, lease) = export::take_over(&client, ticket).await.unwrap();
         assert_eq!(name, "exported");
         assert_eq!(lease.ttl().as_secs(), 120);

@@ -9,8 +9,8 @@ use crate::webhook::Webhook;
 /// Without history, only the list knows of a run.
 const LISTED: [&str; 3] = ["--overdue", "26h", "--no-history"];
 
-fn serve(store: &Store, webhook: &Webhook) -> Service {
-    Service::start(store.leasehold(&[]), &["--notify-url", &webhook.url()])
+pub(super) fn serve(store: &Store, webhook: &Webhook) -> Service {
+    store.serve(&["--notify-url", &webhook.url()])
 }
 
 pub(super) fn record(store: &Store) {
@@ -31,7 +31,8 @@ pub(super) fn record(store: &Store) {
     service.stop();
 }
 
-pub(super) fn check(store: &Store) {
+/// Returns a server that has read the list, and posts to the webhook.
+pub(super) fn check(store: &Store, webhook: &Webhook) -> Service {
     let jobs = json_lines(store, &["jobs", "job:*"]);
     let summary = |job: &Value| {
         let keys = ["name", "state", "period", "tz", "overdue_limit_ms"];
@@ -48,7 +49,7 @@ pub(super) fn check(store: &Store) {
 
     // Only a job whose failure was reported can recover.
     assert_eq!(report(store, "job:failed", &LISTED)["outcome"], "ok");
-    let webhook = Webhook::start();
-    let _service = serve(store, &webhook);
+    let service = serve(store, webhook);
     assert_eq!(webhook.next_of("job:failed").body["event"], "recovered");
+    service
 }
