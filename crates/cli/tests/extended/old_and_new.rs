@@ -8,9 +8,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use leasehold::bindings::IgnorePoison as _;
+use leasehold_testbed::wait;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::wait_until;
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
 use crate::version::Version;
@@ -88,6 +88,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     let has_ledger = first.min(second) >= Version::V0_1_1 || store != Store::Redlock;
     let has_idempotency = has_service && store.has_queue() && store != Store::Zookeeper;
     let has_jobs = first.min(second) >= Version::V0_1_2;
+    let has_attempts = first.min(second) >= Version::V0_1_3;
     let label = |what: &str| format!("{what}, {} then {}", first.name(), second.name());
     let mut cases = Vec::new();
     let mut add = |what: &str, is_supported: bool, body: fn(&Sandbox, Version, Version)| {
@@ -101,6 +102,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     add("pause", has_ledger, pause);
     add("history", has_ledger, history);
     add("list of jobs", has_jobs, list_of_jobs);
+    add("attempts", has_attempts, attempts);
     add("export", has_jobs && store.has_transfers(), export::ticket);
     add("library holder", true, library::holder);
     add("library ticket", true, library::ticket);
@@ -110,6 +112,8 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     add("HTTP handle", has_service, http::handle);
     add("HTTP once", has_service, http::once);
     add("HTTP job", has_jobs, http::job);
+    add("HTTP attempt", has_attempts, http::attempt);
+    add("HTTP result", has_attempts, http::result);
     add("HTTP Idempotency-Key", has_idempotency, http::idempotency_key);
     for period in PERIODS.into_iter().filter(|_| has_ledger) {
         let label = label(&format!("--once {}", period.join(" ")));
@@ -141,7 +145,9 @@ fn contention(sandbox: &Sandbox, release: Version) {
 }
 
 fn wait_until_queued(sandbox: &Sandbox) {
-    wait_until("the waiter is queued", || !sandbox.store.has_queue() || sandbox.inspect().waiters.len() == 1);
+    wait::until("the waiter is queued", || {
+        !sandbox.store.has_queue() || sandbox.inspect().waiters.len() == 1
+    });
 }
 
 fn assert_tokens_rise(sandbox: &Sandbox) {
@@ -206,6 +212,19 @@ fn list_of_jobs(sandbox: &Sandbox, first: Version, second: Version) {
     assert_eq!(state(first), "ok");
     second.spawn(sandbox, "jobs retire NAME").exits(0);
     assert_eq!(listed(first), "");
+}
+
+fn attempts(sandbox: &Sandbox, first: Version, second: Version) {
+    let run = |version: Version, retries: u32| {
+        let flags = format!("--once-key k --standby 1m --retries {retries} --retry-delay 1ms");
+        version.spawn(sandbox, &format!("run NAME {flags} -- false"))
+    };
+    run(first, 0).exits(1);
+    run(second, 0).exits(0);
+    run(second, 1).exits(1);
+    run(first, 1).exits(0);
+    let runs = sandbox.json("history NAME");
+    assert_eq!(runs.iter().filter_map(|run| run["attempt"].as_u64()).collect::<Vec<_>>(), [2, 1]);
 }
 
 fn once(sandbox: &Sandbox, period: &[&str], first: Version, second: Version) {

@@ -36,6 +36,27 @@ pub(super) fn job(sandbox: &Sandbox, first: Version, second: Version) {
     assert_eq!(listed["overdue_limit_ms"], 3_600_000);
 }
 
+pub(super) fn attempt(sandbox: &Sandbox, first: Version, second: Version) {
+    let body = r#"{"ttl": "5m", "once_key": "k", "standby": "1m", "retries": 1, "retry_delay": "1ms"}"#;
+    for (attempt, granting, releasing) in [(1, first, second), (2, second, first)] {
+        let lease = serve(sandbox, granting).acquire(&sandbox.name, &[], body).json(201);
+        assert_eq!(lease["attempt"], attempt);
+        renew_and_release(sandbox, &serve(sandbox, releasing), &lease, r#"{"succeeded": false}"#);
+    }
+    assert_eq!(serve(sandbox, second).acquire(&sandbox.name, &[], body).json(409)["reason"], "gave_up");
+}
+
+pub(super) fn result(sandbox: &Sandbox, first: Version, second: Version) {
+    let call = |fingerprint: &str, status| {
+        let body = format!(r#"{{"ttl": "5m", "idempotent": true, "fingerprint": "{fingerprint}"}}"#);
+        serve(sandbox, first).acquire(&sandbox.name, &[], &body).json(status)
+    };
+    let lease = call("same", 201);
+    renew_and_release(sandbox, &serve(sandbox, second), &lease, r#"{"result": 4711}"#);
+    assert_eq!(call("same", 409)["result"], 4711);
+    assert_eq!(call("other", 422)["code"], "LH0071");
+}
+
 fn run_once(sandbox: &Sandbox, body: &str, first: Version, second: Version) {
     let acquire = |status| serve(sandbox, first).acquire(&sandbox.name, &[], body).json(status);
     let lease = acquire(201);
