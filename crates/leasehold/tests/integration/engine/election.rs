@@ -8,10 +8,11 @@ use std::time::Duration;
 use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
 use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{Error, Leasehold, Op, Token};
+use tokio::time::sleep;
 
 use crate::support::real_time::TIMEOUT;
 use crate::support::simulated::{poll_and_drop, settle, within};
-use crate::support::{is_free, ms, secs};
+use crate::support::{is_free, ms, paused, secs};
 
 #[tokio::test]
 async fn term_ends_before_its_lease() {
@@ -79,17 +80,16 @@ impl Drop for HealOnDrop<'_> {
     }
 }
 
-/// All leaders run on the test's one thread, so the order of their steps is exact.
-#[tokio::test]
+/// All leaders run on the test's one thread, so the order of their steps is exact. Paused time makes the many steps cheap.
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn terms_never_overlap() {
-    let sim = Sim::new();
+    let shared = Arc::new(paused::store());
     let steps = Arc::new(Mutex::new(Vec::<Token>::new()));
     let lost = Arc::new(AtomicU32::new(0));
     let leaders: Vec<_> = (0..4)
         .map(|number| {
-            let client = sim.host(&format!("leader {number}"));
-            let store = sim.faults(&client);
-            let sim = sim.clone();
+            let store = Arc::new(FaultStore::around(shared.clone()));
+            let client = paused::builder().store(store.clone());
             let steps = steps.clone();
             let lost = lost.clone();
             tokio::spawn(async move {
@@ -111,13 +111,13 @@ async fn terms_never_overlap() {
                                 2 | 3 if step == 10 => break,
                                 _ => {}
                             }
-                            sim.sleep(ms(500)).await;
+                            sleep(ms(100)).await;
                         }
                         ControlFlow::<()>::Continue(())
                     });
                     // One leader's future is dropped periodically.
-                    let timeout = if number == 2 { secs(12) } else { secs(86_400) };
-                    assert!(sim.clock().within(timeout, leads).await.is_none(), "lead must not return");
+                    let timeout = if number == 2 { ms(2500) } else { secs(86_400) };
+                    assert!(tokio::time::timeout(timeout, leads).await.is_err(), "lead must not return");
                 }
             })
         })
@@ -127,10 +127,11 @@ async fn terms_never_overlap() {
         steps.dedup();
         steps.clone()
     };
-    let deadline = sim.clock().now().after(secs(3600));
+    let clock = paused::clock();
+    let deadline = clock.now().after(secs(3600));
     while lost.load(Ordering::SeqCst) < 3 || terms().len() < 12 {
-        assert!(sim.clock().now() < deadline, "too few terms");
-        sim.advance(secs(10)).await;
+        assert!(clock.now() < deadline, "too few terms");
+        sleep(secs(10)).await;
     }
     for leader in leaders {
         assert!(!leader.is_finished());

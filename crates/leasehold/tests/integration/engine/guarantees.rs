@@ -12,7 +12,7 @@ use leasehold::{
 };
 
 use crate::support::log::logged_client;
-use crate::support::real_time::{LONG_WAIT, SHORT_WAIT, TIMEOUT};
+use crate::support::real_time::{LONG_WAIT, SHORT_WAIT, TIMEOUT, wait_until};
 use crate::support::simulated::{poll_and_drop, settle, timed};
 use crate::support::{is_free, ms, paused, secs};
 
@@ -164,13 +164,18 @@ async fn panic_releases_the_lease() {
 
 #[tokio::test]
 async fn blocked_runtime_keeps_its_lease() {
-    let sim = Sim::new();
-    let lease = sim.client().lock("x").acquire().await.unwrap();
-    // Blocks the runtime's only thread while another advances the time.
-    std::thread::scope(|scope| drop(scope.spawn(|| pollster::block_on(sim.advance(DEFAULT_TTL * 5)))));
-    let token = lease.check().expect("the lease must be renewed while the thread is blocked");
-    assert!(sim.host("b").lock("x").try_acquire().await.unwrap().is_none(), "other clients are excluded");
-    assert_eq!(token, lease.token());
+    let clock = Clock::frozen();
+    let store = Arc::new(MemoryStore::with_clock(clock.clone()));
+    let [client, other] = [(); 2].map(|()| Leasehold::builder().clock(clock.clone()).store(store.clone()));
+    let lease = client.lock("x").acquire().await.unwrap();
+    // This loop blocks the runtime's only thread.
+    for _ in 0..10 {
+        clock.advance(DEFAULT_TTL / 2);
+        let is_renewed = || lease.remaining() > DEFAULT_TTL / 2;
+        wait_until("the lease must be renewed while the thread is blocked", is_renewed);
+    }
+    assert!(other.lock("x").try_acquire().await.unwrap().is_none(), "other clients are excluded");
+    assert_eq!(lease.check().unwrap(), lease.token());
     lease.release().await.unwrap();
 }
 

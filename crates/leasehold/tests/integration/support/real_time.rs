@@ -20,7 +20,7 @@ pub(crate) fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let clock = Clock::system();
     let deadline = clock.now().after(TIMEOUT);
     while !done() {
-        assert!(clock.now() < deadline, "timed out waiting until {what}");
+        assert!(clock.now() < deadline, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
