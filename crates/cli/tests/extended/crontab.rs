@@ -19,7 +19,7 @@ const SCRIPT: &str = "/opt/app/report.sh";
 enum Job {
     /// It ends at once, so the other hosts race with its marker.
     Short,
-    /// It runs until the other hosts have skipped it.
+    /// It runs while the other hosts stand by.
     Long,
     /// As `Long`, and the store is down for 3 s as it ends.
     EndsInOutage,
@@ -69,10 +69,12 @@ fn runs_once(sandbox: &Sandbox, job: Job, round_trip: Duration) {
         sandbox.stop("all");
     }
     let mut hosts: Vec<_> = (0..5).map(|host| start_host(sandbox, host)).collect();
-    wait::until("four hosts skip and one starts the job, or all end", || {
-        let running = hosts.iter_mut().map(|host| usize::from(host.process.is_running())).sum::<usize>();
-        running <= sandbox.logged("start")
-    });
+    wait::until("a host starts the job", || sandbox.logged("start") > 0);
+    if job != Job::Short {
+        // A standby is not in the queue, so nothing shows when it has found the lock held.
+        std::thread::sleep(Duration::from_secs(3));
+        assert!(hosts.iter_mut().all(|host| host.process.is_running()), "a host does not stand by");
+    }
     if job == Job::EndsInOutage {
         sandbox.outage(|| {
             sandbox.stop("all");
