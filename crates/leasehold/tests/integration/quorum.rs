@@ -215,6 +215,20 @@ async fn node_whose_clock_jumped_does_not_vote() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn nodes_whose_clocks_jumped_ahead_vote_again() {
+    let clocks: Vec<Clock> = (0..3).map(|_| paused::clock()).collect();
+    let nodes = clocks.iter().map(|clock| Arc::new(MemoryStore::with_clock(clock.clone())) as Arc<dyn Store>);
+    let quorum = Quorum::builder(nodes.collect()).clock(paused::clock()).longest_ttl(DEFAULT_TTL);
+    let client = paused::builder().store(Arc::new(quorum.build().unwrap()));
+    let lock = client.lock("x");
+    lock.acquire().await.unwrap().release().await.unwrap();
+    clocks.iter().for_each(|clock| clock.step_wall(90_000_000));
+    lock.attempt().await.expect_err("nodes whose clocks jumped must not vote");
+    sleep(DEFAULT_TTL).await;
+    lock.attempt().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn contending_clients_get_rising_tokens() {
     let nodes = Nodes::new();
     let held = Arc::new(tokio::sync::Mutex::new(None::<Token>));

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 
 use super::Quorum;
-use super::broadcast::{Report, Response, Responses, node_request};
+use super::broadcast::{Report, Response, Responses};
 use super::inspect;
 use super::node::LockCache;
 
@@ -213,7 +213,8 @@ impl Quorum {
         let proposal = self.proposal(above.max(highest))?;
         let responses = self.request(Op::Claim, Some(&claim.name), self.timeout_for(claim.ttl), |node| {
             let claim = to_node(claim, proposal, node.time());
-            node_request(node, async move |store| store.claim(&claim).await)
+            let node = node.clone();
+            Box::pin(async move { node.claim(&claim).await })
         });
         Some(Ballot { proposal, responses })
     }

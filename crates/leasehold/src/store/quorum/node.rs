@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BootTime, ClaimId, Clock, Error, ErrorDetail, LockName, Op, Result, ServerTime, Store, StoreError,
-    StoreErrorKind, Token, fault,
+    BootTime, Claim, ClaimId, ClaimStatus, Clock, Error, ErrorDetail, LockName, Op, Rejection, Result,
+    ServerTime, Store, StoreError, StoreErrorKind, Token, fault,
 };
 
 /// Tolerance for clock resolution, added to the usual one percent for drift.
@@ -90,6 +90,21 @@ impl Node {
         let denied = matches!(&response, Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied);
         state.failure = response.as_ref().err().filter(|_| state.down || denied).cloned();
         response
+    }
+
+    /// Sends a claim. If the node finds it late, its clock may have jumped ahead, so this reads the clock. Otherwise the
+    /// deadline of every later claim would be too early as well.
+    pub(super) async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
+        let result = self.store.claim(claim).await;
+        if let Err(Error::Store(error)) = &result
+            && let Error::Store(late) = Rejection::Late.into_error(&self.name, claim)
+            && error.message == late.message
+        {
+            let sent = self.clock.now();
+            let snapshot = self.store.inspect(&claim.name).await;
+            self.record_time(sent, snapshot.ok().and_then(|snapshot| snapshot.server_time));
+        }
+        result
     }
 
     /// Returns the error for a request that is dropped now, if it cannot have reached the node.

@@ -99,7 +99,7 @@ impl Quorum {
         tokio::spawn(async move {
             for _ in 0..MAX_ROUNDS {
                 let claim = to_node(&claim, proposal, node.time());
-                let call = node.store.claim(&claim);
+                let call = node.claim(&claim);
                 let result = node.request(Op::Claim, Some(&claim.name), timeout, call).await;
                 let Ok(ClaimStatus { state: State::Refused { counter }, .. }) = result else { return };
                 let Some(higher) = counter.max(proposal).after(1) else { return };
