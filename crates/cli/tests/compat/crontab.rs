@@ -107,3 +107,13 @@ fn released_lines_keep_their_commands() {
     assert_eq!(written(), expected, "{finished:?}");
     assert_eq!(finished.code, Some(0), "{finished:?}");
 }
+
+#[test]
+fn sixth_field_may_require_both_days() {
+    let jobs = check(
+        &Fixture::sqlite(),
+        "0 9 13 * +FRI leasehold run a -- true\n0 0 9 13 * +FRI leasehold run b -- true\n",
+    );
+    assert!(jobs[0]["next"].is_array(), "{jobs:?}");
+    assert_eq!(jobs[1]["next"], jobs[0]["next"]);
+}

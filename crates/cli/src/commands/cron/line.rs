@@ -72,7 +72,7 @@ fn split_schedule(line: &str) -> Result<(&str, &str), Problem> {
     let is_field = |word: &&str| {
         let starts_with = |day: &&str| word.to_ascii_uppercase().starts_with(*day);
         let is_named = WEEKDAYS.iter().any(starts_with) && !word.contains(['=', '.', '_']);
-        word.starts_with(|c: char| c.is_ascii_digit() || "*?".contains(c)) || is_named
+        word.starts_with(|c: char| c.is_ascii_digit() || "*?+".contains(c)) || is_named
     };
     let words: Vec<_> = line.split([' ', '\t']).filter(|word| !word.is_empty()).collect();
     let before_program = words.iter().position(|word| word.rsplit('/').next() == Some(PROGRAM));
