@@ -298,23 +298,34 @@ impl Context {
         tokio::time::timeout(self.hang_timeout(), happens).await.map_err(hung)
     }
 
-    /// Runs steps that rely on one of the contract's fixed lifetimes, such as that of a queue entry. If they take longer
-    /// than that in real time, the contract promises nothing about them, and the result is `None`.
-    pub(crate) async fn if_within<T>(
+    /// Runs steps that rely on one of the contract's fixed lifetimes, such as that of a queue entry. If they fail after
+    /// that lifetime has passed in real time, the store has broken no promise, and the result is `None`.
+    pub(crate) async fn within<T>(
         &self,
         lifetime: Duration,
         steps: impl Future<Output = Check<T>>,
     ) -> Check<Option<T>> {
-        let began = self.clock.now();
+        self.within_of(self.clock.now(), lifetime, steps).await
+    }
+
+    /// Like `within`, for a lifetime that began earlier.
+    pub(crate) async fn within_of<T>(
+        &self,
+        began: BootTime,
+        lifetime: Duration,
+        steps: impl Future<Output = Check<T>>,
+    ) -> Check<Option<T>> {
         let outcome = steps.await;
         let took = self.since(began);
-        if self.movable() || took < lifetime {
-            return outcome.map(Some);
+        match outcome {
+            Err(failure) if !self.movable() && took >= lifetime => {
+                let thread = std::thread::current();
+                let case = thread.name().unwrap_or_default();
+                eprintln!("{case}: inconclusive, because {took:.1?} of {lifetime:?} had passed: {failure}");
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
         }
-        let thread = std::thread::current();
-        let case = thread.name().unwrap_or_default();
-        eprintln!("{case}: steps that rely on a lifetime of {lifetime:?} took {took:?}, and are not judged");
-        Ok(None)
     }
 
     /// Returns the time since `earlier` on the suite's clock.

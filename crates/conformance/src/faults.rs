@@ -52,7 +52,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "the turn of the first waiter that is alive did not happen in time";
     "waiter_granted_full_ttl": "leasehold-core", "conformance",
         "c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl",
-        "the turn of the first waiter that is alive did not happen in time";
+        "a grant after waiting must be short";
     "release_wakes_nobody": "leasehold-core", "conformance", "c05_a_release_during_the_wait_ends_it",
         "the end of a wait did not happen";
     "expiry_wakes_nobody": "leasehold-core", "conformance", "c06_a_wait_ends_when_the_lease_ahead_expires",

@@ -310,7 +310,7 @@ fn run(case: &'static Case, factory: Factory) -> Check {
             // Most waiters ask for no allowance, so a quick case about the queue must also pass without one.
             if case.requires.contains(&Requirement::Queue) && !case.waits() {
                 let ordinary = ctx.another().await?;
-                let outcome = ordinary.if_within(SHORT_GRANT, (case.run)(&ordinary)).await;
+                let outcome = ordinary.within(SHORT_GRANT, (case.run)(&ordinary)).await;
                 outcome.map_err(|failure| failure.during("without an allowance"))?;
             }
             (case.run)(&ctx.with_allowance()).await

@@ -188,7 +188,7 @@ async fn c20_tokens_rise_across_fresh_and_ordinary_claims(ctx: &Context) -> Chec
 
 async fn c20_a_fresh_claim_queues_and_overtakes_no_fair_waiter(ctx: &Context) -> Check {
     // A fresh claim cannot ask for an allowance.
-    ctx.if_within(SHORT_GRANT, queue_fresh_claims(ctx)).await.map(drop)
+    ctx.within(SHORT_GRANT, queue_fresh_claims(ctx)).await.map(drop)
 }
 
 async fn queue_fresh_claims(ctx: &Context) -> Check {

@@ -45,7 +45,6 @@ async fn c09_a_refreshed_waiter_stays(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     let late = ctx.fifo(&name);
     let client = ctx.one.without_allowance();
-    // An entry must last from its refresh in one round to that in the next, so each round has half of its lifetime.
     let round = || async {
         client.waits(&waiter).await?;
         client.waits(&late).await?;
@@ -55,14 +54,17 @@ async fn c09_a_refreshed_waiter_stays(ctx: &Context) -> Check {
         ensure!(order == [waiter.id, late.id], "a refreshed waiter must keep its position: {waiters:?}");
         Ok(())
     };
+    let mut refreshed = ctx.clock().now();
     for _ in 0..12 {
-        let Some(()) = ctx.if_within(WAITER_TTL / 2, round()).await? else { return Ok(()) };
+        let began = ctx.clock().now();
+        let Some(()) = ctx.within_of(refreshed, WAITER_TTL, round()).await? else { return Ok(()) };
+        refreshed = began;
     }
     let grant = async {
         ctx.one.release_held(&holder).await?;
         client.granted(&waiter).await
     };
-    ctx.if_within(WAITER_TTL / 2, grant).await.map(drop)
+    ctx.within_of(refreshed, WAITER_TTL, grant).await.map(drop)
 }
 
 /// Checks that `next` is granted although the claims ahead of it died, within `expected` rather than their
@@ -100,7 +102,7 @@ async fn c09_many_dead_waiters_cost_no_more_than_one(ctx: &Context) -> Check {
     expect_granted_within(ctx, &next, WAITER_TTL).await
 }
 
-/// Makes a claim wait without an allowance, and returns its grant. Returns `None` if its entry may have expired first.
+/// Makes a claim wait without an allowance, and returns its short grant. Returns `None` if its entry expired first.
 pub(super) async fn short_grant(ctx: &Context, waiter: &Claim) -> Check<Option<Grant>> {
     let holder = ctx.claim(&waiter.name);
     ctx.one.granted(&holder).await?;
@@ -108,16 +110,15 @@ pub(super) async fn short_grant(ctx: &Context, waiter: &Claim) -> Check<Option<G
     let served = async {
         client.waits(waiter).await?;
         client.release_held(&holder).await?;
-        client.granted(waiter).await
+        let grant = client.granted(waiter).await?;
+        ensure!(grant.ttl <= SHORT_GRANT, "a grant after waiting must be short: {grant:?}");
+        Ok(grant)
     };
-    ctx.if_within(WAITER_TTL, served).await
+    ctx.within(WAITER_TTL, served).await
 }
 
 async fn c09_a_grant_after_a_wait_is_short(ctx: &Context) -> Check {
-    let waiter = ctx.fifo(&name("served")?);
-    let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(()) };
-    ensure!(grant.ttl <= SHORT_GRANT, "a grant of {} after waiting must be short: {grant:?}", waiter.name);
-    Ok(())
+    short_grant(ctx, &ctx.fifo(&name("served")?)).await.map(drop)
 }
 
 async fn c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl(ctx: &Context) -> Check {
@@ -128,14 +129,13 @@ async fn c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl(ctx: &Context
 
 async fn c09_a_short_grant_is_long_once_it_is_renewed(ctx: &Context) -> Check {
     let waiter = ctx.fifo(&name("served")?);
-    let renewal = async {
-        let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(None) };
-        if ctx.movable() {
-            ctx.advance(SHORT_GRANT / 3).await;
-        }
-        ctx.one.renewed(&waiter, grant.token).await.map(Some)
-    };
-    let Some(ttl) = ctx.if_within(SHORT_GRANT, renewal).await?.flatten() else { return Ok(()) };
+    let asked = ctx.clock().now();
+    let Some(grant) = short_grant(ctx, &waiter).await? else { return Ok(()) };
+    if ctx.movable() {
+        ctx.advance(SHORT_GRANT / 3).await;
+    }
+    let renewal = ctx.one.renewed(&waiter, grant.token);
+    let Some(ttl) = ctx.within_of(asked, grant.ttl, renewal).await? else { return Ok(()) };
     ensure!(ttl > SHORT_GRANT, "a renewal must give the full TTL: {ttl:?}");
     ctx.advance(2 * SHORT_GRANT).await;
     ctx.two.waits(&ctx.attempt(&waiter.name)).await?;

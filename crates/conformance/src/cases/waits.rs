@@ -311,7 +311,7 @@ async fn c06_a_wait_ends_when_the_waiter_ahead_expires(ctx: &Context) -> Check {
         ctx.advance(WAITER_TTL / 4).await;
         ctx.two.waits(&second).await
     };
-    let Some(cursor) = ctx.if_within(WAITER_TTL, queued).await? else { return Ok(()) };
+    let Some(cursor) = ctx.within(WAITER_TTL, queued).await? else { return Ok(()) };
     let wait = ctx.two.changed(&name, &cursor);
     ends_within(ctx, "the end of a wait behind a dead waiter", WAITER_TTL, wait).await?;
     acquires_within(ctx, &second, WAITER_TTL).await

@@ -52,7 +52,7 @@ async fn c09_a_woken_waiter_gets_the_full_ttl(ctx: &Context) -> Check {
 
 async fn c09_a_woken_waiter_keeps_its_position(ctx: &Context) -> Check {
     // A refused claim leaves the entry its usual lifetime.
-    ctx.if_within(WAITER_TTL, wake_out_of_turn(ctx)).await.map(drop)
+    ctx.within(WAITER_TTL, wake_out_of_turn(ctx)).await.map(drop)
 }
 
 async fn wake_out_of_turn(ctx: &Context) -> Check {

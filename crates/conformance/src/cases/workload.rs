@@ -19,7 +19,7 @@ super::cases! {
 }
 
 const TASKS: u32 = 8;
-/// Claims per task and batch, on a store with a queue.
+/// Claims per task and batch.
 const CLAIMS: u64 = 40;
 const MAX_BATCHES: u64 = 5;
 /// Lock names and their permit counts. Zero means a read-write lock.
@@ -39,15 +39,15 @@ async fn round(ctx: &Context, seed: u64) -> Check {
     let recorder = Arc::new(Recorder::new(clock.clone()));
     let mut ttl = ctx.clamp_ttl(Duration::from_millis(if ctx.movable() { 1000 } else { 800 }));
     let rates = FaultRates { loses_reply: 10, loses_request: 3, refused: 3, late: (10, ttl / 8) };
-    let default = if ctx.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
+    let claims = if ctx.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
     // Fewer claims are granted on a store without a queue, and in real time, where a busy machine causes timeouts.
-    let (divisor, claims) = match ctx.features.capabilities.queueing {
-        Queueing::Never if clock.runs() => (16, 4 * default),
-        Queueing::Never => (2, default),
-        _ if clock.runs() => (10, default),
-        _ => (1, default),
+    let divisor = match ctx.features.capabilities.queueing {
+        Queueing::Never if clock.runs() => 16,
+        Queueing::Never => 2,
+        _ if clock.runs() => 10,
+        _ => 1,
     };
-    let all = u64::from(TASKS) * default;
+    let all = u64::from(TASKS) * claims;
     let min = MinActivity { grants: all / 4 / divisor, contended: all / 8 / divisor, faults: all / 8 };
     let task = |number| {
         let client = if number % 2 == 0 { &ctx.one } else { &ctx.two };
