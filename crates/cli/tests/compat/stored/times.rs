@@ -19,9 +19,9 @@ static TOKEN: LazyLock<Regex> =
 /// The current time, once it is far enough from the full hour that a test stays within one period.
 pub(super) fn now_within_one_hour() -> Timestamp {
     let mut now = Timestamp::now();
-    let is_far = wait::within(3 * wait::TIMEOUT, || {
+    let is_far = wait::within(5 * wait::TIMEOUT, || {
         now = Timestamp::now();
-        (30..3540).contains(&(now.as_second() % 3600))
+        (30..3420).contains(&(now.as_second() % 3600))
     });
     assert!(is_far, "the clock stands at {now}");
     now
