@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
+use tempfile::TempDir;
+
 use crate::command::{CommandLine, Exit};
 use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
@@ -32,11 +34,12 @@ pub(crate) struct Context {
     pub(crate) tier: Tier,
     pub(crate) store: Option<String>,
     pub(crate) filter: Vec<String>,
-    pub(crate) strict: bool,
     pub(crate) portable: bool,
     pub(crate) threads: Option<usize>,
     /// Whether some parts run beside the others.
     pub(crate) has_background: bool,
+    /// Where tests keep their temporary files.
+    pub(crate) scratch: TempDir,
     pub(crate) tools: OnceLock<Tools>,
     pub(crate) test_binaries: OnceLock<Vec<TestBinary>>,
     pub(crate) programs_built: Mutex<bool>,

@@ -17,6 +17,7 @@ mod prove;
 mod release_check;
 mod releases;
 mod report;
+mod scratch;
 mod servers;
 mod shell;
 mod sources;

@@ -35,7 +35,7 @@ pub(crate) struct Part {
 pub(crate) enum Schedule {
     /// Only background parts.
     Alone,
-    /// It mostly waits, so neighbouring parts of this kind run together.
+    /// It mostly waits, so it runs beside another part of this kind.
     Concurrent,
     /// It only computes, so it uses the time in which the later parts wait.
     Background,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
-use crate::Result;
 use crate::command::{catch_interrupts, interrupted};
 use crate::context::{Context, Session, Tier};
 use crate::parts::runner::STORES;
@@ -17,10 +16,14 @@ use crate::servers::on_path;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 use crate::workspace::Workspace;
+use crate::{Result, scratch};
+
+/// Each of these parts runs several tests at once.
+const CONCURRENT_PARTS: usize = 2;
 
 const HELP_FOOTER: &str = "\
-Parts run in the order above. Servers download in the background, and python, http and java run together. Except in the quick tier, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
-.config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
+Parts run in the order above. Servers download in the background, and python, http, java and node run two at a time. Except in the quick tier, clippy and docs run beside the later parts. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+Attributes in the tests' source assign them to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.
 #[derive(Debug, clap::Args)]
@@ -100,12 +103,12 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         tier: args.tier(),
         store: args.store.clone(),
         filter: args.filter.clone(),
-        strict: args.strict,
         portable: args.portable,
         threads: args.test_threads,
         has_background: is_whole_tier
             && parts.iter().any(|part| part.schedule == Schedule::Background)
             && on_path("chrt"),
+        scratch: scratch::create()?,
         tools: OnceLock::new(),
         test_binaries: OnceLock::new(),
         programs_built: Mutex::new(false),
@@ -138,7 +141,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
             match schedule(part) {
                 Schedule::Background => background.push(spawn(group, true)),
                 Schedule::Concurrent => {
-                    show_all(group.chunks(1).map(|part| spawn(part, false)).collect(), &mut report)?;
+                    let lanes = group.chunks(group.len().div_ceil(CONCURRENT_PARTS));
+                    show_all(lanes.map(|lane| spawn(lane, false)).collect(), &mut report)?;
                 }
                 Schedule::Alone => {
                     // The name appears before the result, since a part may take minutes.

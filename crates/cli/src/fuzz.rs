@@ -116,6 +116,7 @@ mod tests {
     use leasehold_conformance::corpus;
 
     #[test]
+    #[cfg_attr(xtask, tier(full))]
     fn arguments_corpus() {
         corpus::check("arguments", super::arguments);
     }

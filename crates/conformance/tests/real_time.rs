@@ -1,4 +1,5 @@
 //! Runs the suite in real time, as it runs for a store whose clock cannot be injected.
+#![cfg_attr(xtask, tier(full))]
 
 use std::process::ExitCode;
 

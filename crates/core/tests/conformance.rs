@@ -1,4 +1,5 @@
 //! Runs the conformance suite against the memory store.
+#![cfg_attr(xtask, tier(quick))]
 
 use std::process::ExitCode;
 

@@ -1,6 +1,7 @@
 //! Multi-process workloads, and the chaos and linearizability tests of Leasehold.
 //!
 //! Not published. Its child processes are subcommands of `leasehold-harness`, and it ends each by its process id.
+#![cfg_attr(xtask, tier(default))]
 
 pub mod chaos;
 pub mod interop;

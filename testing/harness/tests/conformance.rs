@@ -1,5 +1,6 @@
 //! Runs the conformance suite on five-node Redlock with two clients: in real time, where nodes see requests
 //! at different times, and with random operations on a simulated clock that all nodes follow.
+#![cfg_attr(xtask, heavy)]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::process::ExitCode;
@@ -29,15 +30,14 @@ static SHARED: Mutex<Option<Nodes>> = Mutex::new(None);
 
 fn main() -> ExitCode {
     let missing = || require("redis-server").err().map(|missing| missing.to_string());
-    let ended = Suite::all([
-        Suite::new("five Redis", || async { in_real_time() }).called("redlock").unless(missing()).as_one(),
+    let redlock = Suite::new("five Redis", || async { in_real_time() }).called("redlock");
+    #[cfg_attr(xtask, tier(full))]
+    let redlock_by_a_clock =
         Suite::new("five Redis nodes on the suite's clock", || async { with_fake_clock() })
-            .called("redlock::by_a_clock")
+            .called("redlock_by_a_clock")
             .only(RANDOM, "since the other cases run in real time")
-            .a_tenth()
-            .as_one()
-            .unless(missing()),
-    ]);
+            .a_tenth();
+    let ended = Suite::all([redlock, redlock_by_a_clock].map(|suite| suite.unless(missing()).as_one()));
     IDLE.lock().unwrap().clear();
     SHARED.lock().unwrap().take();
     ended

@@ -6,6 +6,7 @@
 //! # What this crate does not do
 //!
 //! It takes no locks, and does not depend on `leasehold`. Workloads are in `leasehold-harness`.
+#![cfg_attr(xtask, tier(default))]
 
 pub mod faults;
 pub mod servers;

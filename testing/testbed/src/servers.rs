@@ -19,6 +19,7 @@
 //!
 //! The program is found by its name ([`find`]); `LEASEHOLD_TEST_SERVERS` selects another version under the
 //! same name. `xtask/src/servers/catalog.rs` lists where each program comes from.
+#![cfg_attr(xtask, tier(full))]
 
 pub mod certificates;
 pub mod clock;

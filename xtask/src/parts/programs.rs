@@ -60,6 +60,7 @@ pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
 pub(super) fn with_stores(session: &Session<'_>, program: &str) -> CommandLine {
     CommandLine::new(&text(&session.context.target().join("debug/leasehold-harness")))
         .args(["with-stores", program])
+        .hidden_env("TMPDIR", &text(session.context.scratch.path()))
         .prepend_path(session.context.tools().bin_dir())
         .timeout(TIME_LIMIT)
 }

@@ -1,5 +1,6 @@
 //! The test runner: builds the tests once, selects them by tier and store, and runs each in its own process.
 
+mod attributes;
 mod binary;
 mod cgroup;
 mod load;
@@ -11,17 +12,12 @@ pub(crate) use binary::TestBinary;
 use cgroup::Cgroup;
 pub(crate) use plan::{ADAPTED_STORES, STORES};
 use plan::{Plan, Test};
-use tempfile::TempDir;
 
 use super::programs::{WORKSPACE_FEATURES, build_programs};
 use crate::command::CommandLine;
 use crate::context::{Session, Tier};
 use crate::servers::{VERSIONS, provide_version};
-use crate::{Result, sources, sys};
-
-/// Servers sync their data files, which is slow and uneven on a shared disk.
-const MEMORY_DISK: &str = "/dev/shm";
-const MEMORY_DISK_MIN_BYTES: u64 = 4 << 30;
+use crate::{Result, sources};
 
 pub(super) fn build(session: &mut Session<'_>) -> Result<()> {
     if !binaries(session)?.is_empty() && session.context.has_background {
@@ -38,14 +34,14 @@ pub(super) fn servers(session: &mut Session<'_>) -> Result<()> {
 
 pub(super) fn tests(session: &mut Session<'_>) -> Result<()> {
     let context = session.context;
-    let plan = Plan::load(session.context.root())?;
+    let plan = Plan::load(&context.workspace)?;
     let all = list(session, &plan)?;
-    // Only a complete list can show that a pattern is stale.
+    // Only a complete list can show that an attribute is unused.
     let is_complete = context.store.is_none() && context.filter.is_empty() && context.tier != Tier::Quick;
-    if context.strict && is_complete && session.problems.is_empty() {
-        session.problems.extend(plan.stale_patterns(&all));
+    if is_complete && !context.portable && session.problems.is_empty() {
+        session.problems.extend(plan.unused_attributes(&all));
     }
-    let mut tests = plan.select(all, context.tier, context.store.as_deref());
+    let mut tests = plan::select(all, context.tier, context.store.as_deref());
     tests
         .retain(|test| context.filter.is_empty() || context.filter.iter().any(|text| test.id.contains(text)));
     if tests.is_empty() && session.problems.is_empty() {
@@ -54,12 +50,12 @@ pub(super) fn tests(session: &mut Session<'_>) -> Result<()> {
     if context.tier == Tier::Full {
         tests = tests.into_iter().map(|test| test.env("LEASEHOLD_TEST_FULL", "1")).collect();
     }
-    run(session, &plan, tests)
+    run(session, tests)
 }
 
 pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
     let context = session.context;
-    let plan = Plan::load(session.context.root())?;
+    let plan = Plan::load(&context.workspace)?;
     let all = list(session, &plan)?;
     let wanted = |store: &str| context.store.as_deref().is_none_or(|wanted| wanted == store);
     let mut tests = Vec::new();
@@ -71,12 +67,12 @@ pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
                 continue;
             }
         };
-        for test in plan.select(all.clone(), Tier::Default, Some(version.store)) {
+        for test in plan::select(all.clone(), Tier::Default, Some(version.store)) {
             let test = test.env("LEASEHOLD_TEST_SERVERS", &dir.to_string_lossy());
             tests.push(Test { version: Some(version.name), ..test });
         }
     }
-    run(session, &plan, tests)
+    run(session, tests)
 }
 
 /// The test executables of this tier; empty if the build failed.
@@ -130,26 +126,15 @@ fn list(session: &mut Session<'_>, plan: &Plan) -> Result<Vec<Test>> {
     Ok(tests)
 }
 
-fn run(session: &mut Session<'_>, plan: &Plan, tests: Vec<Test>) -> Result<()> {
+fn run(session: &mut Session<'_>, tests: Vec<Test>) -> Result<()> {
     let (tests, left_out): (Vec<_>, Vec<_>) = tests.into_iter().partition(|test| test.linux_only.is_none());
     let describe = |test: Test| Some(format!("not run: {} (Linux only: {})", test.id, test.linux_only?));
     session.notes.extend(left_out.into_iter().filter_map(describe));
-    let scratch = scratch_directory()?;
-    let path = scratch.path().to_string_lossy();
+    let path = session.context.scratch.path().to_string_lossy();
     // `leasehold run` would otherwise create its socket directory in the user's state directory.
     let isolate =
         |command: CommandLine| command.hidden_env("TMPDIR", &path).hidden_env("XDG_RUNTIME_DIR", &path);
     let tests = tests.into_iter().map(|test| Test { command: isolate(test.command), ..test });
     let _cgroup = Cgroup::enter();
-    pool::run(session, plan, tests.collect())
-}
-
-/// One temporary directory for all tests, in memory where there is room.
-fn scratch_directory() -> Result<TempDir> {
-    let usable = sys::has_room(MEMORY_DISK, MEMORY_DISK_MIN_BYTES);
-    let scratch = if usable { tempfile::tempdir_in(MEMORY_DISK)? } else { tempfile::tempdir()? };
-    // Like /tmp: as root, some tests run servers and commands as another user.
-    let mode = if sys::is_root() { 0o1777 } else { 0o700 };
-    sys::set_mode(scratch.path(), mode)?;
-    Ok(scratch)
+    pool::run(session, tests.collect())
 }

@@ -1,5 +1,6 @@
 //! Tests that run on the store that `LEASEHOLD_TEST_STORE` names. Redlock and Kubernetes have no queue or
-//! shared locks, so `.config/tests.toml` leaves some of them out there.
+//! shared locks, so attributes leave some of them out there.
+#![cfg_attr(xtask, each_store, tier(quick), without(redlock))]
 
 /// The start of a shell command that becomes an orphan at once. Without a subreaper, it must stay in the command's
 /// process group to be guarded.

@@ -1,4 +1,5 @@
 //! Behaviour that is specific to Redlock.
+#![cfg_attr(xtask, tier(full))]
 
 mod ledger;
 

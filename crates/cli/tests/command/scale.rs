@@ -1,4 +1,5 @@
 //! Many locks, many waiters and oversized data.
+#![cfg_attr(xtask, tier(full))]
 
 mod connections;
 mod listing;

@@ -1,4 +1,5 @@
 //! Leases of scripts, `break`, the read commands, store selection and usage errors.
+#![cfg_attr(xtask, tier(full))]
 
 mod acquire;
 mod break_lease;

@@ -1,4 +1,5 @@
 //! Waiting for a lock over a link with a long round trip.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 
@@ -78,6 +79,7 @@ fn a_waiter_on_mariadb_runs_to_the_end() {
 }
 
 #[tokio::test]
+#[cfg_attr(xtask, tier(default))]
 async fn the_library_renews_a_short_grant_before_it_returns_the_lease_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     let near = Leasehold::connect(&store.direct_url()).await.unwrap();

@@ -1,4 +1,5 @@
 //! Behaviour that depends on the store: SQLite, PostgreSQL, MySQL, etcd and ZooKeeper.
+#![cfg_attr(xtask, tier(full))]
 
 mod cooldowns;
 mod holders;

@@ -292,6 +292,7 @@ fn kind(violation: &Violation) -> &'static str {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn checker_agrees_with_brute_force() {
     let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
     for seed in 0..20_000 {

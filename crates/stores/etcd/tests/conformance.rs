@@ -1,5 +1,6 @@
 //! Runs the conformance suite against one etcd server, a three-member cluster and a gRPC proxy. It runs in
 //! real time because tests cannot set etcd's clock.
+#![cfg_attr(xtask, heavy)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
@@ -44,11 +45,12 @@ type SharedCluster = Arc<Mutex<Option<Cluster>>>;
 
 fn main() -> ExitCode {
     let all: [SharedCluster; 3] = std::array::from_fn(|_| SharedCluster::default());
-    let exit_code = Suite::all([
-        suite("etcd", &all[0], || Cluster::one(Etcd::default())),
-        suite("three members of etcd", &all[1], Cluster::three).called("members").a_tenth(),
-        suite("etcd behind a gRPC proxy", &all[2], Cluster::proxied).called("proxied").a_tenth(),
-    ]);
+    let single = suite("etcd", &all[0], || Cluster::one(Etcd::default()));
+    #[cfg_attr(xtask, tier(full))]
+    let members = suite("three members of etcd", &all[1], Cluster::three).called("members").a_tenth();
+    #[cfg_attr(xtask, tier(full))]
+    let proxied = suite("etcd behind a gRPC proxy", &all[2], Cluster::proxied).called("proxied").a_tenth();
+    let exit_code = Suite::all([single, members, proxied]);
     for shared in all {
         shared.lock().ignore_poison().take();
     }

@@ -1,4 +1,5 @@
 //! Runs the conformance suite against an API server, in real time. Each case has a namespace with only the shipped Role.
+#![cfg_attr(xtask, heavy)]
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};

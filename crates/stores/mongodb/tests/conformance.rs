@@ -1,5 +1,6 @@
 //! Runs the conformance suite against a replica set, a standalone server and a sharded cluster, in real time. Each case has a
 //! collection.
+#![cfg_attr(xtask, heavy)]
 
 use std::any::Any;
 use std::process::ExitCode;
@@ -24,11 +25,13 @@ type Start = fn() -> Result<Deployment, StartError>;
 
 fn main() -> ExitCode {
     let all: [Shared; 3] = Default::default();
-    let exit_code = Suite::all([
-        suite("a MongoDB replica set", &all[0], || with_members(1)),
-        suite("a standalone MongoDB", &all[1], || with_members(0)).called("standalone").a_tenth(),
-        suite("a sharded MongoDB", &all[2], sharded).called("sharded"),
-    ]);
+    let replica_set = suite("a MongoDB replica set", &all[0], || with_members(1));
+    #[cfg_attr(xtask, tier(full))]
+    let standalone =
+        suite("a standalone MongoDB", &all[1], || with_members(0)).called("standalone").a_tenth();
+    #[cfg_attr(xtask, tier(full))]
+    let sharded = suite("a sharded MongoDB", &all[2], sharded).called("sharded");
+    let exit_code = Suite::all([replica_set, standalone, sharded]);
     for shared in all {
         shared.lock().ignore_poison().take();
     }

@@ -1,5 +1,6 @@
 //! Runs the conformance suite against MariaDB and MySQL, with one database per case. It runs in real time
 //! because tests cannot set the server's clock.
+#![cfg_attr(xtask, heavy)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;

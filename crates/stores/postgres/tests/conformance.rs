@@ -1,5 +1,6 @@
 //! Runs the conformance suite against PostgreSQL: directly, behind a transaction-mode pooler, and with
 //! ShedLock's table. It runs in real time because tests cannot set the server's clock.
+#![cfg_attr(xtask, heavy)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
@@ -70,11 +71,12 @@ const TABLES: [&str; 5] = ["claim", "ended", "mark", "record", "name"];
 
 fn main() -> ExitCode {
     let all: [Shared; 3] = std::array::from_fn(|_| Shared::default());
-    let ended = Suite::all([
-        suite("postgres", "postgres", &all[0], || Servers::direct(Postgres::default())).as_one(),
-        suite("behind PgBouncer", "pgbouncer", &all[1], Servers::pooled).called("pooled").a_tenth().as_one(),
-        suite("beside ShedLock", "postgres", &all[2], Servers::shedlock).called("beside").a_tenth().as_one(),
-    ]);
+    let direct = suite("postgres", "postgres", &all[0], || Servers::direct(Postgres::default()));
+    #[cfg_attr(xtask, tier(full))]
+    let pooled = suite("behind PgBouncer", "pgbouncer", &all[1], Servers::pooled).called("pooled").a_tenth();
+    #[cfg_attr(xtask, tier(full))]
+    let beside = suite("beside ShedLock", "postgres", &all[2], Servers::shedlock).called("beside").a_tenth();
+    let ended = Suite::all([direct, pooled, beside].map(Suite::as_one));
     for shared in all {
         shared.lock().ignore_poison().take();
     }

@@ -1,6 +1,7 @@
 //! Runs the conformance suite and the model check for each connection mode, with two clients of a server or
 //! cluster that follows the suite's clock. One more suite runs in real time, and another on the server that
 //! `LEASEHOLD_TEST_REDIS_URL` names, if it is set.
+#![cfg_attr(xtask, tier(full), heavy)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::process::ExitCode;
@@ -21,20 +22,29 @@ use integration::support::synced::synced;
 
 fn main() -> ExitCode {
     let variant = |name, prefix, setup| suite(name, setup).called(prefix).a_tenth();
+    // This suite has no prefix, so its test has the name alone.
+    #[cfg_attr(xtask, tier(default))]
+    let the_whole_suite = suite("redis", Setup::Plain);
+    #[cfg_attr(xtask, tier(default))]
+    let cluster = variant("a redis cluster", "cluster", Setup::Cluster);
+    #[cfg_attr(xtask, tier(default))]
+    let sentinel = variant("redis through Sentinel", "sentinel", Setup::Sentinel);
+    #[cfg_attr(xtask, tier(default))]
+    let redisson = variant("redis with layout=redisson", "redisson", Setup::Redisson);
     let suites = [
-        suite("redis", Setup::Plain),
+        the_whole_suite,
+        cluster,
+        sentinel,
+        redisson,
         suite("redis in real time", Setup::RealTime).called("real_time"),
         variant("redis over a Unix socket", "socket", Setup::Socket),
         variant("redis over TLS", "tls", Setup::Tls),
         variant("redis with minimum permissions", "least_rights", Setup::MinPermissions),
-        variant("a redis cluster", "cluster", Setup::Cluster),
         variant("a redis cluster, in one slot", "one_slot", Setup::OneSlot),
-        variant("redis through Sentinel", "sentinel", Setup::Sentinel),
         variant("redis without ROLE, INFO, CONFIG, CLIENT and HELLO", "restricted", Setup::Restricted),
         variant("redis that refuses undeclared keys", "declared_keys", Setup::DeclaredKeys),
         variant("a redis cluster behind one endpoint", "endpoint", Setup::Endpoint),
         variant("redis with the slot rule of Tair's proxy", "tair_proxy", Setup::TairProxy),
-        variant("redis with layout=redisson", "redisson", Setup::Redisson),
         variant("a redis cluster with layout=redisson-fenced", "redisson_cluster", Setup::RedissonCluster),
     ];
     let exit_code =

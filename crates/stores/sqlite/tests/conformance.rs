@@ -1,4 +1,5 @@
 //! Runs the conformance suite with two clients on one file, like two processes.
+#![cfg_attr(xtask, tier(quick))]
 
 use std::process::ExitCode;
 

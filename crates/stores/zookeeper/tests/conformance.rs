@@ -1,5 +1,6 @@
 //! Runs the conformance suite against one ZooKeeper server and a three-member ensemble. It runs in real time
 //! because tests cannot set the servers' clocks.
+#![cfg_attr(xtask, heavy)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
@@ -18,10 +19,10 @@ type SharedCluster = Arc<Mutex<Option<Ensemble>>>;
 fn main() -> ExitCode {
     let one = SharedCluster::default();
     let three = SharedCluster::default();
-    let exit_code = Suite::all([
-        suite("zookeeper", 1, &one).as_one(),
-        suite("three members of zookeeper", 3, &three).called("members").a_tenth().as_one(),
-    ]);
+    let single = suite("zookeeper", 1, &one).as_one();
+    #[cfg_attr(xtask, tier(full), alone)]
+    let members = suite("three members of zookeeper", 3, &three).called("members").a_tenth().as_one();
+    let exit_code = Suite::all([single, members]);
     for shared in [one, three] {
         shared.lock().ignore_poison().take();
     }

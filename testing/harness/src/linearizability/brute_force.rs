@@ -252,6 +252,7 @@ fn arbitrary_history(rng: &mut fastrand::Rng, kind: Kind) -> Vec<Operation> {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn search_agrees_with_brute_force() {
     let mut seen: BTreeMap<(Kind, bool), u32> = BTreeMap::new();
     for seed in 0..20_000 {

@@ -1,4 +1,5 @@
 //! Mutates valid histories and checks that the search rejects each, unless brute force finds it still valid.
+#![cfg_attr(xtask, tier(full))]
 
 use std::collections::BTreeMap;
 

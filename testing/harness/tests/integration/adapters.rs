@@ -1,4 +1,5 @@
 //! Kubernetes and MongoDB through the real command: the README's crontab line, crashes, logins and other programs.
+#![cfg_attr(xtask, heavy)]
 
 mod blocked_jobs;
 mod kubernetes;

@@ -1,4 +1,5 @@
 //! A short contention test: many processes, one lock, and killed and frozen holders.
+#![cfg_attr(xtask, alone)]
 
 use std::time::Duration;
 

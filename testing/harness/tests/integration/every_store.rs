@@ -212,7 +212,8 @@ async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
 
 /// Defines a module of tests for one store: the checks that apply to all stores, and those listed.
 macro_rules! checks {
-    ($store:ident = $start:expr $(, $check:ident)*) => {
+    ($(#[$attribute:meta])* $store:ident = $start:expr $(, $check:ident)*) => {
+        $(#[$attribute])*
         mod $store {
             use super::*;
 
@@ -234,6 +235,7 @@ macro_rules! checks {
 }
 
 checks!(
+    #[cfg_attr(xtask, tier(default))]
     sqlite = Some(sqlite_file()),
     finished_job_is_reported_to_later_callers,
     transfer_never_frees_the_lock,

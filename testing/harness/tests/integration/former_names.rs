@@ -1,4 +1,5 @@
 //! The former names of subcommands, flags and faults are still accepted.
+#![cfg_attr(xtask, tier(default))]
 
 use std::process::Command;
 

@@ -2,10 +2,12 @@
 //!
 //! While a healthy server is reachable, no lease is lost and new acquires work. The table at the end says which cases
 //! apply to which store.
+#![cfg_attr(xtask, alone)]
 
 mod aged;
 mod cases;
 mod clients;
+mod cold_client;
 mod commands;
 
 use leasehold_harness::servers::or_skip;
@@ -18,7 +20,7 @@ macro_rules! store {
         mod $store {
             use super::*;
 
-            store!(@tests $start => cold_client, many_ttls, logins_expire, password_changes, silent_connections);
+            store!(@tests $start => many_ttls, logins_expire, password_changes, silent_connections);
             $(store!(@tests $other => $($case),+);)*
         }
     };

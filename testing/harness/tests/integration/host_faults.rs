@@ -1,5 +1,6 @@
 //! Injects at least twenty host faults per store: contending processes are frozen, starved of CPU and have
 //! their clocks stepped.
+#![cfg_attr(xtask, alone)]
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 //! A short version of `cargo xtask prove interop`: third-party clients share a lock with Leasehold, and the
 //! checker detects broken clients.
+#![cfg_attr(xtask, heavy)]
 
 use std::cell::Cell;
 use std::path::Path;
@@ -107,6 +108,7 @@ mod redis {
     }
 
     #[tokio::test]
+    #[cfg_attr(xtask, tier(default))]
     async fn rslock_shares_the_lock() {
         check_shared_lock("rslock", Deployment::Redis).await;
     }

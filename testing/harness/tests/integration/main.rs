@@ -1,4 +1,5 @@
 //! Tests with many processes, real servers and injected faults. A test's name contains the store that it runs on.
+#![cfg_attr(xtask, tier(full))]
 #![expect(
     clippy::expect_used,
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
 //! A holder keeps its lease while the password is rotated, with a `password_file` or a callback.
+#![cfg_attr(xtask, tier(default))]
 
 use std::time::Duration;
 

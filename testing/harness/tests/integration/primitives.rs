@@ -21,11 +21,13 @@ fn memory_with_faults_is_linearizable() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(default))]
 fn sqlite_is_linearizable() {
     linearizable(Ok(sqlite()), 10, false);
 }
 
 #[test]
+#[cfg_attr(xtask, tier(default))]
 fn redis_is_linearizable() {
     linearizable(redis(), 100, false);
 }
@@ -41,11 +43,13 @@ fn redis_cluster_is_linearizable() {
 }
 
 #[test]
+#[cfg_attr(xtask, alone)]
 fn redlock_is_linearizable() {
     linearizable(quorum(), 30, false);
 }
 
 #[test]
+#[cfg_attr(xtask, alone)]
 fn redlock_with_faults_is_linearizable() {
     linearizable(quorum_with_faults(), 30, true);
 }

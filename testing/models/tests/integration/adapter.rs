@@ -10,6 +10,7 @@ struct Args {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn conditional_writes_need_each_guard() {
     let budget = <Args as clap::Parser>::parse_from(["adapter", "--steps", "50000"]).budget;
     for timing in Timing::ALL {

@@ -1,4 +1,5 @@
 //! The models run production code, so they detect faults injected into it.
+#![cfg_attr(xtask, tier(full))]
 
 use clap::Parser;
 use leasehold_models::cohort::CohortModel;

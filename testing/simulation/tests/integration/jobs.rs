@@ -4,6 +4,7 @@ use crate::scenarios::run;
 
 /// Runs one shortened scenario of each category. The program also fails if a situation that it checks never occurs.
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn jobs_keep_their_guarantees_under_random_faults() {
     let (output, text) = run(&["--jobs", "--scenarios", "7", "--periods", "40"]);
     assert!(output.status.success(), "{text}");
@@ -11,6 +12,7 @@ fn jobs_keep_their_guarantees_under_random_faults() {
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn schedulers_keep_their_guarantees_under_random_faults() {
     let (output, text) = run(&["--jobs", "--schedulers", "--scenarios", "8", "--periods", "16"]);
     assert!(output.status.success(), "{text}");

@@ -115,6 +115,7 @@ fn normalize(name: &str, reply: Reply) -> Reply {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full), heavy)]
 fn random_commands_match_a_real_server() {
     let Some(real) = leasehold_testbed::servers::or_skip(Redis::default().start()) else { return };
     let client = redis::Client::open(servers::url(&real)).unwrap();

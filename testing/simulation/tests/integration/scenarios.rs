@@ -17,6 +17,7 @@ fn run_as(program: &str, args: &[&str]) -> (Output, String) {
 
 /// Runs the first few of the scenarios of the part `simulation`.
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn guarantees_hold_under_random_faults() {
     let (output, text) = run(&["--scenarios", "30"]);
     assert!(output.status.success(), "{text}");

@@ -1,15 +1,14 @@
-//! Which tests belong to which tier and store, and how they are scheduled: `.config/tests.toml`.
+//! Which tests belong to which tier and store, and how they are scheduled.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use wildmatch::WildMatch;
-
-use crate::Result;
+use super::attributes::{self, Attribute, Setting};
+use super::targets;
 use crate::command::CommandLine;
 use crate::context::Tier;
+use crate::workspace::Workspace;
+use crate::{Result, sources};
 
-const FILE: &str = ".config/tests.toml";
 pub(crate) const STORES: [&str; 10] = [
     "sqlite",
     "redis",
@@ -24,6 +23,8 @@ pub(crate) const STORES: [&str; 10] = [
 ];
 /// The stores on the record adapter.
 pub(crate) const ADAPTED_STORES: [&str; 2] = ["kubernetes", "mongodb"];
+/// Its server keeps a processor busy for seconds when it starts.
+const HEAVY_STORE: &str = "kubernetes";
 
 /// One run of one test.
 #[derive(Debug, Clone)]
@@ -35,11 +36,18 @@ pub(super) struct Test {
     pub(super) command: CommandLine,
     /// The guarantee that it tests, if the portable code lacks that.
     pub(super) linux_only: Option<String>,
+    /// The smallest tier that includes it.
+    pub(super) tier: Tier,
+    /// Whether it runs after all others, with none beside it.
+    pub(super) is_alone: bool,
+    /// Whether it takes long or keeps a processor busy. Such tests start first, and few run at once.
+    pub(super) is_heavy: bool,
 }
 
 impl Test {
     pub(super) fn new(id: String, command: CommandLine) -> Self {
-        Self { id, version: None, command, linux_only: None }
+        let tier = if id.contains("/lib::") { Tier::Quick } else { Tier::Default };
+        Self { id, version: None, command, linux_only: None, tier, is_alone: false, is_heavy: false }
     }
 
     pub(super) fn env(self, name: &str, value: &str) -> Self {
@@ -61,116 +69,135 @@ impl Test {
     }
 }
 
-/// Wildcard patterns. The last one that matches decides; a leading `!` excludes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(from = "Vec<String>")]
-pub(super) struct Patterns(Vec<(bool, WildMatch)>);
-
-impl From<Vec<String>> for Patterns {
-    fn from(texts: Vec<String>) -> Self {
-        let parse = |text: &String| (!text.starts_with('!'), WildMatch::new(text.trim_start_matches('!')));
-        Self(texts.iter().map(parse).collect())
-    }
-}
-
-impl Patterns {
-    pub(super) fn contains(&self, id: &str) -> bool {
-        self.0.iter().rev().find(|(_, pattern)| pattern.matches(id)).is_some_and(|(included, _)| *included)
-    }
-}
-
-/// The file's comments describe each key.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct Plan {
-    per_store: Patterns,
-    not_applicable: Patterns,
-    quick: Patterns,
-    full: Patterns,
-    pub(super) first: Patterns,
-    pub(super) exclusive: Patterns,
-    pub(super) serial: Vec<Patterns>,
-}
+/// The attributes of all tests. Those of a module precede those of what it contains.
+#[derive(Debug)]
+pub(super) struct Plan(Vec<Attribute>);
 
 impl Plan {
-    pub(super) fn load(root: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(root.join(FILE)).map_err(|error| format!("{FILE}: {error}"))?;
-        Ok(toml::from_str(&text).map_err(|error| format!("{FILE}: {error}"))?)
+    pub(super) fn load(workspace: &Workspace) -> Result<Self> {
+        let files = sources::read(&workspace.workspace_root)?;
+        let mut all = Vec::new();
+        for (module, path) in targets::modules(workspace, &files) {
+            let Some(source) = files.get(path).filter(|source| source.contains("xtask")) else { continue };
+            all.extend(attributes::read(&module, source).map_err(|error| format!("{path}: {error}"))?);
+        }
+        Ok(Self::new(all))
     }
 
-    /// The test itself, or one run for each store.
-    pub(super) fn expand(&self, test: Test) -> Vec<Test> {
-        if !self.per_store.contains(&test.id) {
+    fn new(mut attributes: Vec<Attribute>) -> Self {
+        attributes.sort_by_key(|attribute| attribute.scope.len());
+        Self(attributes)
+    }
+
+    /// Gives a test its tier and scheduling. Returns the test itself, or one run for each of its stores.
+    pub(super) fn expand(&self, mut test: Test) -> Vec<Test> {
+        let mut is_per_store = false;
+        let mut is_core = false;
+        let mut stores = BTreeSet::from(STORES);
+        let mut alone_on = Vec::new();
+        for attribute in self.0.iter().filter(|attribute| attribute.applies_to(&test.id)) {
+            match &attribute.setting {
+                Setting::Tier(tier) => test.tier = *tier,
+                Setting::EachStore => is_per_store = true,
+                Setting::Core => is_core = true,
+                Setting::With(more) => stores.extend(more),
+                Setting::Without(fewer) => stores.retain(|store| !fewer.contains(store)),
+                Setting::Alone(on) if on.is_empty() => test.is_alone = true,
+                Setting::Alone(on) => alone_on.extend_from_slice(on),
+                Setting::Heavy => test.is_heavy = true,
+            }
+        }
+        if !is_per_store {
             return vec![test];
         }
-        let for_store = |store| {
-            Test { id: format!("{}@{store}", test.id), ..test.clone() }.env("LEASEHOLD_TEST_STORE", store)
-        };
-        STORES.into_iter().map(for_store).collect()
-    }
-
-    pub(super) fn select(&self, mut tests: Vec<Test>, tier: Tier, store: Option<&str>) -> Vec<Test> {
-        tests.retain(|test| {
-            let in_tier = match tier {
-                Tier::Quick => self.quick.contains(&test.id) && !self.full.contains(&test.id),
-                Tier::Default => !self.full.contains(&test.id),
-                Tier::Full => true,
+        let further_tier = if is_core { test.tier.max(Tier::Default) } else { Tier::Full };
+        let for_store = |(index, store)| {
+            let run = Test {
+                id: format!("{}@{store}", test.id),
+                tier: if index == 0 { test.tier } else { further_tier },
+                is_alone: test.is_alone || alone_on.contains(&store),
+                is_heavy: test.is_heavy || store == HEAVY_STORE,
+                ..test.clone()
             };
-            in_tier && !self.not_applicable.contains(&test.id) && store.is_none_or(|store| test.uses(store))
-        });
-        tests
+            run.env("LEASEHOLD_TEST_STORE", store)
+        };
+        STORES.into_iter().filter(|store| stores.contains(store)).enumerate().map(for_store).collect()
     }
 
-    /// A pattern that matches nothing means that a renamed test has changed its tier unnoticed.
-    pub(super) fn stale_patterns(&self, tests: &[Test]) -> Vec<String> {
-        let Self { per_store, not_applicable, quick, full, first, exclusive, serial } = self;
-        let lists = [per_store, not_applicable, quick, full, first, exclusive].into_iter().chain(serial);
-        let patterns = lists.flat_map(|list| &list.0).map(|(_, pattern)| pattern);
-        let stale = patterns.filter(|pattern| !tests.iter().any(|test| pattern.matches(&test.id)));
-        stale.map(|pattern| format!("{FILE}: {pattern} matches no test")).collect()
+    /// Reports the attributes that stand on something other than a test or a module of tests.
+    pub(super) fn unused_attributes(&self, tests: &[Test]) -> Vec<String> {
+        let ids: BTreeSet<&str> = tests.iter().filter_map(|test| test.id.split('@').next()).collect();
+        let unused = self.0.iter().filter(|attribute| !ids.iter().any(|id| attribute.applies_to(id)));
+        unused.map(|attribute| format!("the attribute of {} applies to no test", attribute.scope)).collect()
     }
+}
+
+/// Returns the tests of a tier, and of one store if it is given.
+pub(super) fn select(mut tests: Vec<Test>, tier: Tier, store: Option<&str>) -> Vec<Test> {
+    tests.retain(|test| test.tier <= tier && store.is_none_or(|store| test.uses(store)));
+    tests
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PLAN: &str = r#"
-        per_store = ["cli/*::any::*"]
-        not_applicable = ["*@redlock"]
-        quick = ["*/lib::*", "*@sqlite"]
-        full = ["*@*", "!*@sqlite", "!*::core@*", "gone/*"]
-    "#;
+    const SOURCE: &str = "
+        mod any {
+            #![cfg_attr(xtask, each_store, tier(quick), without(redlock))]
+            #[cfg_attr(xtask, core, with(redlock), alone(etcd))] fn core() {}
+            #[cfg_attr(xtask, without(sqlite), tier(default))] fn remote() {}
+        }
+        #[cfg_attr(xtask, tier(full))]
+        mod slow {
+            #[cfg_attr(xtask, tier(default))] fn on_etcd() {}
+        }
+        #[cfg_attr(xtask, heavy)] fn helper() {}
+    ";
 
-    fn all(plan: &Plan) -> Vec<Test> {
-        let ids =
-            ["cli/c::any::core", "cli/c::any::rare", "mysql/lib::a", "mysql/i::mariadb::b", "h/i::on_etcd"];
-        ids.into_iter()
-            .flat_map(|id| plan.expand(Test::new(id.to_owned(), CommandLine::new("true"))))
-            .collect()
+    fn plan() -> Plan {
+        Plan::new(attributes::read("cli/c", SOURCE).unwrap())
+    }
+
+    fn all() -> Vec<Test> {
+        let ids = [
+            "cli/c::any::core",
+            "cli/c::any::rare",
+            "cli/c::any::remote",
+            "cli/c::slow::on_etcd",
+            "cli/c::slow::on_redis",
+            "mysql/lib::a",
+            "mysql/i::mariadb::b",
+        ];
+        let expand = |id: &str| plan().expand(Test::new(id.to_owned(), CommandLine::new("true")));
+        ids.into_iter().flat_map(expand).collect()
     }
 
     #[test]
     fn tier_and_store_select_tests() {
-        let plan: Plan = toml::from_str(PLAN).unwrap();
         let ids = |tier, store| -> Vec<String> {
-            plan.select(all(&plan), tier, store).into_iter().map(|test| test.id).collect()
+            select(all(), tier, store).into_iter().map(|test| test.id).collect()
         };
         assert_eq!(
             ids(Tier::Quick, None),
             ["cli/c::any::core@sqlite", "cli/c::any::rare@sqlite", "mysql/lib::a"]
         );
-        assert_eq!(ids(Tier::Default, Some("etcd")), ["cli/c::any::core@etcd", "h/i::on_etcd"]);
+        assert_eq!(ids(Tier::Default, Some("etcd")), ["cli/c::any::core@etcd", "cli/c::slow::on_etcd"]);
+        assert_eq!(ids(Tier::Default, Some("redis")), ["cli/c::any::core@redis", "cli/c::any::remote@redis"]);
         assert_eq!(ids(Tier::Default, Some("mysql")), ["cli/c::any::core@mysql", "mysql/lib::a"]);
-        assert_eq!(ids(Tier::Default, Some("kubernetes")), ["cli/c::any::core@kubernetes"]);
         assert_eq!(ids(Tier::Default, Some("mariadb")).len(), 3);
-        assert_eq!(ids(Tier::Full, Some("redis")), ["cli/c::any::core@redis", "cli/c::any::rare@redis"]);
-        assert_eq!(ids(Tier::Full, Some("redlock")), [""; 0]);
+        assert_eq!(ids(Tier::Full, Some("redis")).len(), 4);
+        assert_eq!(ids(Tier::Full, Some("redlock")), ["cli/c::any::core@redlock"]);
     }
 
     #[test]
-    fn a_pattern_without_a_test_is_reported() {
-        let plan: Plan = toml::from_str(PLAN).unwrap();
-        assert_eq!(plan.stale_patterns(&all(&plan)), [".config/tests.toml: gone/* matches no test"]);
+    fn a_test_can_run_alone_on_one_store() {
+        let alone: Vec<_> = all().into_iter().filter(|test| test.is_alone).map(|test| test.id).collect();
+        assert_eq!(alone, ["cli/c::any::core@etcd"]);
+    }
+
+    #[test]
+    fn an_attribute_without_a_test_is_reported() {
+        assert_eq!(plan().unused_attributes(&all()), ["the attribute of cli/c::helper applies to no test"]);
     }
 }

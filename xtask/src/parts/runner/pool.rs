@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use super::load::Load;
-use super::plan::{Plan, Test};
+use super::plan::Test;
 use crate::Result;
 use crate::command::{Exit, interrupted};
 use crate::context::{Outcome, Session, Tier, run_captured};
@@ -18,48 +18,46 @@ const MAX_TESTS_PER_CPU: usize = 5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the tests, counts them, and writes their times beside the log.
-pub(super) fn run(session: &mut Session<'_>, plan: &Plan, mut tests: Vec<Test>) -> Result<()> {
-    tests.sort_by_key(|test| !plan.first.contains(&test.id));
-    let (exclusive, shared) = tests.into_iter().partition(|test| plan.exclusive.contains(&test.id));
+pub(super) fn run(session: &mut Session<'_>, mut tests: Vec<Test>) -> Result<()> {
+    // Otherwise the run would end with the long tests alone.
+    tests.sort_by_key(|test| !test.is_heavy);
+    let (alone, shared) = tests.into_iter().partition(|test| test.is_alone);
     let cpus = std::thread::available_parallelism()?.get();
     let max_parallel = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
     let mut times = String::new();
-    for (tests, max_parallel) in [(shared, max_parallel), (exclusive, 1)] {
-        run_batch(session, plan, tests, (cpus, max_parallel), &mut times)?;
+    for (tests, max_parallel) in [(shared, max_parallel), (alone, 1)] {
+        run_batch(session, tests, (cpus, max_parallel), &mut times)?;
     }
     Ok(std::fs::write(session.log_path_with_extension("times.tsv"), times)?)
 }
 
 fn run_batch(
     session: &mut Session<'_>,
-    plan: &Plan,
-    tests: Vec<Test>,
+    mut queue: Vec<Test>,
     (cpus, max_parallel): (usize, usize),
     times: &mut String,
 ) -> Result<()> {
     let root = session.context.root();
     let limit = if session.context.tier == Tier::Full { FULL_TIME_LIMIT } else { TIME_LIMIT };
-    let group_of = |test: &Test| plan.serial.iter().position(|group| group.contains(&test.id));
-    let mut queue: Vec<_> = tests.into_iter().map(|test| (group_of(&test), test)).collect();
-    // The serial group of each running test.
-    let mut running: Vec<Option<usize>> = Vec::new();
+    let mut running = 0;
+    let mut running_heavy = 0;
     let (sender, finished) = mpsc::channel();
     let mut load = Load::default();
     let capacity = f64::from(u32::try_from(cpus)?);
     std::thread::scope(|scope| {
-        while !(running.is_empty() && (queue.is_empty() || interrupted())) {
+        while !(running == 0 && (queue.is_empty() || interrupted())) {
             let load = load.sample();
-            let has_room = running.len() < max_parallel && (running.len() <= cpus || load < capacity);
-            let next = queue.iter().position(|(group, _)| group.is_none() || !running.contains(group));
+            let has_room = running < max_parallel && (running <= cpus || load < capacity);
+            let next = queue.iter().position(|test| !test.is_heavy || running_heavy <= cpus);
             if let Some(next) = next.filter(|_| has_room && !interrupted()) {
-                let (group, test) = queue.remove(next);
+                let test = queue.remove(next);
                 let sender = sender.clone();
-                running.push(group);
+                running += 1;
+                running_heavy += usize::from(test.is_heavy);
                 scope.spawn(move || {
                     let stopwatch = Stopwatch::start();
                     let outcome = run_captured(&test.command.clone().timeout(limit), root);
                     drop(sender.send((
-                        group,
                         test,
                         stopwatch.elapsed(),
                         outcome.map_err(|error| error.to_string()),
@@ -67,10 +65,9 @@ fn run_batch(
                 });
             }
             let first = finished.recv_timeout(SAMPLE_INTERVAL);
-            for (group, test, elapsed, outcome) in first.into_iter().chain(finished.try_iter()) {
-                if let Some(index) = running.iter().position(|other| *other == group) {
-                    running.swap_remove(index);
-                }
+            for (test, elapsed, outcome) in first.into_iter().chain(finished.try_iter()) {
+                running -= 1;
+                running_heavy -= usize::from(test.is_heavy);
                 let verdict = record(session, &test, &outcome?)?;
                 let version = test.version.unwrap_or_default();
                 writeln!(times, "{}\t{:.2}\t{verdict}\t{version}", test.id, elapsed.as_secs_f64())?;

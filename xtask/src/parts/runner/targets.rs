@@ -1,6 +1,4 @@
-//! Finds the targets that may have a test whose id contains a filter's text, without compiling them.
-//!
-//! Each name in an id appears in its target's source. So a target that lacks one of the filter's names need not be built.
+//! Relates the ids of tests to targets and source files, without compiling them.
 
 use cargo_metadata::{Package, Target};
 
@@ -10,7 +8,9 @@ use crate::workspace::Workspace;
 /// The suite whose cases are the tests of every single-file test target that depends on it.
 const CONFORMANCE: &str = "crates/conformance/src/";
 
-/// Returns each package with its candidate targets, if it has any.
+/// Returns each package with the targets that may have a test whose id contains a filter's text, if it has any.
+///
+/// Each name in an id appears in its target's source. So a target that lacks one of the filter's names need not be built.
 pub(super) fn matching<'a>(
     workspace: &'a Workspace,
     files: &Files,
@@ -55,6 +55,27 @@ pub(super) fn id_prefix(package: &Package, target: &Target) -> String {
         "lib"
     };
     format!("{directory}/{kind}::")
+}
+
+/// Returns the modules of all tested targets that have a file of their own: the start of their tests' ids, and the path.
+pub(super) fn modules<'a>(workspace: &Workspace, files: &'a Files) -> Vec<(String, &'a str)> {
+    let mut found = Vec::new();
+    for package in workspace.members() {
+        for target in package.targets.iter().filter(|target| target.test) {
+            let prefix = id_prefix(package, target);
+            let root = workspace.short(target.src_path.as_std_path()).to_string_lossy().replace('\\', "/");
+            let directory = root.strip_suffix("main.rs").or_else(|| root.strip_suffix("lib.rs"));
+            let module = |path: &str| {
+                if path == root {
+                    return Some(prefix.trim_end_matches("::").to_owned());
+                }
+                let relative = path.strip_prefix(directory?)?.strip_suffix(".rs")?;
+                Some(format!("{prefix}{}", relative.replace('/', "::")))
+            };
+            found.extend(files.keys().filter_map(|path| Some((module(path)?, path.as_str()))));
+        }
+    }
+    found
 }
 
 /// Returns the texts that contain all names of the target's tests.

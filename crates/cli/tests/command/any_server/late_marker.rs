@@ -1,4 +1,5 @@
 //! A job ends during an outage. Its marker must reach the store before its lease ends, or a waiter repeats the job.
+#![cfg_attr(xtask, alone, without(redlock))]
 
 use std::time::Duration;
 
@@ -35,6 +36,7 @@ fn marker_precedes_the_waiter_after_refused_connections() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn marker_precedes_the_waiter_after_a_silence() {
     job_is_not_repeated(Mode::Freeze);
 }

@@ -1,4 +1,5 @@
 //! Checks 11, 12 and 14 over a network: the server dies, or traffic is dropped while connections stay open.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::wait;

@@ -1,5 +1,6 @@
 //! On a server store, killing `run` and its guard together also kills the command's process group. For a
 //! process that left the group, the only guarantees are the TTL and a higher token for the next holder.
+#![cfg_attr(xtask, without(redlock))]
 
 use leasehold_testbed::wait;
 
@@ -9,6 +10,7 @@ use crate::any_store::lease_socket::{body, send};
 use crate::fixture::{Finish as _, Fixture, now, signal};
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
     let Some(env) = Fixture::any_server() else { return };

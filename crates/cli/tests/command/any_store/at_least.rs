@@ -7,6 +7,7 @@ use leasehold_testbed::wait;
 use crate::fixture::{Finish as _, Fixture, timed};
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn check_19_short_job_runs_on_one_of_five_hosts() {
     let env = Fixture::any_store();
     // Hosts with skewed clocks start at the same local time, which is one after another in real time.

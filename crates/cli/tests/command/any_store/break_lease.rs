@@ -40,6 +40,7 @@ fn check_24_stale_token_changes_nothing() {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn check_13_break_stops_the_command_at_its_next_renewal() {
     let env = Fixture::any_store();
     let script = "trap 'touch received; exit 0' TERM; while :; do sleep 0.02; done";

@@ -1,10 +1,12 @@
 //! Check 5 and `--wait`: what happens when the lock is already held.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::time::Duration;
 
 use crate::fixture::{Finish as _, Fixture, MAX_DELAY, Process, timed};
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn check_05_skips_silently_without_a_terminal() {
     let env = Fixture::any_store();
     let _holder = env.hold(&[], "sleep 600");
@@ -18,6 +20,7 @@ fn check_05_skips_silently_without_a_terminal() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(redlock))]
 fn check_05_busy_fail_names_the_holder() {
     let env = Fixture::any_store();
     let holder = env.hold(&["--note", "job #5512"], "sleep 600");
@@ -40,6 +43,7 @@ fn check_05_busy_fail_names_the_holder() {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn wait_ends_on_release_or_timeout() {
     let env = Fixture::any_store();
     let holder = env.hold(&[], "while [ ! -e done ]; do sleep 0.05; done");
@@ -61,6 +65,7 @@ fn wait_ends_on_release_or_timeout() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full), alone(mongodb), without(redlock, kubernetes))]
 fn check_16_waiters_are_served_in_order_despite_a_killed_one() {
     let env = Fixture::any_store();
     let holder = env.hold(&["--ttl", "60s"], "while [ ! -e done ]; do sleep 0.05; done");
@@ -97,6 +102,7 @@ fn check_16_waiters_are_served_in_order_despite_a_killed_one() {
 }
 
 #[test]
+#[cfg_attr(xtask, core, heavy)]
 fn runs_are_mutually_exclusive() {
     // `mkdir` fails if another command is in the critical section.
     let script = "mkdir inside || exit 99; sleep 0.02; rmdir inside";

@@ -27,6 +27,7 @@ fn shift_clock(command: &mut Command, shim: &PathBuf, micros: i64) {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn check_19_job_runs_once_with_50_seconds_of_skew() {
     let env = Fixture::selected().initialized();
     let Some(shim) = preload(&env.path(""), include_str!("../clock_shim.c")) else { return };

@@ -1,4 +1,5 @@
 //! The configuration file: precedence, validation and display.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,4 +1,5 @@
 //! `leasehold cron`: each firing succeeds once, through kills, restarts and reloads.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -99,6 +100,7 @@ fn write_stuck_job(env: &Fixture) {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the list of a process's children")]
 fn fleet_takes_over_from_a_dead_scheduler() {
     let env = Fixture::any_store();
@@ -218,6 +220,7 @@ fn pid_1_reaps_orphans() {
 
 /// Two minutes of a 10-second schedule. A fault strikes while each firing's work runs.
 #[test]
+#[cfg_attr(xtask, tier(full), alone)]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: running as process 1")]
 fn soak_with_kills_restarts_and_reloads() {
     let env = Fixture::any_store();
@@ -263,6 +266,7 @@ fn soak_with_kills_restarts_and_reloads() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn soak_of_a_downtime_ends_with_one_catch_up() {
     let env = Fixture::any_store();
     let firing = now() + SignedDuration::from_secs(15);

@@ -1,4 +1,5 @@
 //! Check 18: processes that outlive the command.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 use serde_json::{Value, json};

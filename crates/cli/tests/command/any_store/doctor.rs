@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::fixture::{Finish as _, Fixture};
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn every_feature_is_tried_and_cleaned_up() {
     let env = Fixture::any_store();
     let json = |args: &[&str]| env.leasehold(args).arg("--json").finish().stdout;

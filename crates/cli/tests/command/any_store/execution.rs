@@ -1,4 +1,5 @@
 //! Check 1 and the first part of check 2: how a command starts and exits, and what it inherits.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

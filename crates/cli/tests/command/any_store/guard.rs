@@ -87,6 +87,7 @@ pub(crate) fn assert_die_within(pids: &[u32], ttl: Duration) {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn check_08_killing_run_kills_the_tree() {
     let env = Fixture::any_store();
     let (running, tree) = start_tree(&env, &LONG_TTL, "wait");
@@ -129,6 +130,7 @@ fn check_09_guard_kills_the_tree_of_a_frozen_run() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_killed_guard_is_replaced_with_one_warning() {
     let env = Fixture::any_store();
@@ -152,6 +154,7 @@ fn check_10_killed_guard_is_replaced_with_one_warning() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_replacement_guard_kills_the_command() {
     assert_replacement_guard_kills();
@@ -160,6 +163,7 @@ fn check_10_replacement_guard_kills_the_command() {
 /// The session id is 0 when a container is entered from outside, or when init never created a session. A
 /// replacement guard must not exit in that case.
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: replacing a killed guard")]
 fn check_10_replacement_guard_works_with_session_id_0() {
     super::kill_points::in_pid_namespace(assert_replacement_guard_kills);

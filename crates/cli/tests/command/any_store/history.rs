@@ -1,5 +1,6 @@
 //! Features based on past runs: `history`, the advice of `status` and `run --dry-run`, and the filters of
 //! `list`.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 use serde_json::Value;
@@ -129,6 +130,7 @@ fn advice_appears_after_five_successful_runs() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(redlock, kubernetes))]
 fn list_filters_and_sorts() {
     let env = Fixture::any_store();
     run_ok(&env, &["run", "free", "--", "true"]);

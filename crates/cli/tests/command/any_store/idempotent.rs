@@ -10,6 +10,7 @@ fn call(handle: &Idempotent, value: &str) -> leasehold::Result<String> {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn every_caller_gets_the_result_and_no_command_shows_it() {
     let env = Fixture::any_store();
     let first = Leasehold::connect(&env.url()).unwrap();

@@ -44,6 +44,7 @@ fn keys(value: &serde_json::Value) -> Vec<&str> {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn status_shows_holders_and_waiters() {
     let env = Fixture::any_store();
     let output = env.run(&["status", "demo"]);
@@ -190,6 +191,7 @@ fn broken_pipe_is_not_an_error() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn status_and_list_show_when_runs_give_up() {
     let env = Fixture::any_store();
     let _holder = env.hold(&["--at-most", "2h"], "sleep 600");

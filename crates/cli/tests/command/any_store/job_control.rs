@@ -1,4 +1,5 @@
 //! Checks 3 and 4: Ctrl-Z, `fg`, and closing the terminal. Reports a skip if `script` is not installed.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 
@@ -116,6 +117,7 @@ fn second(env: &Fixture) -> Process {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn ctrl_z_keeps_the_queue_position() {
     if !has("script") || !has("bash") {
         return;
@@ -147,6 +149,7 @@ fn ctrl_z_keeps_the_queue_position() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn stopped_waiter_is_passed_over_and_requeues() {
     if !has("script") || !has("bash") {
         return;
@@ -168,6 +171,7 @@ fn stopped_waiter_is_passed_over_and_requeues() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn interrupted_waiter_leaves_no_entry_or_helper() {
     if !has("script") || !has("bash") {
         return;
@@ -193,6 +197,7 @@ fn interrupted_waiter_leaves_no_entry_or_helper() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn run_queues_itself_if_its_helper_is_killed() {
     if !has("script") || !has("bash") {
         return;

@@ -262,6 +262,7 @@ fn kill_at(point: &Point) -> Result<Phase, String> {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full), alone(kubernetes, mongodb))]
 fn command_never_outlives_its_lease() {
     if has("strace") {
         in_pid_namespace(kill_at_all_points);

@@ -211,6 +211,7 @@ fn is_leasehold(pid: u32) -> bool {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full), alone(kubernetes, mongodb))]
 fn command_never_outlives_its_lease() {
     in_pid_namespace(kill_at_all_points);
 }

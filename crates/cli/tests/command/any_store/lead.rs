@@ -40,6 +40,7 @@ fn wait_for_hook_exit(env: &Fixture) {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn standby_takes_over_from_a_killed_leader() {
     let env = Fixture::any_store();
     let first = lead(&env, "a", &[], SERVICE);
@@ -128,6 +129,7 @@ fn usr1_steps_down_gracefully() {
 }
 
 #[test]
+#[cfg_attr(xtask, core, with(redlock))]
 fn campaigns_again_after_lease_loss() {
     let env = Fixture::any_store();
     let script = format!("trap 'touch reloaded' HUP; {SERVICE}");
@@ -201,6 +203,7 @@ fn frozen_leader_resumes_as_standby() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn slots_allow_several_leaders() {
     let env = Fixture::any_store();
     let _all = ["a", "b", "c"].map(|name| lead(&env, name, &["--slots", "2"], SERVICE));

@@ -1,5 +1,6 @@
 //! Checks 11 and 13: the command dies before its lease expires, and is signalled immediately if the lease is
 //! lost.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::time::Duration;
 
@@ -46,6 +47,7 @@ pub(crate) fn inject_after_renewal<T>(env: &Fixture, fault: impl FnOnce() -> T) 
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn check_11_command_is_killed_before_the_lease_ends() {
     let env = Fixture::any_store();
     let holder = env.hold(&TTL, IGNORES_SIGTERM);
@@ -54,6 +56,7 @@ fn check_11_command_is_killed_before_the_lease_ends() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn graceful_stop_still_exits_as_lost() {
     let env = Fixture::any_store();
     let holder = env.hold(&TTL, "trap 'exit 0' TERM; while :; do sleep 0.02; done");
@@ -83,6 +86,7 @@ fn short_outage_is_harmless() {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn check_13_deleted_lease_stops_the_command() {
     let env = Fixture::any_store();
     let script = "trap 'echo term >> received' TERM; while :; do sleep 0.02; done";

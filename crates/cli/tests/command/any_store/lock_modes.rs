@@ -1,4 +1,5 @@
 //! Locks with several concurrent holders: `--shared` and `--slots`.
+#![cfg_attr(xtask, without(kubernetes))]
 
 use leasehold_testbed::wait;
 
@@ -74,6 +75,7 @@ fn config_sets_the_lock_mode() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(kubernetes))]
 fn conflicting_flags_are_refused() {
     let env = Fixture::any_store();
     for (flags, part) in [

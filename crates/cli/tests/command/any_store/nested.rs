@@ -1,4 +1,5 @@
 //! Check 17: a `run` nested in a `run` of the same lock reuses the outer lease. Other processes cannot.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 

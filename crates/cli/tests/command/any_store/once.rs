@@ -1,5 +1,6 @@
 //! `--once`: a job runs once per period or key, on the first host to try. By default only a successful run
 //! counts.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 use serde_json::Value;
@@ -15,6 +16,7 @@ fn once(env: &Fixture, flags: &[&str], shell: &str) -> i32 {
 }
 
 #[test]
+#[cfg_attr(xtask, core, heavy)]
 fn check_19_one_of_five_hosts_runs_and_the_rest_skip_silently() {
     let env = Fixture::any_store();
     for period in ["daily", "monthly", "order-10017"] {
@@ -54,6 +56,7 @@ fn done_job_exits_0_under_any_busy_policy() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(redlock))]
 fn waiter_rechecks_the_marker() {
     let env = Fixture::any_store();
     let holder = env.hold(&["--once", "k"], "until [ -e done ]; do sleep 0.02; done; echo first >> ran");

@@ -1,4 +1,5 @@
 //! Check 22, `--overdue`: silent before the limit, one message per host and hour after.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::time::Duration;
 

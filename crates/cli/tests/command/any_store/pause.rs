@@ -1,4 +1,5 @@
 //! `pause` and `resume`: no new run starts, current runs may finish, and the reason is visible.
+#![cfg_attr(xtask, with(redlock))]
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ fn run_ok(env: &Fixture, args: &[&str]) -> String {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn pause_blocks_new_runs_and_lets_holders_finish() {
     let env = Fixture::any_store();
     let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");
@@ -71,6 +73,7 @@ fn pause_ends_by_expiry_or_resume() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(redlock))]
 fn queued_waiter_respects_a_new_pause() {
     let env = Fixture::any_store();
     let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");

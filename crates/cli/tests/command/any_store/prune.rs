@@ -1,4 +1,5 @@
 //! `prune`, and runs that write no history.
+#![cfg_attr(xtask, with(redlock))]
 
 use serde_json::Value;
 
@@ -12,6 +13,7 @@ fn run_ok(env: &Fixture, line: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn prune_leaves_all_that_is_live() {
     let env = Fixture::any_store();
     let holder = env.hold(&[], "until [ -e done ]; do sleep 0.02; done");

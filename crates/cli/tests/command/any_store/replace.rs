@@ -42,6 +42,7 @@ fn free_or_paused_lock_is_not_broken() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(kubernetes))]
 fn replaces_the_oldest_slot_holder() {
     let env = Fixture::any_store();
     let flags = ["--slots", "2", "--ttl", "9s"];

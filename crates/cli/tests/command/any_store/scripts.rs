@@ -33,6 +33,7 @@ fn run_with_token(env: &Fixture, args: &[&str], token: &str) -> i32 {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 fn help_example_holds_from_acquire_to_release() {
     let env = Fixture::any_store();
     let help = env.run(&["acquire", "--help"]).stdout;

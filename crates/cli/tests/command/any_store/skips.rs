@@ -1,4 +1,5 @@
 //! A run is skipped in silence only if its own work is done or is being done.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 
@@ -13,6 +14,7 @@ fn is_silent(output: &Finished) -> bool {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn a_skip_for_other_work_warns() {
     let env = Fixture::any_store();
     for (held, other) in [("--once-key a", "--once-key b"), ("--once monthly", "--once weekly")] {

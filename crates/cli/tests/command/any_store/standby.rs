@@ -1,4 +1,5 @@
 //! `--standby` and `--retries`: a job gets done although its run dies or fails, and starts no more often than allowed.
+#![cfg_attr(xtask, with(redlock))]
 
 use leasehold_testbed::wait;
 use serde_json::Value;
@@ -60,6 +61,7 @@ fn run_outcomes(env: &Fixture) -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 #[cfg_attr(leasehold_portable, ignore = "Linux only: the kill switch")]
 fn fleet_completes_a_job_whose_host_dies() {
     let env = Fixture::any_store();
@@ -83,6 +85,7 @@ fn fleet_completes_a_job_whose_host_dies() {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn fleet_starts_a_failing_job_once_and_then_for_each_retry() {
     let env = Fixture::any_store();
     let line = format!("{LINE} --retry-delay 200ms");

@@ -1,4 +1,5 @@
 //! Check 14: an unusable store is reported in time, with its own exit code, and the command does not run.
+#![cfg_attr(xtask, with(redlock))]
 
 use crate::fixture::{Finish as _, Finished, Fixture, MAX_DELAY, timed};
 
@@ -45,6 +46,7 @@ fn check_14_unreachable_store_follows_the_store_down_policy() {
 }
 
 #[test]
+#[cfg_attr(xtask, core)]
 fn check_14_silent_store_fails_within_the_timeout() {
     let env = Fixture::any_store();
     let url = env.url();

@@ -48,6 +48,7 @@ fn shows_progress_and_hints() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 fn check_02_command_reads_the_terminal() {
     if !has("script") {
         return;
@@ -62,6 +63,7 @@ fn check_02_command_reads_the_terminal() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
 fn check_02_ctrl_c_reaches_the_command_once() {
     if !has("script") {
         return;

@@ -1,4 +1,5 @@
 //! `doctor`: its findings on well-configured and misconfigured servers.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::wait;

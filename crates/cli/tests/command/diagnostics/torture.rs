@@ -1,4 +1,5 @@
 //! `torture`: reports whether a store kept its guarantees, detects violations, and cleans up.
+#![cfg_attr(xtask, tier(full))]
 
 use std::io::Read as _;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use super::{keys, redis_command, start, url};
 use crate::fixture::{Finish as _, Fixture, Process};
 
 #[test]
+#[cfg_attr(xtask, alone)]
 fn healthy_store_passes_on_redis() {
     let Some(server) = start(&[]) else { return };
     let env = Fixture::sqlite();

@@ -1,4 +1,5 @@
 //! Markers that are written or withdrawn while the store is unreachable.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_testbed::faults::proxy::{Fault, Mode};
 use leasehold_testbed::wait;

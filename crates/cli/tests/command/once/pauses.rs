@@ -72,6 +72,7 @@ fn a_pause_is_reported_even_if_its_holders_cannot_be_listed_on_redis() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn nothing_was_changed_is_reported_only_if_true_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     let direct = store.direct_url();

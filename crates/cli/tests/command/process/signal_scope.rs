@@ -1,4 +1,5 @@
 //! Which of the command's processes get a signal, and how long a requested stop may take.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::wait;

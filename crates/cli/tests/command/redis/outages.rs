@@ -1,5 +1,6 @@
 //! Checks 6 and 11 to 13 over a network: the server rejects requests or restarts, and connections close or
 //! hang and recover in time.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 

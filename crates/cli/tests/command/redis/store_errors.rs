@@ -1,5 +1,6 @@
 //! Check 14 on servers: a server that refuses, hangs or is not Redis is reported in time, with its own exit
 //! code, and the command does not run.
+#![cfg_attr(xtask, tier(full))]
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;

@@ -1,4 +1,5 @@
 //! A store that goes down or silent before, during and after a wait.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 
@@ -85,6 +86,7 @@ fn everything_after_the_command_shares_one_timeout_on_redis() {
 }
 
 #[test]
+#[cfg_attr(xtask, alone)]
 fn a_run_ends_within_its_timeout_after_the_store_has_died_on_redis() {
     for outage in [Mode::Refuse, Mode::Freeze] {
         let Some(fixture) = Fixture::start(Kind::Redis) else { return };

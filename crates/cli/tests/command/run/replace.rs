@@ -1,4 +1,5 @@
 //! `--busy replace`: no command starts until the replaced one has stopped.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::wait;

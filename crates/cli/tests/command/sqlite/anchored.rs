@@ -1,5 +1,6 @@
 //! SQLite leases are anchored: the kernel keeps the lease held while any process of the command is alive,
 //! even if `run` and its guard are dead.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 

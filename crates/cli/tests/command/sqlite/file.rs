@@ -64,6 +64,7 @@ fn insufficient_scope_is_refused() {
 /// Hanging I/O is a file's equivalent of dropped packets. Each system call on the store's files is delayed
 /// for longer than the test runs, so it returns neither a result nor an error.
 #[test]
+#[cfg_attr(xtask, tier(full))]
 fn check_12_hanging_io_stops_the_command() {
     if !has("strace") {
         return;

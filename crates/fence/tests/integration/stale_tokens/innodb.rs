@@ -12,9 +12,10 @@ use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection};
 macro_rules! on_both_servers {
     ($($test:ident),+ $(,)?) => {
         on_both_servers!(mariadb: MariaDb, $($test),+);
-        on_both_servers!(mysql: MySql, $($test),+);
+        on_both_servers!(#[cfg_attr(xtask, tier(full))] mysql: MySql, $($test),+);
     };
-    ($module:ident: $flavor:ident, $($test:ident),+) => {
+    ($(#[$attribute:meta])* $module:ident: $flavor:ident, $($test:ident),+) => {
+        $(#[$attribute])*
         mod $module {
             $(#[tokio::test]
             async fn $test() {

@@ -262,7 +262,7 @@ async fn follow_three_terms(leads: &Leasehold, follows: &Leasehold) {
     for _ in 0..3 {
         let term = election.campaign().await.unwrap();
         for follower in &mut followers {
-            let holder = follower.changed().await.unwrap().expect("there is a leader");
+            let holder = follower.changed().await.unwrap().unwrap();
             assert_eq!((holder.token, holder.note.text()), (term.token(), Some("here")));
             assert_eq!(follower.latest().map(|holder| holder.token), Some(term.token()));
         }

@@ -284,6 +284,7 @@ async fn tokens_rise_across_a_sweep_of_an_idle_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+#[cfg_attr(xtask, tier(full))]
 async fn oversized_markers_are_refused_and_history_stays_within_its_limit() {
     let map = database(Timing::Observed);
     let client = client(&map);

@@ -1,4 +1,5 @@
 //! Integration tests of the etcd store against real and mock servers.
+#![cfg_attr(xtask, tier(full))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cooldowns;

@@ -1,5 +1,6 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters, and renewals
 //! share their writes.
+#![cfg_attr(xtask, tier(default))]
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Integration tests of the MySQL store against real MariaDB and MySQL servers.
+#![cfg_attr(xtask, tier(full))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 /// Runs each `async fn(Flavor)` as two tests, `mariadb::NAME` and `mysql::NAME`.

@@ -1,4 +1,5 @@
 //! A server that turns read-only under an administrator, whose writes it would still accept.
+#![cfg_attr(xtask, tier(default))]
 
 use std::time::Duration;
 

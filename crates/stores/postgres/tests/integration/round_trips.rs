@@ -1,4 +1,5 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
+#![cfg_attr(xtask, tier(default))]
 
 use leasehold_conformance::direct::count_queue_requests;
 use leasehold_core::{Clock, LockMode, WAITER_TTL};

@@ -1,4 +1,5 @@
 //! Commits that no synchronous standby has, and a primary that is made read-only.
+#![cfg_attr(xtask, tier(default))]
 
 use std::time::Duration;
 

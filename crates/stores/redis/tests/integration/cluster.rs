@@ -1,4 +1,5 @@
 //! Locks on Redis Cluster: slot migration, node failure and redirected requests.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Integration tests of the ZooKeeper store against real servers.
+#![cfg_attr(xtask, tier(full))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod doctor;

@@ -1,5 +1,6 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters, and no
 //! waiter is woken before its turn.
+#![cfg_attr(xtask, tier(default))]
 
 use leasehold_conformance::direct::{RequestCounts, count_queue_requests};
 use leasehold_core::{Clock, LockMode, WAITER_TTL};

@@ -27,6 +27,7 @@ fn crash(host: &Host, name: &str) {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(default))]
 fn crontab_line_runs_once() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
     super::crontab_line_runs_once(cluster.url());

@@ -8,6 +8,7 @@ use leasehold_testbed::wait;
 use super::Host;
 
 #[test]
+#[cfg_attr(xtask, tier(default))]
 fn crontab_line_runs_once() {
     let Some(set) = or_skip(MongoDb::one_member()) else { return };
     super::crontab_line_runs_once(set.url());

@@ -14,6 +14,7 @@ use super::Host;
 const SKEW: i64 = 40_000_000_000;
 
 #[tokio::test]
+#[cfg_attr(xtask, tier(default))]
 async fn the_shards_clock_decides_whatever_a_routers_shows() {
     let Some(cluster) = or_skip(Sharded::start()) else { return };
     let [right, wrong] = [0, 1].map(|index| patient(&Sharded::url_at(cluster.routers[index].address())));

@@ -1,4 +1,5 @@
 //! A waiter gets a lock that a third-party client releases. `cargo xtask measure interop-release` measures how soon.
+#![cfg_attr(xtask, tier(default))]
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Tests a Redis restart or demotion while no lease renewal is due.
+#![cfg_attr(xtask, tier(default))]
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -7,6 +7,7 @@ use leasehold_harness::workloads::once::{Plan, once};
 const SECONDS: u64 = 6;
 
 #[tokio::test]
+#[cfg_attr(xtask, alone)]
 async fn each_effect_happens_once_despite_random_kills() {
     let folder = tempfile::tempdir().unwrap();
     let plan =

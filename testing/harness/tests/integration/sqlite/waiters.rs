@@ -82,6 +82,7 @@ async fn killed_holder_frees_its_lock_at_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(xtask, alone)]
 async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds() {
     for frozen in [false, true] {
         let fixture = Fixture::new();

@@ -1,4 +1,5 @@
 //! Killed connections, and servers that hang, stop or lose their script cache.
+#![cfg_attr(xtask, tier(full))]
 
 use std::time::Duration;
 

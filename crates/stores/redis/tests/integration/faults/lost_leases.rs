@@ -81,6 +81,7 @@ async fn readers_are_lost_with_their_placeholder() {
 }
 
 #[tokio::test]
+#[cfg_attr(xtask, tier(full))]
 async fn ten_thousand_cancelled_acquires_leave_nothing() {
     let server = server!();
     let store = store(&server, "");

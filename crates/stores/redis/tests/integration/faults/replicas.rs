@@ -1,4 +1,5 @@
 //! Replicas: waiting for their acknowledgement, and servers that change role.
+#![cfg_attr(xtask, tier(full))]
 
 use leasehold_core::{Code, Ledger, MarkerOutcome, Release, Store};
 use rustix::process::Signal;

@@ -1,4 +1,5 @@
 //! The messages that wake Redisson's waiters and Leasehold's.
+#![cfg_attr(xtask, tier(full))]
 
 use redis::Value;
 
