@@ -184,6 +184,11 @@ impl Context {
         if self.movable() { Duration::from_secs(10) } else { 4 * self.short().max(WAITER_TTL) + SLACK }
     }
 
+    /// Tells the runner that a case with very many requests is not hung, however slow they are.
+    pub(crate) fn note_progress(&self) {
+        self.calls.note_progress();
+    }
+
     /// Returns an exclusive claim with a new id and the `QueuePolicy::Any` queue policy.
     pub(crate) fn claim(&self, name: &LockName) -> Claim {
         let number = self.ids.fetch_add(1, Ordering::Relaxed);
@@ -299,7 +304,8 @@ impl Context {
     }
 
     /// Runs steps that rely on one of the contract's fixed lifetimes, such as that of a queue entry. If they fail after
-    /// that lifetime has passed in real time, the store has broken no promise, and the result is `None`.
+    /// that lifetime has passed in real time, the store has broken no promise, and the result is `None`. A hang is
+    /// always a failure.
     pub(crate) async fn within<T>(
         &self,
         lifetime: Duration,
@@ -318,7 +324,7 @@ impl Context {
         let outcome = steps.await;
         let took = self.since(began);
         match outcome {
-            Err(failure) if !self.movable() && took >= lifetime => {
+            Err(failure) if !self.movable() && (lifetime..self.long() / 2).contains(&took) => {
                 let thread = std::thread::current();
                 let case = thread.name().unwrap_or_default();
                 eprintln!("{case}: inconclusive, because {took:.1?} of {lifetime:?} had passed: {failure}");

@@ -1,6 +1,7 @@
 //! A store wrapper that tracks calls in flight, so that a hung case can report where it hangs.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,13 +9,26 @@ use async_trait::async_trait;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Claim, ClaimStatus, Direct, LockName, OnResult, Op, Result, Store};
 
-/// The calls in flight, oldest first.
+/// What a case is doing.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct InFlightCalls(Arc<Mutex<Vec<(u64, String)>>>);
+pub(crate) struct InFlightCalls {
+    /// Oldest first.
+    open: Arc<Mutex<Vec<(u64, String)>>>,
+    has_progressed: Arc<AtomicBool>,
+}
 
 impl InFlightCalls {
+    pub(crate) fn note_progress(&self) {
+        self.has_progressed.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether progress has been noted since the last call.
+    pub(crate) fn take_progress(&self) -> bool {
+        self.has_progressed.swap(false, Ordering::Relaxed)
+    }
+
     fn enter(&self, what: String) -> Entered {
-        let mut open = self.0.lock().ignore_poison();
+        let mut open = self.open.lock().ignore_poison();
         let number = open.last().map_or(0, |(number, _)| number + 1);
         open.push((number, what));
         Entered { calls: self.clone(), number }
@@ -22,7 +36,7 @@ impl InFlightCalls {
 
     /// Describes the calls in flight.
     pub(crate) fn describe(&self) -> String {
-        let open = self.0.lock().ignore_poison();
+        let open = self.open.lock().ignore_poison();
         let calls: Vec<&str> = open.iter().map(|(_, what)| what.as_str()).collect();
         if calls.is_empty() {
             "outside any store call".to_owned()
@@ -39,7 +53,7 @@ struct Entered {
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        let mut open = self.calls.0.lock().ignore_poison();
+        let mut open = self.calls.open.lock().ignore_poison();
         open.retain(|(number, _)| *number != self.number);
     }
 }

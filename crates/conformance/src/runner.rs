@@ -15,7 +15,7 @@ use crate::in_flight::InFlightCalls;
 use crate::requirement::{Features, Requirement};
 use crate::{CLAUSES, Check, Failure, Subject};
 
-/// A case counts as hung after this long, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
+/// A case counts as hung after this long without progress, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
 /// bounds the time lost to a broken store.
 const DEADLINE: Duration = Duration::from_secs(240);
 const DEADLINE_PER_ROUND: Duration = Duration::from_secs(20);
@@ -344,7 +344,11 @@ fn on_own_thread<T: Send + 'static>(
             drop(done.send(work(calls)));
         })?
     };
-    match end.recv_timeout(deadline) {
+    let mut ended = end.recv_timeout(deadline);
+    while matches!(ended, Err(RecvTimeoutError::Timeout)) && calls.take_progress() {
+        ended = end.recv_timeout(deadline);
+    }
+    match ended {
         Ok(outcome) => outcome,
         Err(RecvTimeoutError::Timeout) => {
             Err(Failure::new(format!("hung for {deadline:?}, {}", calls.describe())))

@@ -247,6 +247,7 @@ async fn ledger_the_last_thousand_records_are_kept(ctx: &Context) -> Check {
         // The newest records are kept even if they are the only skips.
         let kind = if number < 910 { RecordKind::Run } else { RecordKind::Skip };
         one.record(&Record { kind, ..record(&busy, number.to_string()) }).await?;
+        ctx.note_progress();
     }
     let kept = two.records(Some(&busy), RecordId::default(), 5000).await?;
     let kept: Vec<usize> = kept.iter().filter_map(|(_, record)| record.text.parse().ok()).collect();
@@ -266,6 +267,7 @@ async fn ledger_runs_outlast_skips(ctx: &Context) -> Check {
     };
     for number in 0..1110 {
         one.record(&Record { kind: kind_of(number), ..record(&name, number.to_string()) }).await?;
+        ctx.note_progress();
         // Some stores trim in batches, so look before, between and after two of them.
         if ![1005, 1098, 1109].contains(&number) {
             continue;
