@@ -11,7 +11,7 @@ mod targets;
 pub(crate) use binary::TestBinary;
 use cgroup::Cgroup;
 pub(crate) use plan::{ADAPTED_STORES, STORES};
-use plan::{Plan, Test};
+use plan::{Plan, QUICK_TARGETS, Test};
 
 use super::programs::{WORKSPACE_FEATURES, build_programs};
 use crate::command::CommandLine;
@@ -89,7 +89,7 @@ fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
 fn build_all(session: &mut Session<'_>) -> Result<Option<Vec<TestBinary>>> {
     let mut cargo = session.context.cargo("test --workspace --all-features --no-run")?;
     if session.context.tier == Tier::Quick {
-        cargo = cargo.args(["--lib", "--test", "command", "--test", "conformance"]);
+        cargo = cargo.args(["--lib"]).args(QUICK_TARGETS.into_iter().flat_map(|target| ["--test", target]));
     }
     TestBinary::build(session, &cargo)
 }

@@ -23,6 +23,8 @@ pub(crate) const STORES: [&str; 10] = [
 ];
 /// The stores on the record adapter.
 pub(crate) const ADAPTED_STORES: [&str; 2] = ["kubernetes", "mongodb"];
+/// The test targets that the quick tier builds, besides the unit tests.
+pub(super) const QUICK_TARGETS: [&str; 2] = ["command", "conformance"];
 /// Its server keeps a processor busy for seconds when it starts.
 const HEAVY_STORE: &str = "kubernetes";
 
@@ -124,11 +126,23 @@ impl Plan {
         STORES.into_iter().filter(|store| stores.contains(store)).enumerate().map(for_store).collect()
     }
 
-    /// Reports the attributes that stand on something other than a test or a module of tests.
+    /// Reports the attributes that have no effect, such as one on a helper, or `core` without `each_store`.
     pub(super) fn unused_attributes(&self, tests: &[Test]) -> Vec<String> {
-        let ids: BTreeSet<&str> = tests.iter().filter_map(|test| test.id.split('@').next()).collect();
-        let unused = self.0.iter().filter(|attribute| !ids.iter().any(|id| attribute.applies_to(id)));
-        unused.map(|attribute| format!("the attribute of {} applies to no test", attribute.scope)).collect()
+        let affects = |attribute: &Attribute, test: &Test| {
+            let (id, store) = test.id.split_once('@').unwrap_or((&test.id, ""));
+            attribute.applies_to(id)
+                && match &attribute.setting {
+                    Setting::Core | Setting::With(_) | Setting::Without(_) => !store.is_empty(),
+                    Setting::Alone(on) => on.is_empty() || on.contains(&store),
+                    Setting::Tier(Tier::Quick) => QUICK_TARGETS
+                        .iter()
+                        .chain(&["lib"])
+                        .any(|target| id.contains(&format!("/{target}::"))),
+                    Setting::Tier(Tier::Default | Tier::Full) | Setting::EachStore | Setting::Heavy => true,
+                }
+        };
+        let unused = self.0.iter().filter(|attribute| !tests.iter().any(|test| affects(attribute, test)));
+        unused.map(|Attribute { scope, setting }| format!("{scope}: {setting:?} affects no test")).collect()
     }
 }
 
@@ -150,22 +164,22 @@ mod tests {
         }
         #[cfg_attr(xtask, tier(full))]
         mod slow {
-            #[cfg_attr(xtask, tier(default))] fn on_etcd() {}
+            #[cfg_attr(xtask, tier(default), core)] fn on_etcd() {}
         }
         #[cfg_attr(xtask, heavy)] fn helper() {}
     ";
 
     fn plan() -> Plan {
-        Plan::new(attributes::read("cli/c", SOURCE).unwrap())
+        Plan::new(attributes::read("cli/command", SOURCE).unwrap())
     }
 
     fn all() -> Vec<Test> {
         let ids = [
-            "cli/c::any::core",
-            "cli/c::any::rare",
-            "cli/c::any::remote",
-            "cli/c::slow::on_etcd",
-            "cli/c::slow::on_redis",
+            "cli/command::any::core",
+            "cli/command::any::rare",
+            "cli/command::any::remote",
+            "cli/command::slow::on_etcd",
+            "cli/command::slow::on_redis",
             "mysql/lib::a",
             "mysql/i::mariadb::b",
         ];
@@ -180,24 +194,36 @@ mod tests {
         };
         assert_eq!(
             ids(Tier::Quick, None),
-            ["cli/c::any::core@sqlite", "cli/c::any::rare@sqlite", "mysql/lib::a"]
+            ["cli/command::any::core@sqlite", "cli/command::any::rare@sqlite", "mysql/lib::a"]
         );
-        assert_eq!(ids(Tier::Default, Some("etcd")), ["cli/c::any::core@etcd", "cli/c::slow::on_etcd"]);
-        assert_eq!(ids(Tier::Default, Some("redis")), ["cli/c::any::core@redis", "cli/c::any::remote@redis"]);
-        assert_eq!(ids(Tier::Default, Some("mysql")), ["cli/c::any::core@mysql", "mysql/lib::a"]);
+        assert_eq!(
+            ids(Tier::Default, Some("etcd")),
+            ["cli/command::any::core@etcd", "cli/command::slow::on_etcd"]
+        );
+        assert_eq!(
+            ids(Tier::Default, Some("redis")),
+            ["cli/command::any::core@redis", "cli/command::any::remote@redis"]
+        );
+        assert_eq!(ids(Tier::Default, Some("mysql")), ["cli/command::any::core@mysql", "mysql/lib::a"]);
         assert_eq!(ids(Tier::Default, Some("mariadb")).len(), 3);
         assert_eq!(ids(Tier::Full, Some("redis")).len(), 4);
-        assert_eq!(ids(Tier::Full, Some("redlock")), ["cli/c::any::core@redlock"]);
+        assert_eq!(ids(Tier::Full, Some("redlock")), ["cli/command::any::core@redlock"]);
     }
 
     #[test]
     fn a_test_can_run_alone_on_one_store() {
         let alone: Vec<_> = all().into_iter().filter(|test| test.is_alone).map(|test| test.id).collect();
-        assert_eq!(alone, ["cli/c::any::core@etcd"]);
+        assert_eq!(alone, ["cli/command::any::core@etcd"]);
     }
 
     #[test]
-    fn an_attribute_without_a_test_is_reported() {
-        assert_eq!(plan().unused_attributes(&all()), ["the attribute of cli/c::helper applies to no test"]);
+    fn an_attribute_without_an_effect_is_reported() {
+        assert_eq!(
+            plan().unused_attributes(&all()),
+            [
+                "cli/command::helper: Heavy affects no test",
+                "cli/command::slow::on_etcd: Core affects no test"
+            ]
+        );
     }
 }

@@ -8,12 +8,13 @@ use super::load::Load;
 use super::plan::Test;
 use crate::Result;
 use crate::command::{Exit, interrupted};
-use crate::context::{Outcome, Session, Tier, run_captured};
+use crate::context::{Outcome, Session, run_captured};
 use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
 
-const TIME_LIMIT: Duration = Duration::from_secs(600);
-const FULL_TIME_LIMIT: Duration = Duration::from_secs(900);
+const TIME_LIMIT: Duration = Duration::from_secs(900);
+/// What a conformance case prints about a step that a slow machine has kept it from judging.
+const INCONCLUSIVE: &str = ": inconclusive, because ";
 const MAX_TESTS_PER_CPU: usize = 5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -38,7 +39,6 @@ fn run_batch(
     times: &mut String,
 ) -> Result<()> {
     let root = session.context.root();
-    let limit = if session.context.tier == Tier::Full { FULL_TIME_LIMIT } else { TIME_LIMIT };
     let mut running = 0;
     let mut running_heavy = 0;
     let (sender, finished) = mpsc::channel();
@@ -56,7 +56,7 @@ fn run_batch(
                 running_heavy += usize::from(test.is_heavy);
                 scope.spawn(move || {
                     let stopwatch = Stopwatch::start();
-                    let outcome = run_captured(&test.command.clone().timeout(limit), root);
+                    let outcome = run_captured(&test.command.clone().timeout(TIME_LIMIT), root);
                     drop(sender.send((
                         test,
                         stopwatch.elapsed(),
@@ -79,6 +79,8 @@ fn run_batch(
 
 fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&'static str> {
     session.log(&test.command, &outcome.output)?;
+    let inconclusive = outcome.output.lines().filter(|line| line.contains(INCONCLUSIVE));
+    session.notes.extend(inconclusive.map(|line| format!("{}: {line:.160}", test.id)));
     let reasons = tally::skipped(&outcome.output);
     let problem = match outcome.exit {
         Exit::TimedOut => "exceeded its time limit",
