@@ -1,6 +1,5 @@
 """The values in `/metrics`."""
 
-import functools
 import re
 from datetime import datetime
 
@@ -52,11 +51,6 @@ def test_counters_start_at_zero_and_count_requests(serve):
     assert "order:1" not in server.request("GET", "/metrics").text
 
 
-def shows_success_at(server, job, moment):
-    """The gauge is early by as long as the server took to read the list."""
-    return abs(scrape(server)("last_success_timestamp_seconds", job=job) - moment.timestamp()) <= 1
-
-
 def test_gauges_show_locks_and_jobs_of_other_processes(serve, cli, tmp_path):
     config = tmp_path / "config.toml"
     config.write_text('[[lock]]\nmatch = "configured"\noverdue = "1s"\n')
@@ -81,7 +75,8 @@ def test_gauges_show_locks_and_jobs_of_other_processes(serve, cli, tmp_path):
     assert metric("overdue", job="punctual") == 0
     for job in ["late", "configured", "punctual", "done", "by-http"]:
         ended = datetime.fromisoformat(status(server, job)["last_ok"]["ended_at"])
-        until(functools.partial(shows_success_at, server, job, ended))
+        # The gauge is early by as long as the server took to read the list.
+        assert -3 <= metric("last_success_timestamp_seconds", job=job) - ended.timestamp() <= 1, job
     assert metric("last_success_timestamp_seconds", job="failing") == 0
     assert metric("skips_since_success", job="done") == status(server, "done")["skips_since_ok"] == 2
     assert metric("last_success_timestamp_seconds", job="plain") is None

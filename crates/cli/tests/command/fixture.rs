@@ -17,7 +17,9 @@ use tempfile::TempDir;
 pub(crate) use self::locks::split_traps;
 pub(crate) use self::process::{Finish, Finished, Process, signal};
 pub(crate) use self::start::Kind;
-pub(crate) use self::time::{MAX_DELAY, STALL, assert_prints_duration, noon_zone, now, sleep_until, timed};
+pub(crate) use self::time::{
+    GIVES_UP_WITHIN, MAX_DELAY, STALL, assert_prints_duration, noon_zone, now, sleep_until, timed,
+};
 use super::store::{Capabilities, Driver};
 use super::tools;
 

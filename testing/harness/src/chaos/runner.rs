@@ -183,13 +183,7 @@ fn run_round(plan: Plan, mut env: impl Environment) -> Result<(RoundResult, Chec
         .iter()
         .enumerate()
         .map(|(number, worker)| {
-            spawn_client(
-                worker.clone(),
-                env.url(number),
-                fault.ttl,
-                env.client_host(number),
-                connecting.clone(),
-            )
+            spawn_client(worker.clone(), env.url(number), plan, env.client_host(number), connecting.clone())
         })
         .collect();
     drop(connecting);
@@ -237,17 +231,21 @@ fn run_round(plan: Plan, mut env: impl Environment) -> Result<(RoundResult, Chec
 fn spawn_client(
     worker: Arc<Worker>,
     url: String,
-    ttl: Duration,
+    plan: Plan,
     client_host: Option<Host>,
     connecting: Sender<()>,
 ) -> std::thread::JoinHandle<Check> {
+    let ttl = plan.fault.ttl;
     std::thread::spawn(move || {
         client_host.map_or(Ok(()), |client_host| client_host.enter())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let clock = Clock::system();
-            let end = clock.now().after(wait::TIMEOUT);
-            // All clients log in at once, which can take longer than their short timeout.
+            // All clients log in at once. On a busy machine, that can take longer than their short timeout.
+            let end = clock.now().after(match plan.deadlines {
+                Deadlines::Strict => Duration::ZERO,
+                Deadlines::Lenient => wait::TIMEOUT,
+            });
             let client = loop {
                 let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
                 match builder.connect(&url).await {

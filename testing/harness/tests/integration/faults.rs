@@ -1,5 +1,5 @@
 //! One chaos test per fault of each store, three seconds a round. `cargo xtask prove` runs them for longer.
-#![cfg_attr(xtask, alone)]
+#![cfg_attr(xtask, tier(full), alone)]
 
 use std::time::Duration;
 

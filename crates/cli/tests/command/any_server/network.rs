@@ -6,7 +6,7 @@ use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};
-use crate::fixture::{Fixture, MAX_DELAY, timed};
+use crate::fixture::{Fixture, GIVES_UP_WITHIN, timed};
 
 fn freeze(env: &Fixture) {
     env.proxies.iter().for_each(|proxy| proxy.set(Mode::Freeze));
@@ -37,6 +37,6 @@ fn check_14_dropped_packets_fail_within_the_timeout() {
     let args = ["run", "demo", "--timeout", "1s", "--", "true"];
     let (output, took) = timed(|| env.run(&args));
     assert_eq!(output.exit_code(), 69, "{output:?}");
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
     assert!(output.stderr.contains(env.capabilities.display_prefix), "{output:?}");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_testbed::wait;
 
-use crate::fixture::{Fixture, Process, STALL, now, signal, split_traps, timed};
+use crate::fixture::{Fixture, Process, now, signal, split_traps, timed};
 
 /// A command with a child, a grandchild that left its session, and one orphaned by a double fork. Their pids
 /// are written to the file `tree`.
@@ -73,7 +73,7 @@ const LONG_TTL: [&str; 2] = ["--ttl", "5m"];
 /// Waits until these processes are dead, and asserts that they did not outlive a lease with this TTL that is no longer
 /// being renewed.
 pub(crate) fn assert_die_within(pids: &[u32], ttl: Duration) {
-    let deadline = now() + ttl + STALL;
+    let deadline = now() + ttl;
     let mut last_seen = now();
     wait::until("the tree is dead", || {
         let looked_at = now();

@@ -61,15 +61,16 @@ fn get_lease_returns_one_json_line() {
 }
 
 #[test]
+#[cfg_attr(xtask, alone)]
 fn check_uses_the_socket() {
     let env = Fixture::any_store();
     // `check` turns to the store if the socket takes more than a second to answer.
-    let script = "while [ ! -e go ]; do sleep 0.02; done; \
-                  until \"$LH\" check --json --timeout 1s > checked; do :; done; touch passed";
+    let script = "while [ ! -e go ]; do sleep 0.02; done; \"$LH\" check --json > checked; echo $? > code";
     let (holder, _) = start(&env, &["--ttl", "5m"], script);
     let blocked = env.store.block();
     env.write("go", "");
-    wait::until("check passes without the store", || env.path("passed").exists());
+    wait::until("check has run", || env.read("code").ends_with('\n'));
+    assert_eq!(env.read("code"), "0\n");
     let checked: serde_json::Value = serde_json::from_str(&env.read("checked")).unwrap();
     assert_eq!(checked["name"], "demo");
     drop(blocked);

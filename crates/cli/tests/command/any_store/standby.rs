@@ -1,11 +1,13 @@
 //! `--standby` and `--retries`: a job gets done although its run dies or fails, and starts no more often than allowed.
 #![cfg_attr(xtask, with(redlock))]
 
+use std::time::Duration;
+
 use leasehold_testbed::wait;
 use serde_json::Value;
 
 use super::guard::guard_of;
-use crate::fixture::{Finish as _, Fixture, MAX_DELAY, Process, noon_zone, signal, timed};
+use crate::fixture::{Finish as _, Fixture, Process, STALL, noon_zone, signal, timed};
 
 /// The README's crontab line.
 const LINE: &str = "run report --once daily --tz local --standby 2h --retries 2 --overdue 26h";
@@ -70,7 +72,7 @@ fn fleet_completes_a_job_whose_host_dies() {
         (0..5).map(|_| spawn(&env, &format!("{LINE} --ttl 6s --grace 500ms"), script)).collect();
     kill_with_guard(take_runner(&env, &mut fleet, 1));
     let ((), took) = timed(|| wait::until("another host has done the job", || !env.read("done").is_empty()));
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < Duration::from_secs(2 * 6) + 4 * STALL, "a takeover has two TTLs: {took:?}");
     for host in fleet {
         let output = host.wait();
         assert_eq!((output.exit_code(), output.stderr.as_str()), (0, ""));

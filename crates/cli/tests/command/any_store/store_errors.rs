@@ -1,7 +1,7 @@
 //! Check 14: an unusable store is reported in time, with its own exit code, and the command does not run.
 #![cfg_attr(xtask, with(redlock))]
 
-use crate::fixture::{Finish as _, Finished, Fixture, MAX_DELAY, timed};
+use crate::fixture::{Finish as _, Finished, Fixture, GIVES_UP_WITHIN, timed};
 
 /// Runs `touch ran` under a lock in the store with this URL.
 pub(crate) fn run(env: &Fixture, store: &str, flags: &[&str]) -> Finished {
@@ -14,7 +14,7 @@ fn check_14_unreachable_store_follows_the_store_down_policy() {
     let store = env.store.absent_url();
     let (output, took) = timed(|| run(&env, &store, &["--timeout", "2s"]));
     assert_eq!(output.exit_code(), 69, "{output:?}");
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
     let text = &output.stderr;
     for part in ["error[LH0101]: ", "effect   the command was not run", "--store-down skip|run"] {
         assert!(text.contains(part), "{part} is missing in {text}");
@@ -53,7 +53,7 @@ fn check_14_silent_store_fails_within_the_timeout() {
     let _blocked = env.store.block();
     let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
     assert_eq!(output.exit_code(), 69, "{output:?}");
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
     assert!(output.stderr.starts_with("error[LH0101]: "), "{output:?}");
     assert!(!env.path("ran").exists());
 }

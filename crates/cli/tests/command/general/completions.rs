@@ -47,7 +47,12 @@ fn bash_completes_flags_and_lock_names() {
     ] {
         // Names are left out if the store is slow to answer.
         let line = format!("leasehold status {word}");
-        wait::until(&format!("{word} completes to {expected:?}"), || completions(&env, &line) == expected);
+        let mut names = Vec::new();
+        wait::until("the store answers in time", || {
+            names = completions(&env, &line);
+            names.iter().any(|name| !name.is_empty())
+        });
+        assert_eq!(names, expected);
     }
 }
 

@@ -9,7 +9,7 @@ use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::servers::redis::Redis;
 
 use crate::any_store::store_errors::run;
-use crate::fixture::{Finished, Fixture, Kind, MAX_DELAY, timed};
+use crate::fixture::{Finished, Fixture, GIVES_UP_WITHIN, Kind, timed};
 
 /// Asserts the exit code and error message, and that the command did not run.
 fn assert_refused(env: &Fixture, output: &Finished, exit: i32, parts: &[&str]) {
@@ -28,7 +28,7 @@ fn check_14_refused_connection_is_reported() {
     let env = Fixture::sqlite();
     let (output, took) = timed(|| run(&env, "redis://127.0.0.1:1", &["--timeout", "1s"]));
     assert_refused(&env, &output, 69, &["Connection refused", "--store-down skip|run"]);
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn check_14_network_faults_follow_the_store_down_policy() {
         network.set(mode);
         let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
         assert_refused(&env, &output, 69, &["error[LH0101]: "]);
-        assert!(took < MAX_DELAY, "{mode:?}: {took:?}");
+        assert!(took < GIVES_UP_WITHIN, "{mode:?}: {took:?}");
     }
     network.set(Mode::Freeze);
     let output = run(&env, &url, &["--timeout", "1s", "--store-down", "skip"]);
@@ -165,7 +165,7 @@ fn check_14_non_redis_server_is_reported() {
     });
     let (output, took) = timed(|| run(&env, &url, &[]));
     assert_refused(&env, &output, 76, &["does not use the Redis protocol", "rediss://"]);
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
 }
 
 #[test]
@@ -174,5 +174,5 @@ fn check_14_tls_to_a_plain_server_fails() {
     let url = format!("rediss://{}", env.server().address());
     let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
     assert_refused(&env, &output, 69, &[]);
-    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(took < GIVES_UP_WITHIN, "{took:?}");
 }

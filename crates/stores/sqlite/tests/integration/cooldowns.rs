@@ -44,10 +44,10 @@ async fn killed_holder_starts_its_lock_delay_at_once() {
         assert!(matches!(state, State::Closed(_)), "{state:?}");
         assert_eq!(listed, std::slice::from_ref(&mine.name));
     }
-    // If each claim restarted the cooldown, this would time out.
     acquire(&store, &mine).await;
     let after = clock.now().since(killed);
     assert!(after >= delay, "the cooldown ended after {after:?}");
+    assert!(after < delay + Duration::from_secs(5), "polling must not restart the cooldown: {after:?}");
 }
 
 #[tokio::test]
