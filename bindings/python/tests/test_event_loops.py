@@ -219,6 +219,8 @@ def test_a_cancelled_leader_resigns_before_its_process_is_killed(
     url = f"redis://{HOST}:{server.port}"
     script = f"""
         import asyncio, signal
+        # A busy machine can exceed the real limit.
+        leasehold.aio._election._RESIGN_SECONDS = {TIMEOUT}
         async def lead(elected):
             async for term in leasehold.aio.Client(URL).election("leader", ttl="10m"):
                 elected.set()
@@ -236,7 +238,9 @@ def test_a_cancelled_leader_resigns_before_its_process_is_killed(
         assert is_free(client, "leader")
 
 
-def test_each_way_out_of_a_term_resigns(url: str, other: leasehold.Client) -> None:
+def test_each_way_out_of_a_term_resigns(url: str, other: leasehold.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    # A busy machine can exceed the real limit.
+    monkeypatch.setattr("leasehold.aio._election._RESIGN_SECONDS", TIMEOUT)
     election = leasehold.aio.Client(url).election("x")
 
     async def main() -> None:

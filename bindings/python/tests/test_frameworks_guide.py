@@ -5,12 +5,15 @@ import contextlib
 import re
 import sqlite3
 import textwrap
+import time
 import types
 from pathlib import Path
 
 import pytest
 import sqlalchemy.ext.asyncio
 from conftest import call_asgi, is_free, output, until
+from relay import Relay
+from stores import url_of
 
 import leasehold
 
@@ -53,12 +56,30 @@ def test_fastapi(client):
         assert statuses() == [503, 200, 409]
     assert statuses() == [200, 200, 200]
 
-    async def serve():
-        async with app.router.lifespan_context(app):
-            await asyncio.to_thread(until, lambda: client.inspect("indexer").holders)
-        assert is_free(client, "indexer")
 
-    asyncio.run(serve())
+@pytest.mark.parametrize("state", ["leading", "waiting", "elected unawares"])
+def test_fastapi_leaves_the_election_before_its_lifespan_ends(state, name, monkeypatch, capsys):
+    sample = SAMPLES["FastAPI"].replace('"indexer"', repr(name)).replace('sleep("5s")', 'sleep("10ms")')
+    monkeypatch.setitem(SAMPLES, "FastAPI", sample)
+
+    async def serve(app):
+        rival = other.lock(name).acquire()
+        async with app.router.lifespan_context(app):
+            await asyncio.to_thread(until, lambda: other.inspect(name).waiters)
+            if state == "leading":
+                rival.release()
+                await asyncio.to_thread(until, lambda: "indexing" in capsys.readouterr().out)
+            # A request that is left to the background would arrive after the assertion.
+            relay.before_request = lambda: time.sleep(0.2)
+            if state == "elected unawares":
+                # The task does not run again before its cancellation.
+                rival.release()
+        rival.release()
+        assert is_free(other, name)
+
+    with Relay(url_of("redis")) as relay, leasehold.connect(url_of("redis")) as other:
+        monkeypatch.setenv("LEASEHOLD_STORE", relay.url)
+        asyncio.run(serve(load("FastAPI").app))
 
 
 @pytest.mark.full
