@@ -1,10 +1,10 @@
 //! Jobs of every kind. The binding runs the work between `begin` and `end`.
 
+use std::convert::Infallible;
 use std::ops::ControlFlow;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, check_period};
-use leasehold::bindings::lock::Setting;
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value, check_period};
 use leasehold::bindings::schedule;
 use leasehold::jobs::{Ending, Rules};
 use leasehold::{Lost, LostReason, Result, Skip};
@@ -17,6 +17,38 @@ use crate::{call, client, convert, lease};
 
 /// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
 static RETRYABLE: Table<Previous> = Table::new();
+
+/// The next value of a request. The binding has checked its type and range.
+struct NextValue<'a, 'bytes>(&'a mut Request<'bytes>);
+
+impl Value for NextValue<'_, '_> {
+    type Error = Infallible;
+
+    fn text(self) -> Result<String, Infallible> {
+        Ok(self.0.text())
+    }
+
+    fn duration(self) -> Result<Duration, Infallible> {
+        Ok(self.0.duration().unwrap_or_default())
+    }
+
+    fn count(self) -> Result<u32, Infallible> {
+        Ok(self.0.number().try_into().unwrap_or_default())
+    }
+
+    fn flag(self) -> Result<bool, Infallible> {
+        Ok(self.0.flag())
+    }
+}
+
+/// Returns the library's name for an option that Java calls differently.
+fn library_name(option: &str) -> &str {
+    match option {
+        "zone" => "tz",
+        "listed" => "is_listed",
+        same => same,
+    }
+}
 
 fn read_description(request: &mut Request<'_>) -> Result<Description> {
     Ok(read_scheduled(request)?.0)
@@ -33,29 +65,13 @@ pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, 
     let mut options = Options::default();
     let mut schedule = schedule::Options::default();
     for _ in 0..request.number() {
-        match request.text().as_str() {
-            "PERIOD" => options.period = request.optional_text(),
-            "KEY" => options.key = request.optional_text(),
-            "ZONE" => options.tz = request.optional_text(),
-            "ON_FAIL" => options.on_fail = request.optional_text(),
-            "AFTER" => options.after = request.optional_text(),
-            "TOLERANCE" => options.tolerance = request.duration(),
-            "WAIT" => options.wait = request.duration(),
-            "AT_LEAST" => options.at_least = request.duration(),
-            "AT_MOST" => options.at_most = request.duration(),
-            "OVERDUE" => options.overdue = request.duration(),
-            "REMEMBER" => options.remember = request.duration(),
-            "STANDBY" => options.standby = request.duration(),
-            "RETRIES" => options.retries = request.number().try_into().ok(),
-            "RETRY_DELAY" => options.retry_delay = request.duration(),
-            "RESPECT_PAUSES" => options.respect_pauses = Some(request.flag()),
-            "TTL" => options.lock.extend(request.duration().map(Setting::Ttl)),
-            "LOCK_AT_LEAST" => options.lock.extend(request.duration().map(Setting::AtLeast)),
-            "NOTE" => options.lock.push(Setting::Note(request.text())),
-            "LISTED" => options.is_listed = request.flag(),
-            "CATCH_UP" => schedule.catch_up = request.duration(),
-            "SPRING_CRON" => schedule.spring_cron = request.optional_text(),
-            other => panic!("{other} is not an option of a job"),
+        match request.text().to_ascii_lowercase().as_str() {
+            "catch_up" => schedule.catch_up = request.duration(),
+            "spring_cron" => schedule.spring_cron = request.optional_text(),
+            option => {
+                let Ok(is_known) = options.set(library_name(option), NextValue(request));
+                assert!(is_known, "{option} is not an option of a job");
+            }
         }
     }
     if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {

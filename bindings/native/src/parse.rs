@@ -1,5 +1,6 @@
 //! The library's parsers, for a binding that checks its arguments before any request.
 
+use leasehold::bindings::job::name_weekdays;
 use leasehold::config::parse_duration;
 use leasehold::{Result, StoreUrl};
 
@@ -9,6 +10,12 @@ use crate::worker::Handle;
 /// Replies with the duration that a text such as `30s` stands for.
 pub fn duration(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().duration(Some(parse_duration(&request.text())?)))
+}
+
+/// Replies with a period whose numbered weekdays are written by name. Any other text comes back as it is.
+pub fn named_weekdays(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let period = request.text();
+    Ok(Reply::done().text(&name_weekdays(&period).unwrap_or(period)))
 }
 
 /// Fails if a text is not the URL of a store.

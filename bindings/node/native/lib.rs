@@ -23,6 +23,7 @@ const OWN_HOLDER_HINT: &str =
 const OPERATIONS: &[(&str, Operation)] = &[
     ("checkUrl", parse::url),
     ("parseDuration", parse::duration),
+    ("nameWeekdays", parse::named_weekdays),
     ("connect", client::connect),
     ("close", client::close),
     ("forgetClient", client::forget),

@@ -119,6 +119,11 @@ export function ttl(value: unknown, label: string): number {
   return duration(value, label);
 }
 
+/** Returns a period as it is stored. Other front ends refuse numbered weekdays among six fields, so these get names. */
+export function period(value: unknown, label: string): string {
+  return invoke("nameWeekdays", NO_HANDLE, new Request().text(text(value, label))).text();
+}
+
 export function signal(value: unknown, label: string): AbortSignal {
   // `instanceof` would refuse a signal of another realm.
   if (typeof (value as Partial<AbortSignal> | null)?.throwIfAborted !== "function") {

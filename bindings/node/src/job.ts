@@ -13,7 +13,10 @@ import { Schedule } from "./schedule";
 
 /** The options of a job. They mean the same as in the other languages and in the configuration. */
 export interface JobOptions {
-  /** Skips if the job has succeeded in this period: `"daily"`, `"hourly"`, `"15m"` or a cron expression. */
+  /**
+   * Skips if the job has succeeded in this period: `"daily"`, `"hourly"`, `"15m"` or a cron expression. That has five
+   * fields, or six with the seconds first. Sunday is 0 or 7.
+   */
   period?: string | undefined;
   /** Skips if the job has succeeded for this key. */
   key?: string | undefined;
@@ -85,7 +88,7 @@ export interface Skipped {
 export type JobOutcome<T> = Ran<T> | Skipped;
 
 const JOB_OPTIONS = {
-  period: input.text,
+  period: input.period,
   key: input.text,
   tz: input.text,
   tolerance: input.duration,
@@ -116,7 +119,7 @@ function describe(request: Request, name: string, settings: Settings): Request {
   const entries = Object.entries(settings);
   request.text("ALL").text(name).number(entries.length);
   for (const [option, value] of entries) {
-    request.text(option === "tz" ? "ZONE" : option.replace(/[A-Z]/g, "_$&").toUpperCase());
+    request.text(option.replace(/[A-Z]/g, "_$&"));
     if (typeof value === "string") {
       request.text(value);
     } else if (option === "retries") {

@@ -11,6 +11,7 @@ import { Reply, type Request } from "./message";
 export type Operation =
   | "checkUrl"
   | "parseDuration"
+  | "nameWeekdays"
   | "connect"
   | "close"
   | "forgetClient"

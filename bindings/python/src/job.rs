@@ -4,9 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, check_period};
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value, check_period};
 use leasehold::bindings::leases;
-use leasehold::bindings::lock::Setting;
 use leasehold::jobs::{Ending, Rules};
 use leasehold::{Lost, LostReason};
 use pyo3::exceptions::{PyTypeError, PyValueError};
@@ -33,45 +32,48 @@ fn method_rules(method: &str) -> (Rules, &'static str) {
     }
 }
 
-fn retries(value: &Bound<'_, PyAny>) -> PyResult<u32> {
-    if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
-        return Err(PyTypeError::new_err(format!(
-            "retries must be an int, not {}",
-            value.get_type().name()?
-        )));
+/// A keyword argument that is not `None`.
+struct Argument<'a, 'py> {
+    name: &'a str,
+    value: &'a Bound<'py, PyAny>,
+}
+
+impl Value for Argument<'_, '_> {
+    type Error = PyErr;
+
+    fn text(self) -> PyResult<String> {
+        self.value.extract()
     }
-    let out_of_range =
-        |_| PyValueError::new_err(format!("retries must be from 0 to {}, not {value}", u32::MAX));
-    value.extract().map_err(out_of_range)
+
+    fn duration(self) -> PyResult<Duration> {
+        duration(self.value)
+    }
+
+    fn count(self) -> PyResult<u32> {
+        let Self { name, value } = self;
+        if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+            let given = value.get_type().name()?;
+            return Err(PyTypeError::new_err(format!("{name} must be an int, not {given}")));
+        }
+        let out_of_range =
+            |_| PyValueError::new_err(format!("{name} must be from 0 to {}, not {value}", u32::MAX));
+        value.extract().map_err(out_of_range)
+    }
+
+    fn flag(self) -> PyResult<bool> {
+        self.value.extract()
+    }
 }
 
 fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResult<Options> {
     let mut options = Options::default();
-    for (option, value) in given {
-        let option = option.extract::<&str>()?;
-        match names.split(' ').find(|name| *name == option) {
-            Some(_) if value.is_none() => {}
-            Some("period") => options.period = Some(value.extract()?),
-            Some("key") => options.key = Some(value.extract()?),
-            Some("tz") => options.tz = Some(value.extract()?),
-            Some("on_fail") => options.on_fail = Some(value.extract()?),
-            Some("after") => options.after = Some(value.extract()?),
-            Some("tolerance") => options.tolerance = Some(duration(&value)?),
-            Some("wait") => options.wait = Some(duration(&value)?),
-            Some("at_least") if rules == Rules::All => options.at_least = Some(duration(&value)?),
-            Some("at_most") => options.at_most = Some(duration(&value)?),
-            Some("overdue") => options.overdue = Some(duration(&value)?),
-            Some("remember") => options.remember = Some(duration(&value)?),
-            Some("standby") => options.standby = Some(duration(&value)?),
-            Some("retries") => options.retries = Some(retries(&value)?),
-            Some("retry_delay") => options.retry_delay = Some(duration(&value)?),
-            Some("respect_pauses") => options.respect_pauses = Some(value.extract()?),
-            Some("ttl") => options.lock.push(Setting::Ttl(duration(&value)?)),
-            Some("max_hold") => options.lock.push(Setting::MaxHold(duration(&value)?)),
-            Some("at_least") => options.lock.push(Setting::AtLeast(duration(&value)?)),
-            Some("note") => options.lock.push(Setting::Note(value.extract()?)),
-            Some("fair") => options.lock.extend(value.extract::<bool>()?.then_some(Setting::Fair)),
-            _ => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{option}'"))),
+    for (name, value) in given {
+        let name = name.extract::<&str>()?;
+        let option = if name == "at_least" && rules == Rules::OnlyOne { "lock_at_least" } else { name };
+        let is_accepted = names.split(' ').any(|known| known == name)
+            && (value.is_none() || options.set(option, Argument { name, value: &value })?);
+        if !is_accepted {
+            return Err(PyTypeError::new_err(format!("unexpected keyword argument '{name}'")));
         }
     }
     Ok(options)

@@ -1,15 +1,17 @@
 //! Jobs of every kind, whose work the caller runs itself between a begin and a finish.
 
+mod options;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use leasehold_core::{Code, ConfigError, Result};
+use leasehold_core::Result;
 
+pub use self::options::{Options, Value, name_weekdays};
 use super::leases;
-use super::lock::{Setting, configure};
+use super::lock::configure;
 use crate::client::Leasehold;
-use crate::config::Wait;
 use crate::config::period::{Zone, timestamp};
 use crate::jobs::job::{Job, JobOutcome, Skip, parse_once, parse_period};
 use crate::jobs::once::{Once, OnceOutcome};
@@ -17,63 +19,6 @@ use crate::jobs::run::JobRun;
 use crate::jobs::{Attempt, Ending, JobOptions, Rules};
 use crate::lease::Lease;
 use crate::markers::OnceSpec;
-
-/// The options of a job, as the caller wrote them.
-#[derive(Debug, Default)]
-#[expect(missing_docs, reason = "the methods of `Job` and `Once` with the same names describe them")]
-pub struct Options {
-    pub period: Option<String>,
-    pub key: Option<String>,
-    pub tz: Option<String>,
-    pub on_fail: Option<String>,
-    pub after: Option<String>,
-    pub tolerance: Option<Duration>,
-    pub wait: Option<Duration>,
-    pub at_least: Option<Duration>,
-    pub at_most: Option<Duration>,
-    pub overdue: Option<Duration>,
-    pub remember: Option<Duration>,
-    pub respect_pauses: Option<bool>,
-    pub standby: Option<Duration>,
-    pub retries: Option<u32>,
-    pub retry_delay: Option<Duration>,
-    /// See [`JobOptions::is_listed`].
-    pub is_listed: bool,
-    /// The options of the job's lock.
-    pub lock: Vec<Setting>,
-}
-
-impl Options {
-    fn parse(&self, rules: Rules) -> Result<JobOptions, ConfigError> {
-        let once = match (&self.period, &self.key) {
-            (Some(_), Some(_)) => {
-                return Err(ConfigError::new("a job has a period or a key, not both").code(Code::VALUE));
-            }
-            (Some(period), None) if rules == Rules::Once => Some(parse_once(period)?),
-            (Some(period), None) => Some(parse_period(period, "daily")?),
-            (None, key) => key.as_deref().map(OnceSpec::key).transpose()?,
-        };
-        Ok(JobOptions {
-            once,
-            tz: self.tz.as_deref().map(str::parse).transpose()?,
-            once_after: self.after.as_deref().map(str::parse).transpose()?,
-            once_keep: self.remember,
-            once_tolerance: self.tolerance,
-            wait: self.wait.map(Wait::For),
-            at_least: self.at_least,
-            at_most: self.at_most,
-            overdue: self.overdue,
-            on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
-            respect_pauses: self.respect_pauses,
-            no_history: None,
-            standby: self.standby,
-            retries: self.retries,
-            retry_delay: self.retry_delay,
-            excludes_standby: None,
-            is_listed: self.is_listed,
-        })
-    }
-}
 
 /// A job that is not yet bound to a client.
 #[derive(Debug)]
