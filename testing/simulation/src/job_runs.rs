@@ -6,12 +6,15 @@ use std::process::ExitCode;
 use std::rc::Rc;
 
 use leasehold_simulation::jobs::check::{self, Event, Tally, Verdict};
-use leasehold_simulation::jobs::fleet;
+use leasehold_simulation::jobs::log::Log;
 use leasehold_simulation::jobs::plan::Plan;
+use leasehold_simulation::jobs::{fleet, operators};
 use serde::{Deserialize, Serialize};
 
 /// Every event must occur within this many scenarios, which is one of each category.
 const ALL_EVENTS_IN: usize = 7;
+/// The same for the scenarios of operators, which are short.
+const ALL_OPERATOR_EVENTS_IN: usize = 30;
 /// The most violations that are shown for one scenario.
 const MAX_SHOWN: usize = 5;
 
@@ -26,19 +29,29 @@ const ALSO_WITH_SCHEDULERS: [Event; 5] = [
     Event::Outage,
 ];
 
-/// What starts the jobs.
+/// The default length of a scenario of operators.
+const OPERATOR_PERIODS: u32 = 5;
+/// This event and all later ones occur only with operators.
+const FIRST_WITH_OPERATORS: Event = Event::ComparedWithRestarts;
+const ALSO_WITH_OPERATORS: [Event; 4] =
+    [Event::Retry, Event::TakeoverAfterKill, Event::TakeoverAfterStop, Event::Outage];
+
+/// A kind of scenario.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Starter {
+pub(crate) enum Kind {
     /// Each firing has a process on each host.
     Cron,
     /// The library's scheduling loop.
     Schedulers,
+    /// Either of them, with operators and work that misbehaves.
+    Operators,
 }
 
-impl Starter {
+impl Kind {
     fn expects(self, event: Event) -> bool {
         match self {
-            Self::Cron => !ONLY_WITH_SCHEDULERS.contains(&event),
+            Self::Cron => event < FIRST_WITH_OPERATORS && !ONLY_WITH_SCHEDULERS.contains(&event),
+            Self::Operators => event >= FIRST_WITH_OPERATORS || ALSO_WITH_OPERATORS.contains(&event),
             Self::Schedulers => {
                 ONLY_WITH_SCHEDULERS.contains(&event) || ALSO_WITH_SCHEDULERS.contains(&event)
             }
@@ -60,19 +73,23 @@ pub(crate) struct Summary {
 pub(crate) fn run(
     seed: u64,
     periods: Option<u32>,
-    starter: Starter,
+    kind: Kind,
     json: bool,
 ) -> Result<ExitCode, Box<dyn Error>> {
-    let plan = Rc::new(match starter {
-        Starter::Cron => Plan::of(seed, periods)?,
-        Starter::Schedulers => Plan::of_schedulers(seed, periods.unwrap_or(SCHEDULER_PERIODS))?,
-    });
-    let log = fleet::run(&plan)?;
-    let Verdict { violations, tally } = match starter {
-        Starter::Cron => check::verify(&plan, &log),
-        Starter::Schedulers => check::schedulers::verify(&plan, &log),
+    let play = |plan: Plan, verify: fn(&Plan, &Log) -> Verdict| {
+        let plan = Rc::new(plan);
+        fleet::run(&plan).map(|log| (plan.to_string(), (log.to_string(), verify(&plan, &log))))
     };
-    let events = log.to_string();
+    let (plan, (events, Verdict { violations, tally })) = match kind {
+        Kind::Cron => play(Plan::of(seed, periods)?, check::verify)?,
+        Kind::Schedulers => {
+            play(Plan::of_schedulers(seed, periods.unwrap_or(SCHEDULER_PERIODS))?, check::schedulers::verify)?
+        }
+        Kind::Operators => {
+            let plan = Rc::new(operators::Plan::of(seed, periods.unwrap_or(OPERATOR_PERIODS)));
+            (plan.to_string(), operators::run(&plan)?)
+        }
+    };
     let mut hasher = DefaultHasher::new();
     hasher.write(events.as_bytes());
     let summary = Summary { seed, violations, tally, digest: format!("{:016x}", hasher.finish()) };
@@ -87,7 +104,7 @@ pub(crate) fn run(
 /// Prints the failures and the totals. `flags` repeat a scenario, together with its seed.
 pub(crate) fn report(
     summaries: Vec<Result<Summary, (u64, String)>>,
-    starter: Starter,
+    kind: Kind,
     flags: &[String],
 ) -> ExitCode {
     let scenarios = summaries.len();
@@ -111,11 +128,12 @@ pub(crate) fn report(
             );
         }
     }
-    let expected = || Event::ALL.iter().filter(|event| starter.expects(**event));
+    let expected = || Event::ALL.iter().filter(|event| kind.expects(**event));
     let counts: Vec<_> = expected().map(|event| format!("{event:?} {}", total.of(*event))).collect();
     println!("events: {}", counts.join(", "));
     let missing: Vec<_> = expected().filter(|event| total.of(**event) == 0).collect();
-    let is_vacuous = scenarios >= ALL_EVENTS_IN && !missing.is_empty();
+    let enough = if matches!(kind, Kind::Operators) { ALL_OPERATOR_EVENTS_IN } else { ALL_EVENTS_IN };
+    let is_vacuous = scenarios >= enough && !missing.is_empty();
     if is_vacuous {
         println!("these events never occurred: {missing:?}");
     }
@@ -123,7 +141,7 @@ pub(crate) fn report(
     println!(
         "in all: {scenarios} scenarios, {} simulated days, {} periods: {} starts, {} retries, {} takeovers, {} outages, \
          {} kills at {} different steps; {failed} failed",
-        total.hours / 24,
+        total.minutes / (24 * 60),
         total.of(Event::Period),
         total.of(Event::Start),
         total.of(Event::Retry),

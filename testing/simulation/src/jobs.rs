@@ -3,11 +3,14 @@
 //! A seed gives a [plan](plan::Plan). The [`fleet`] starts a process for each firing, as cron does, and its
 //! link to the store injects the faults. The [checker](check) then reads only the plan and the [`log`], and
 //! takes its periods from a calendar that shares no code with the library.
+//!
+//! The scenarios of [`operators`] share the store and its links, and have their own plan and checks.
 
 mod calendar;
 pub mod check;
 pub mod fleet;
 mod link;
 pub mod log;
+pub mod operators;
 pub mod plan;
 mod process;

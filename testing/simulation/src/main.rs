@@ -21,7 +21,7 @@ use leasehold_simulation::scenario::Scenario;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::job_runs::Starter;
+use crate::job_runs::Kind;
 
 /// Every buggify point must fire, and every path be taken, within this many scenarios.
 const ALL_POINTS_IN: usize = 500;
@@ -53,6 +53,9 @@ struct Args {
     /// Lets the library's scheduler start the jobs, through restarts and downtimes.
     #[arg(long, requires = "jobs")]
     schedulers: bool,
+    /// Lets operators pause, forget, break and edit a job whose work misbehaves.
+    #[arg(long, requires = "jobs", conflicts_with = "schedulers")]
+    operators: bool,
 }
 
 /// The result of one scenario.
@@ -74,7 +77,11 @@ struct Summary {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let starter = if args.schedulers { Starter::Schedulers } else { Starter::Cron };
+    let kind = match (args.operators, args.schedulers) {
+        (true, _) => Kind::Operators,
+        (false, true) => Kind::Schedulers,
+        (false, false) => Kind::Cron,
+    };
     let Some(seed) = args.replay else {
         let until = args.seconds.map_or(Until::Count(args.scenarios), Until::after);
         if !args.jobs {
@@ -83,7 +90,8 @@ fn main() -> ExitCode {
         let mut flags = vec!["--jobs".to_owned()];
         flags.extend(args.periods.map(|periods| format!("--periods={periods}")));
         flags.extend(args.schedulers.then(|| "--schedulers".to_owned()));
-        return job_runs::report(run_all(args.seed, &until, &flags), starter, &flags);
+        flags.extend(args.operators.then(|| "--operators".to_owned()));
+        return job_runs::report(run_all(args.seed, &until, &flags), kind, &flags);
     };
     random::seed(seed);
     // Otherwise a panic would end only its task, and the scenario would continue.
@@ -94,7 +102,7 @@ fn main() -> ExitCode {
     if !args.jobs {
         return run(seed, args.json);
     }
-    job_runs::run(seed, args.periods, starter, args.json).unwrap_or_else(|error| {
+    job_runs::run(seed, args.periods, kind, args.json).unwrap_or_else(|error| {
         eprintln!("{error}");
         ExitCode::FAILURE
     })

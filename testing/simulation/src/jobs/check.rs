@@ -4,6 +4,7 @@
 
 mod calls;
 mod progress;
+mod repeats;
 pub mod schedulers;
 mod starts;
 mod tally;
@@ -18,7 +19,7 @@ use super::log::{Log, Process, Run};
 use super::plan::{Line, Plan};
 
 /// The time in which a process with a working link sends the requests that follow an event, in milliseconds.
-const PROMPT: i64 = 200;
+pub(super) const PROMPT: i64 = 200;
 /// How often a period may be taken over from a run that died.
 const MAX_TAKEOVERS: usize = 2;
 

@@ -26,6 +26,13 @@ pub(super) struct World {
 }
 
 impl World {
+    /// Creates a world with an empty store, whose true time is `start`.
+    pub(super) fn new(start: i64) -> Arc<Self> {
+        let began = Instant::now();
+        let store = MemoryStore::with_clock(clock(began, start));
+        Arc::new(Self { store, began, start, log: Mutex::default() })
+    }
+
     /// Returns the true time.
     pub(super) fn now(&self) -> i64 {
         self.start + millis(self.began.elapsed())
@@ -67,9 +74,7 @@ pub fn run(plan: &Rc<Plan>) -> std::io::Result<Log> {
 }
 
 async fn fire_all(plan: &Rc<Plan>) -> Log {
-    let began = Instant::now();
-    let store = MemoryStore::with_clock(clock(began, plan.start));
-    let world = Arc::new(World { store, began, start: plan.start, log: Mutex::default() });
+    let world = World::new(plan.start);
     let mut supervisors = Vec::new();
     for (id, firing) in plan.firings.iter().copied().enumerate() {
         if firing.at > world.now() {

@@ -140,7 +140,10 @@ impl Wrapper for Link {
         let error =
             || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("simulated outage");
         if op == Op::Claim {
-            self.note(|process, now| *process.claimed_at.get_or_insert(now));
+            // The scenarios of operators keep their processes in a journal of their own.
+            if let Some(process) = self.world.log().processes.get_mut(self.id) {
+                process.claimed_at.get_or_insert(self.world.now());
+            }
             self.reach(Milestone::Claimed);
         }
         if !self.carry(op).await {

@@ -11,7 +11,7 @@ use super::calendar::{self, DAY, Days, HOUR, MINUTE, Period, Schedule};
 
 const HOSTS: usize = 5;
 /// 2026-01-01.
-const EARLIEST_START: i64 = 1_767_225_600_000;
+pub(super) const EARLIEST_START: i64 = 1_767_225_600_000;
 /// Santiago changes its clocks at midnight.
 const ZONES: [&str; 7] = [
     "Europe/Berlin",
@@ -168,7 +168,7 @@ enum FaultMix {
     Everything,
 }
 
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(..choices.len())]
 }
 

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::repeats::Success;
 use super::{Event, MAX_TAKEOVERS, PROMPT, Verdict, check_overlaps, progress};
 use crate::jobs::calendar::{MINUTE, timestamp};
 use crate::jobs::log::{Ending, Log, Outcome, Process, Run};
@@ -59,12 +60,21 @@ impl Firing<'_> {
         process.called_at - self.time.start
     }
 
+    /// Returns whether a run has succeeded, and the scheduler `next` must not repeat it.
+    fn forbids_repeat(&self, (process, run): (&Process, &Run), next: &Process) -> bool {
+        let id = |wanted| self.log.processes.iter().take_while(|other| !std::ptr::eq(*other, wanted)).count();
+        let standby = self.time.end - self.time.start;
+        let success = Success { log: self.log, process: id(process), run, ttl: self.plan.ttl, standby };
+        run.ending == Ending::Succeeded
+            && !success.may_be_repeated_by(id(next), next.called_at.max(self.time.start))
+    }
+
     fn check_starts(&self) -> Result<(), &'static str> {
         for (index, (process, run)) in self.runs.iter().enumerate() {
             let earlier = &self.runs[..index];
             let is_undisturbed = |other: &Run| self.faults_in(other.to - PROMPT, other.to + PROMPT) == 0;
-            let count =
-                |ending| earlier.iter().filter(|(_, it)| it.ending == ending && is_undisturbed(it)).count();
+            let failures =
+                earlier.iter().filter(|(_, it)| it.ending == Ending::Failed && is_undisturbed(it)).count();
             // A fault may have ended an attempt before its work.
             let may_be_attempted =
                 index > 0 || self.faults_in(self.time.start, run.from) > 0 && run.attempt > 1;
@@ -72,9 +82,9 @@ impl Firing<'_> {
             let limit = if is_known { self.line.catch_up.max(MINUTE) } else { MINUTE };
             if run.from < self.time.start {
                 return Err("it has started early");
-            } else if count(Ending::Succeeded) > 0 {
+            } else if earlier.iter().any(|success| self.forbids_repeat(*success, process)) {
                 return Err("it has started again after its success");
-            } else if count(Ending::Failed) > self.line.retries as usize {
+            } else if failures > self.line.retries as usize {
                 return Err("it has started again with no retry left");
             } else if self.lateness(process) > limit && !may_be_attempted {
                 return Err("it was caught up although it was too late, or older than the schedule");

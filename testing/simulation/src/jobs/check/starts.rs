@@ -1,11 +1,9 @@
 //! Checks that a period starts no more often, and no sooner, than its options and the documented exceptions allow.
 
+use super::repeats::Success;
 use super::{Call, Event, MAX_TAKEOVERS, PROMPT, Verdict, Work};
-use crate::jobs::log::{Ending, Outage, Run};
-use crate::jobs::plan::{Caller, Fault};
-
-/// How long before the end of a lease the store must be back for the marker to be written in time, in milliseconds.
-const MARKER_MARGIN: i64 = 1000;
+use crate::jobs::log::{Ending, Run};
+use crate::jobs::plan::Caller;
 
 type Start<'a> = (Call<'a>, &'a Run);
 
@@ -37,26 +35,10 @@ fn check_repeat(work: &Work<'_>, earlier: &[Start<'_>], start: Start<'_>) -> Res
     }
 }
 
-/// Returns whether `docs/guarantees.md` allows a start after this success.
-fn may_repeat(work: &Work<'_>, (call, success): Start<'_>, (next_call, _): Start<'_>) -> bool {
-    // Follow the outages from the end of the work to the first time at which the marker could be written.
-    let mut up_at = success.to;
-    let mut is_for_all = true;
-    let blocks = |outage: &Outage, time| outage.to > time && outage.hits(call.id, time, time + PROMPT);
-    while let Some(outage) = work.log.outages.iter().find(|outage| blocks(outage, up_at)) {
-        up_at = outage.to;
-        is_for_all &= outage.only.is_none();
-    }
-    let was_down = up_at > success.to;
-    let written_at = up_at + if was_down { MARKER_MARGIN } else { PROMPT };
-    let has_died = call.process.time_of(Fault::Kill).is_some_and(|time| time <= written_at);
-    // After a cancellation, the marker is retried only for the client's timeout.
-    let has_stopped = call.process.time_of(Fault::Stop).is_some_and(|time| was_down && time <= written_at);
-    // A standby that has seen the outage leaves time for a late marker, which is retried for one TTL.
-    let has_seen_outage = is_for_all && next_call.process.called_at + work.plan.ttl / 2 < up_at;
-    let is_awaited = work.line.standby > 0 && has_seen_outage;
-    let deadline = if is_awaited { success.to + work.plan.ttl } else { success.lease_end };
-    has_died || has_stopped || (was_down && written_at > deadline)
+fn may_repeat(work: &Work<'_>, (call, run): Start<'_>, (next, _): Start<'_>) -> bool {
+    let success =
+        Success { log: work.log, process: call.id, run, ttl: work.plan.ttl, standby: work.line.standby };
+    success.may_be_repeated_by(next.id, next.process.called_at)
 }
 
 /// Checks the number that the work is told. An attempt that a fault ends before its work also takes a number.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{MAX_TAKEOVERS, Work};
-use crate::jobs::calendar::HOUR;
+use crate::jobs::calendar::MINUTE;
 use crate::jobs::log::{Ending, Log, Outcome};
 use crate::jobs::plan::{Fault, Plan, Trigger};
 
@@ -50,6 +50,23 @@ events! {
     SkewedCall: "A host's clock was in another period than the true time.",
     FiringCaughtUp: "A scheduler has started a firing after a downtime.",
     FiringNotCaughtUp: "A scheduler has come up after a firing, and left it alone.",
+    ComparedWithRestarts: "A period was run both with and without restarts of idle schedulers.",
+    RetryBesideFailingHost: "The work has started again after a run on a host that always fails.",
+    RetryAfterPause: "A pause has delayed a retry.",
+    RetryAfterCooldown: "A job with `at_least` was retried.",
+    WorkBeyondAtMost: "The work has gone on for over a TTL after `at_most`.",
+    WorkBeyondPeriod: "The work has lasted into the next period.",
+    SuccessInOutage: "The work has succeeded while the store was down.",
+    RunWithKey: "A job with a key has run.",
+    RunWithEditedSchedule: "A scheduler has run the job with an edited schedule.",
+    RunOfSkewedScheduler: "A scheduler with a wrong clock has run the job.",
+    RunByHand: "An operator has run the job.",
+    Forget: "An operator has forgotten a period.",
+    Break: "An operator has broken a run.",
+    BlockerBroken: "An operator has broken a plain lock that blocked a firing.",
+    FiringPaused: "The job was paused at a firing.",
+    ListedAsFailed: "The list has shown the job as failed.",
+    ListedAsOverdue: "The list has shown the job as overdue.",
 }
 
 /// How often each event has occurred.
@@ -57,7 +74,7 @@ events! {
 pub struct Tally {
     events: BTreeMap<Event, u64>,
     /// The simulated time.
-    pub hours: i64,
+    pub minutes: i64,
     /// The distinct steps at which a process was killed.
     pub kill_steps: BTreeSet<String>,
 }
@@ -71,22 +88,22 @@ impl Tally {
 
     /// Adds the counts of another scenario.
     pub fn merge(&mut self, other: Self) {
-        let Self { events, hours, kill_steps } = other;
+        let Self { events, minutes, kill_steps } = other;
         events.into_iter().for_each(|(event, count)| *self.events.entry(event).or_default() += count);
-        self.hours += hours;
+        self.minutes += minutes;
         self.kill_steps.extend(kill_steps);
     }
 
-    pub(super) fn add(&mut self, event: Event) {
+    pub(in crate::jobs) fn add(&mut self, event: Event) {
         self.add_if(event, true);
     }
 
-    fn add_if(&mut self, event: Event, has_occurred: bool) {
+    pub(in crate::jobs) fn add_if(&mut self, event: Event, has_occurred: bool) {
         *self.events.entry(event).or_default() += u64::from(has_occurred);
     }
 
     pub(super) fn count_scenario(&mut self, plan: &Plan, log: &Log) {
-        self.hours += plan.length / HOUR;
+        self.minutes += plan.length / MINUTE;
         log.outages.iter().for_each(|_| self.add(Event::Outage));
         let mut lines_by_start: BTreeMap<i64, BTreeSet<usize>> = BTreeMap::new();
         for process in &log.processes {

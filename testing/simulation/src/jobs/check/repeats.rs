@@ -1,0 +1,46 @@
+//! Decides whether `docs/guarantees.md` allows the work to start again after a success.
+//!
+//! It does not if the process that has succeeded lives, and reaches the store again no later than the others.
+
+use super::PROMPT;
+use crate::jobs::log::{Log, Outage, Run};
+use crate::jobs::plan::Fault;
+
+/// How long before a deadline the store must be back for the marker to be written in time, in milliseconds.
+const MARKER_MARGIN: i64 = 1000;
+
+/// A run that has succeeded.
+pub(super) struct Success<'a> {
+    pub(super) log: &'a Log,
+    pub(super) process: usize,
+    pub(super) run: &'a Run,
+    pub(super) ttl: i64,
+    /// How long the processes of the job stand by.
+    pub(super) standby: i64,
+}
+
+impl Success<'_> {
+    /// Returns whether the process `next`, which has watched the period since `watches_from`, may start it again.
+    pub(super) fn may_be_repeated_by(&self, next: usize, watches_from: i64) -> bool {
+        let process = &self.log.processes[self.process];
+        // Follow the outages from the end of the work to the first time at which the marker could be written.
+        let mut up_at = self.run.to;
+        let mut is_for_all = true;
+        let blocks =
+            |outage: &Outage, time| outage.to > time && outage.hits(self.process, time, time + PROMPT);
+        while let Some(outage) = self.log.outages.iter().find(|outage| blocks(outage, up_at)) {
+            up_at = outage.to;
+            is_for_all &= outage.only.is_none();
+        }
+        let was_down = up_at > self.run.to;
+        let written_at = up_at + if was_down { MARKER_MARGIN } else { PROMPT };
+        let has_died = process.time_of(Fault::Kill).is_some_and(|time| time <= written_at);
+        // After a cancellation, the marker is retried only for the client's timeout.
+        let stopped_at = process.time_of(Fault::Stop).or(process.is_scheduler().then_some(process.ended_at));
+        let has_stopped = stopped_at.is_some_and(|time| was_down && time <= written_at);
+        // A standby that has seen the outage leaves time for a late marker, which is retried for the standby time.
+        let is_awaited = self.standby > 0 && is_for_all && watches_from + self.ttl / 2 < up_at;
+        let deadline = if is_awaited { self.run.to + self.ttl.max(self.standby) } else { self.run.lease_end };
+        next != self.process && (has_died || has_stopped || (was_down && written_at > deadline))
+    }
+}

@@ -1,0 +1,1 @@
+//! Shows the checker written journals that break its rules.
