@@ -20,6 +20,14 @@ fn schedulers_keep_their_guarantees_under_random_faults() {
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
+fn jobs_keep_their_guarantees_under_operators() {
+    let (output, text) = run(&["--jobs", "--operators", "--scenarios", "30"]);
+    assert!(output.status.success(), "{text}");
+    println!("{text}");
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");

@@ -3,7 +3,7 @@
 use super::verify;
 use crate::jobs::calendar::{HOUR, MINUTE};
 use crate::jobs::log::Ending::{self, Failed, Killed, Stopped, Succeeded};
-use crate::jobs::log::{Log, Outcome, Process, Run};
+use crate::jobs::log::{Log, Outage, Outcome, Process, Run};
 use crate::jobs::plan::{Caller, Fault, Firing, Plan, Trigger};
 
 const SECOND: i64 = 1000;
@@ -11,6 +11,11 @@ const SECOND: i64 = 1000;
 /// Returns the violations in a period with a TTL of 30 s, and one retry after 10 s. Each process has one run of a second,
 /// which starts this many seconds after all were called.
 fn violations(runs: &[(i64, Ending)]) -> String {
+    let (plan, log) = scenario(runs);
+    verify(&plan, &log).violations.join("\n")
+}
+
+fn scenario(runs: &[(i64, Ending)]) -> (Plan, Log) {
     let mut plan = Plan::of(7, Some(3)).unwrap();
     plan.ttl = 30 * SECOND;
     plan.lines[0].standby = HOUR;
@@ -47,7 +52,7 @@ fn violations(runs: &[(i64, Ending)]) -> String {
         }
     };
     let log = Log { processes: (1..).zip(runs).map(process).collect(), outages: Vec::new() };
-    verify(&plan, &log).violations.join("\n")
+    (plan, log)
 }
 
 #[test]
@@ -69,5 +74,17 @@ fn each_broken_rule_is_reported() {
     for (runs, rule) in cases {
         let found = violations(runs);
         assert!(found.contains(rule), "{runs:?}: {found}");
+    }
+}
+
+/// The outage begins during the first run, and outlasts its lease.
+#[test]
+fn an_outage_excuses_a_repeat_only_if_the_others_are_not_cut_off() {
+    for (only, is_excused) in [(Some(0), true), (None, false)] {
+        let (plan, mut log) = scenario(&[(0, Succeeded), (100, Succeeded)]);
+        let from = log.processes[0].runs[0].from;
+        log.outages.push(Outage { from, to: from + MINUTE, only, hangs: false });
+        let found = verify(&plan, &log).violations.join("\n");
+        assert_eq!(found.contains("again after its success"), !is_excused, "{only:?}: {found}");
     }
 }

@@ -13,14 +13,14 @@ use crate::jobs::plan::{EARLIEST_START, pick};
 pub(super) const SECOND: i64 = 1000;
 pub(super) const PERIOD: i64 = 5 * MINUTE;
 /// The schedule, and its edited form. They fire together throughout a scenario.
-pub(super) const SCHEDULES: [&str; 2] = ["*/5 * * * *", "*/5 1-22 * * *"];
+pub(super) const SCHEDULES: [&str; 2] = ["*/5 * * * *", "*/5 * * * MON-FRI"];
 pub(super) const OVERDUE: i64 = PERIOD * 3 / 2;
 pub(super) const MAX_SKEW: i64 = 20 * SECOND;
 /// How long before its first firing a scenario starts.
 pub(super) const LEAD: i64 = 100 * SECOND;
 const STANDBY: i64 = 3 * MINUTE;
 const AT_MOST: i64 = 40 * SECOND;
-/// The edited schedule pauses at night.
+/// The edited schedule pauses at the weekend.
 const MAX_PERIODS: u32 = 250;
 
 /// A scenario. An option of zero is off.
@@ -161,7 +161,9 @@ impl Plan {
             periods: Vec::new(),
             restarts: Vec::new(),
         };
-        let first = EARLIEST_START + rng.i64(0..365) * DAY + HOUR + 2 * PERIOD;
+        // The library compares two schedules day by day, which is quick only if they differ on the next.
+        let friday = EARLIEST_START + DAY + rng.i64(0..52) * 7 * DAY;
+        let first = friday + HOUR;
         let periods = i64::from(periods.clamp(1, MAX_PERIODS));
         for index in 0..periods {
             let is_delayed = plan.periods.last().is_some_and(|last| last.incident == Incident::LongRun);
