@@ -67,12 +67,18 @@ async function open({ url, namespace, timeout, user, password }: Settings): Prom
 
 export class Connection {
   readonly #settings: Settings;
+  readonly #closing = new AbortController();
   /** It is `NO_HANDLE` if the client was closed before its first call. */
   #handle: number | undefined;
   #opening: Promise<number> | undefined;
 
   constructor(settings: Settings) {
     this.#settings = settings;
+  }
+
+  /** Aborts when the client is closed. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
   }
 
   /** Returns the client's handle. If opening fails, the next call tries again. */
@@ -90,6 +96,7 @@ export class Connection {
   }
 
   async close(): Promise<void> {
+    this.#closing.abort();
     if (this.#opening !== undefined) {
       // The call that opens the client reports its failure.
       await this.#opening.catch(() => undefined);

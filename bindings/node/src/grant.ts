@@ -58,8 +58,20 @@ export class Grant {
     return this.#controller.signal;
   }
 
+  /** Makes the signal now, for work that may read it after the grant has ended. It would then never abort. */
+  prepareSignal(): void {
+    this.#controller ??= this.#watch();
+  }
+
   check(): Reply {
     return invoke(this.#kind.check, this.handle);
+  }
+
+  /** Calls `onLoss` when the holder should stop, whatever the caller's signal does. The result cancels this. */
+  watchLoss(keepsAlive: boolean, onLoss: (reason: Error) => void): () => unknown {
+    return watch(invoke(this.#kind.watch, this.handle).number(), keepsAlive, (reply) => {
+      onLoss(reply.isError ? readError(reply) : new DOMException("the term is ending", "AbortError"));
+    });
   }
 
   /** Checks a lease just before user code gets it. Other code may have aborted the call or blocked the loop since. */
@@ -100,10 +112,9 @@ export class Grant {
       return controller;
     }
     const { signal, keepsAlive } = this.#options;
-    const onEnding = (reply: Reply): void => {
-      controller.abort(reply.isError ? readError(reply) : new DOMException("the term is ending", "AbortError"));
-    };
-    this.#stopWatching = watch(invoke(this.#kind.watch, this.handle).number(), keepsAlive, onEnding);
+    this.#stopWatching = this.watchLoss(keepsAlive, (reason) => {
+      controller.abort(reason);
+    });
     const follow = (): void => {
       controller.abort(signal?.reason);
     };

@@ -193,7 +193,7 @@ export class Job {
     const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
     await this.#checkAccess();
     const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
-    return new Schedule(this.#name, handle, stopGrace, work);
+    return new Schedule(this.#name, handle, stopGrace, this.#connection.closing, work);
   }
 
   /** Forgets the success of the current period or key, so that the job runs again. Returns whether there was one. */

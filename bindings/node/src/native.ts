@@ -125,6 +125,18 @@ function countAwaited(change: 1 | -1): void {
   }
 }
 
+/** Keeps the event loop alive until the returned function is first called. */
+export function keepAlive(): () => void {
+  let isKept = true;
+  countAwaited(1);
+  return () => {
+    if (isKept) {
+      isKept = false;
+      countAwaited(-1);
+    }
+  };
+}
+
 /**
  * Polls a call until it has a reply, which may be an error, and passes that on. Returns a function that cancels the call,
  * and tells whether it was still pending.

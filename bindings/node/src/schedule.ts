@@ -2,16 +2,42 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import { onAbort } from "./abort";
+import type { Grant } from "./grant";
 import type { Work } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { Request } from "./message";
-import { call, invoke, NO_HANDLE } from "./native";
+import { call, invoke, keepAlive, NO_HANDLE } from "./native";
 
 /** A longer timer would fire at once. */
 const MAX_TIMER_MILLIS = 2 ** 31 - 1;
 /** How long a run may go on after its signal has aborted, before that is logged. */
 const INTERRUPT_WAIT_MILLIS = 3000;
+/** How long a run may go on after it has lost its lease, before its schedule goes on without it. */
+const LOSS_GRACE_MILLIS = 5000;
+
+/** Does the work, but rejects with the loss if that outlasts its lease by the grace. A promise cannot be cancelled. */
+async function abandonAfterLoss(name: string, grant: Grant, work: () => unknown): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  let stopWatching: (() => unknown) | undefined;
+  const abandoned = new Promise<never>((_, reject) => {
+    stopWatching = grant.watchLoss(false, (loss) => {
+      grant.prepareSignal();
+      timer = setTimeout(() => {
+        const seconds = LOSS_GRACE_MILLIS / 1000;
+        log("warn", `the job ${name} has not ended ${seconds} s after it lost its lease, and is abandoned`);
+        reject(loss);
+      }, LOSS_GRACE_MILLIS);
+    });
+  });
+  try {
+    await Promise.race([work(), abandoned]);
+  } finally {
+    stopWatching?.();
+    clearTimeout(timer);
+  }
+}
 
 /** A job that runs in each of its periods. It keeps the process alive until it is stopped or its client is closed. */
 export class Schedule implements AsyncDisposable {
@@ -22,24 +48,33 @@ export class Schedule implements AsyncDisposable {
   /** It is set inside the work. */
   readonly #inWork = new AsyncLocalStorage<true>();
   readonly #ended: Promise<void>;
+  /** Work that hangs may leave nothing else in the event loop. */
+  readonly #allowExit = keepAlive();
 
   /** @internal */
-  constructor(name: string, handle: number, stopGrace: number, work: Work<JobRun, unknown>) {
+  constructor(name: string, handle: number, stopGrace: number, closing: AbortSignal, work: Work<JobRun, unknown>) {
     this.#name = name;
     this.#handle = handle;
     this.#stopGrace = stopGrace;
-    this.#ended = this.#loop(name, work).catch((error: unknown) => {
-      log("error", `the schedule of ${name} has ended`, error);
-    });
+    const stopListening = onAbort(closing, this.#allowExit);
+    this.#ended = this.#loop(name, work)
+      .catch((error: unknown) => {
+        log("error", `the schedule of ${name} has ended`, error);
+      })
+      .finally(() => {
+        stopListening?.();
+        this.#allowExit();
+      });
   }
 
   /**
    * Starts no further run, and resolves once the run in progress has ended. If that takes longer than `stopGrace`, the
    * run's signal aborts, and another host takes over without using a retry. Called from the work itself, this only stops
-   * the schedule.
+   * the schedule. It waits at most 5 s for a run that has lost its lease.
    */
   async stop(): Promise<void> {
     invoke("stopSchedule", this.#handle);
+    this.#allowExit();
     if (this.#inWork.getStore()) {
       return;
     }
@@ -71,7 +106,7 @@ export class Schedule implements AsyncDisposable {
       const begun = new BegunRun(reply, signal);
       previous = begun.grant.handle;
       try {
-        await begun.perform((run) => this.#inWork.run(true, work, run));
+        await begun.perform((run) => abandonAfterLoss(name, begun.grant, () => this.#inWork.run(true, work, run)));
       } catch (error) {
         if (signal.aborted) {
           log("warn", `the job ${name} was interrupted because its schedule is stopped`);

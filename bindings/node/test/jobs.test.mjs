@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
+import { CronExpression } from "@nestjs/schedule";
+
 import {
   clientOf,
   command,
@@ -118,6 +120,68 @@ test("a run may stop its own schedule, and still succeeds", async (t) => {
   });
   await until(() => wasAborted !== undefined);
   assert.equal(wasAborted, false);
+});
+
+test("a schedule goes on after a run that never settles, and can be stopped during another", async () => {
+  const name = uniqueName();
+  // Only the schedule keeps this process alive.
+  const { stdout, stderr } = await runScript(`const runs = [];
+    let onSecondRun;
+    const secondRun = new Promise((resolve) => (onSecondRun = resolve));
+    const job = connect(${JSON.stringify(REDIS)}).job("${name}", { period: "1s", atMost: ${SHORT} });
+    const schedule = await job.schedule({ stopGrace: "1h" }, (run) => {
+      if (runs.push(run) === 2) {
+        onSecondRun();
+      }
+      return new Promise(() => {});
+    });
+    await secondRun;
+    await schedule.stop();
+    console.log(runs.map((run) => run.signal.reason.reason).join());`);
+  assert.equal(stdout, "held_too_long,held_too_long\n");
+  assert.match(stderr, /after it lost its lease, and is abandoned/);
+  const records = (await command(REDIS, "history", name, "--json")).trim().split("\n");
+  const outcomes = records.map((record) => JSON.parse(record).outcome).filter((outcome) => outcome !== "skipped");
+  assert.deepEqual(outcomes, ["at_most", "at_most"]);
+});
+
+for (const ending of ["void schedule.stop()", "await client.close()"]) {
+  test(`a run that never settles does not keep the process alive after ${ending}`, async () => {
+    const { stdout } = await runScript(`const client = connect("memory:");
+      let onRun;
+      const running = new Promise((resolve) => (onRun = resolve));
+      const schedule = await client.job("report", { period: "1s" }).schedule({ stopGrace: 0 }, () => {
+        onRun();
+        return new Promise(() => {});
+      });
+      await running;
+      ${ending};
+      console.log("ended");`);
+    assert.equal(stdout, "ended\n");
+  });
+}
+
+test("each cron constant of NestJS is a period and a schedule", async (t) => {
+  const client = clientOf(t);
+  const constants = Object.entries(CronExpression);
+  assert.ok(constants.length >= 83);
+  for (const [name, expression] of constants) {
+    const job = client.job(name, { period: expression });
+    assert.equal((await job.run(() => {})).ran, true, name);
+    await (await job.schedule(() => {})).stop();
+  }
+});
+
+test("a numbered weekday among six fields counts from Sunday, and shares the marker of its name", async (t) => {
+  const client = clientOf(t);
+  // Each fires on one weekday of a leap February, so that no period ends during the test.
+  const job = (name, weekday) => client.job(name, { period: `0 0 9 29 2 +${weekday}`, tz: "UTC" });
+  for (const [number, weekday] of ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"].entries()) {
+    const { value } = await job(`report-${number}`, number).run((run) => run.periodStart);
+    assert.equal(value.getUTCDay(), number % 7);
+    assert.equal((await job(`report-${number}`, weekday).run(assert.fail)).reason, "done");
+  }
+  await assert.rejects(job("report", 8).run(assert.fail), { name: "ConfigError" });
 });
 
 test("a schedule is refused for a wrong password, but starts during an outage", async (t) => {
