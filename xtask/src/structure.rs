@@ -5,6 +5,7 @@ mod cycles;
 mod features;
 mod files;
 mod imports;
+mod jobs;
 mod layers;
 mod links;
 mod packed;
@@ -28,6 +29,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         features::check(workspace, &libraries)?,
         layers::check(&files)?,
         cycles::check(&files)?,
+        jobs::check(&files)?,
         surface::check(workspace, &libraries, &files)?,
         store_calls::check(&files, &stores)?,
         files::check(&files),

@@ -8,6 +8,7 @@ mod key_prefix;
 pub(crate) mod ledger;
 pub(crate) mod login;
 pub(crate) mod prune;
+pub(crate) mod schedulers;
 pub(crate) mod shared_read;
 
 use std::collections::BTreeSet;
@@ -24,10 +25,11 @@ use leasehold_core::{
     Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, Op, Owner, Process, Reach,
     ReleaseMode, Result, Store,
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use crate::client::builder::Builder;
 use crate::client::key_prefix::KeyPrefix;
+use crate::client::schedulers::Schedulers;
 use crate::config::{Config, Origin, Overrides, StoreChoice};
 use crate::engine::errors;
 use crate::engine::ops::release;
@@ -38,8 +40,6 @@ use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, panics, thread};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
-
-const SCHEDULE_TURNS: usize = 16;
 
 /// A client for one store, and the entry point of the library. Cloning is cheap, and clones share one
 /// background thread.
@@ -92,8 +92,7 @@ pub(crate) struct Client {
     pub(crate) runs: Arc<()>,
     /// The renewal ids of the leases that cancelled runs keep until their ending is stored.
     pub(crate) ending_runs: Mutex<BTreeSet<u64>>,
-    /// Limits how many scheduled jobs read the store at once, because thousands may fire together.
-    pub(crate) schedule_turns: Semaphore,
+    pub(crate) schedulers: Schedulers,
     /// Whether it has left a lease of its own in the store on purpose, without renewing it.
     pub(crate) has_kept_lease: AtomicBool,
     process: Process,
@@ -119,7 +118,7 @@ impl Client {
             seq: AtomicU64::new(1),
             runs: Arc::default(),
             ending_runs: Mutex::default(),
-            schedule_turns: Semaphore::new(SCHEDULE_TURNS),
+            schedulers: Schedulers::default(),
             has_kept_lease: AtomicBool::new(false),
             process: Process::this(),
         })

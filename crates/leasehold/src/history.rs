@@ -2,11 +2,13 @@
 //!
 //! The public items are shared with the `leasehold` command and its service. They are not part of the stable API.
 
+mod outcome;
 mod record;
 mod summary;
 
 use std::time::Duration;
 
+pub use outcome::{Outcome, SkipReason};
 pub use record::{Leftovers, RecordText, SeenRun};
 pub use summary::{EndedRun, History, PastRun, Summary, WINDOW};
 

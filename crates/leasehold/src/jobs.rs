@@ -1,41 +1,50 @@
 //! Jobs: work that runs under a lock, is recorded, and may have a period, a pause and an overdue limit.
 //!
-//! 1. [`JobSettings`] resolves the explicit options and the configuration.
-//! 2. An [`Attempt`] has every rule of one run. Its steps surround the acquire and release of any kind of lease.
-//! 3. [`Job`](crate::Job) and [`Once`](crate::Once) run those steps for this library's leases. The command and the
-//!    service run them for theirs.
-//! 4. A [`schedule`] starts a job at each of its firings.
-//! 5. The [`list`] of jobs says which of them are overdue.
+//! A module imports only from the rows above its own. The structure test reads this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | `policy` | Names each difference between the APIs and front ends. |
+//! | `settings` | Resolves the explicit options and the configuration. |
+//! | `outcome` | How a run can end, and why it may not start. |
+//! | `facts` | Every read and write of the store, and the formats. |
+//! | `decide` | Whether a run claims its lock, waits or is skipped, and what its ending writes. It does no I/O. |
+//! | `run` | Takes one run from its request to its record. |
+//! | `forget` | Lets a job run again. |
+//! | `job` | The public handle. |
+//! | `once`, `schedule` | Jobs with the first release's outcomes; the firings of a job. |
+//! | `idempotent` | A `once` with a stored result. |
+//! | `list` | The state of every job. |
 //!
 //! The public items of this module are shared with the command and the service. They are not part of the stable API.
 
-mod attempt;
-mod begin;
+mod decide;
+mod facts;
 mod forget;
 pub mod idempotent;
 pub(crate) mod job;
-mod leases;
 pub mod list;
-pub mod nested;
 pub(crate) mod once;
-pub mod pauses;
-pub mod replace;
+pub(crate) mod outcome;
+mod policy;
 pub(crate) mod run;
 pub mod schedule;
-mod series;
 mod settings;
 
-pub use self::attempt::busy::BusyWarning;
-pub use self::attempt::forecast::Forecast;
-pub use self::attempt::record::Overdue;
-pub use self::attempt::saved::SavedAttempt;
-pub use self::attempt::{Attempt, Refusal, Remedy, Runner, Warning};
-pub use self::begin::bound_by_attempts;
-pub use self::forget::{Forgotten, forget};
-pub use self::run::Ending;
-pub use self::series::{End, GiveUp};
+pub use self::facts::{pauses, replace};
+pub use self::forget::{Forgotten, forget, listed_period};
+pub use self::job::handle::bound_by_attempts;
+pub use self::job::nested;
+pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};
+pub use self::policy::Rules;
+pub use self::run::attempt::{Attempt, Runner};
+pub use self::run::busy::BusyWarning;
+pub use self::run::finish::{Finished, HeldLease, Step};
+pub use self::run::record::PendingRecord;
+pub use self::run::saved::SavedAttempt;
+pub use self::run::watch::Forecast;
 pub use self::settings::{
-    DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery, Rules,
+    DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery,
     lock_mode,
 };
 pub use crate::lease::outer::{CHAIN_VARIABLE, has_started_this, unreachable_run_error};

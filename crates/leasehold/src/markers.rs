@@ -12,6 +12,8 @@ pub use crontab::first_skipped_firing;
 pub(crate) use ops::{Put, Remove, Written, list, list_for, withdraw, write};
 pub use ops::{eviction_warning, forget};
 pub(crate) use persist::persist;
+pub(crate) use slot::{
+    FixedSlot, Relation, SlotMarker, Stamp, Task, Work, is_from_start, is_start_of, remembered,
+};
 pub use slot::{PeriodSlot, is_alias, token_of};
-pub(crate) use slot::{Relation, SlotMarker, Stamp, Work, is_from_start, is_start_of, remembered};
 pub use spec::OnceSpec;

@@ -346,7 +346,8 @@ impl EventTracker {
         match record.kind {
             RecordKind::Run => self.ended(name, id, record, at),
             RecordKind::Skip => {
-                let reason = text.reason.or(text.outcome);
+                let outcome = text.outcome.map(|outcome| outcome.to_string());
+                let reason = text.reason.map(|reason| reason.to_string()).or(outcome);
                 let note =
                     reason.as_deref().filter(|reason| *reason != "busy").map(|why| why.replace('_', " "));
                 let event = Event::new(at, name, EventKind::Skipped, &record.by);

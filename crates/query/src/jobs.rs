@@ -47,6 +47,8 @@ pub struct JobOutput {
     period: Option<String>,
     /// The time zone of its period.
     tz: Option<String>,
+    /// Another zone in which the same cron expression has lately been in use. It then fires once in each.
+    other_tz: Option<String>,
     /// The longest time allowed without a success.
     overdue_limit_ms: Option<u64>,
     /// When it was first known.
@@ -165,6 +167,7 @@ impl JobOutput {
             ignores_pauses: job.ignores_pauses,
             period: job.schedule.as_ref().map(|once| once.spec.period().to_string()),
             tz: job.schedule.as_ref().map(|once| once.zone.to_string()),
+            other_tz: job.other_zone.clone(),
             overdue_limit_ms: job.overdue_limit.map(millis),
             first_seen_at: before(job.first_seen),
             last_start: job.last_start.clone().map(|(age, host)| Start {
@@ -266,6 +269,11 @@ pub fn describe_overdue(job: &JobStatus) -> Option<String> {
     })
 }
 
+/// Warns of a job whose hosts seem to be in different time zones: `fires in both UTC and Europe/Berlin`.
+pub fn describe_zones(job: &JobStatus) -> Option<String> {
+    Some(format!("fires in both {} and {}", job.schedule.as_ref()?.zone, job.other_zone.as_ref()?))
+}
+
 /// Returns the cells of a job's row: name, state, period, last success, next due time and a note.
 pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
     let dash = || "-".to_owned();
@@ -281,6 +289,7 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
         describe_overdue(job).filter(|_| !job.is_paused()).map(|text| format!("overdue {text}")),
         failure.map(|run| format!("failed {} on {}: {}", ago(run.ago), run.host, describe_failure(run))),
         job.last_attempt.as_ref().and_then(|last| format::attempt(last.number, last.is_takeover)),
+        describe_zones(job),
     ];
     [
         job.name.to_string(),

@@ -6,11 +6,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use leasehold::history::{Leftovers, RecordText, SeenRun};
+use leasehold::history::{Leftovers, Outcome, RecordText, SeenRun, SkipReason};
 use leasehold::{Entry, Leasehold, LockName, MarkerKind, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::format::{self, micros, sanitize};
 use crate::json::display_json_name;
@@ -60,9 +59,20 @@ pub enum RunOutcome {
 
 display_json_name!(RunOutcome);
 
-impl RunOutcome {
-    fn parse(name: &str) -> Self {
-        Self::deserialize(Value::from(name)).unwrap_or_else(|_| Self::Other(name.to_owned()))
+impl From<&Outcome> for RunOutcome {
+    fn from(outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Ok => Self::Ok,
+            Outcome::Failed => Self::Failed,
+            Outcome::AtMost => Self::AtMost,
+            Outcome::Resigned => Self::Resigned,
+            Outcome::Lost => Self::Lost,
+            Outcome::NotStarted => Self::NotStarted,
+            Outcome::Vanished => Self::Vanished,
+            Outcome::Skipped | Outcome::Busy | Outcome::TimedOut | Outcome::Other(_) => {
+                Self::Other(outcome.to_string())
+            }
+        }
     }
 }
 
@@ -149,7 +159,10 @@ impl Run {
             started: started.unwrap_or_else(|| before(now, age_at_start)),
             host: text.host().to_owned(),
             took,
-            outcome: RunOutcome::parse(text.outcome.as_deref().unwrap_or("?")),
+            outcome: text
+                .outcome
+                .as_ref()
+                .map_or_else(|| RunOutcome::Other("?".to_owned()), RunOutcome::from),
             code: text.exit_code,
             signal: text.signal,
             interrupted_by: text.interrupted_by,
@@ -310,7 +323,7 @@ pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<
     }
     for (id, age, text) in skips {
         // No run caused these skips.
-        if matches!(text.reason.as_deref(), Some("paused" | "store_down")) {
+        if matches!(text.reason, Some(SkipReason::Paused | SkipReason::StoreDown)) {
             continue;
         }
         if let Some(run) = skip_cause(&runs, id, age, &text).and_then(|at| runs.get_mut(at)) {
@@ -344,7 +357,7 @@ fn complete_for(records: &[(RecordId, Record)]) -> Duration {
 fn skip_cause(runs: &[Run], id: RecordId, age: Duration, skip: &RecordText) -> Option<usize> {
     // A run that waited for one holder may have found the slot done by another.
     let holder =
-        skip.held_by.as_ref().and_then(|seen| seen.token).filter(|_| skip.reason.as_deref() != Some("done"));
+        skip.held_by.as_ref().and_then(|seen| seen.token).filter(|_| skip.reason != Some(SkipReason::Done));
     if let Some(at) = runs.iter().position(|run| holder.is_some() && run.token == holder) {
         return Some(at);
     }
@@ -368,7 +381,7 @@ pub fn success_durations(runs: &[Run]) -> Vec<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

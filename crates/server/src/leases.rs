@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Validity};
 use leasehold::config::Config;
-use leasehold::jobs::pauses;
+use leasehold::jobs::{WorkResult, pauses};
 use leasehold::{
     Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Queueing, Reach, StoreUrl, Unsupported,
 };
@@ -103,6 +103,10 @@ impl Leases {
         let renewed = detached::renew(&self.client, name, handle.id, handle.at_most()).await;
         self.stats.renewed(name, handle.token, renewed.as_ref().map(|(entry, _)| entry.left));
         let (entry, validity) = renewed?;
+        // A TTL that covers the whole limit has reached it with the acquire.
+        if handle.at_most().is_some_and(|limit| entry.ttl < limit && entry.age + entry.ttl >= limit) {
+            self.expect_limit(name, handle, &entry.owner).await;
+        }
         Ok((entry.token.unwrap_or(handle.token), validity))
     }
 
@@ -111,6 +115,9 @@ impl Leases {
         let token = acquired.handle.token;
         loop {
             let renewed = acquired.lease.renewed().await;
+            if matches!(&renewed, Err(Error::Lost(lost)) if lost.reason == LostReason::HeldTooLong) {
+                self.expect_limit(name, &acquired.handle, &acquired.owner).await;
+            }
             if matches!(&renewed, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired) {
                 self.stats.lost(name.clone(), token, LostReason::Expired);
                 return Err(Problem::lost("the lease could not be renewed in time"));
@@ -141,8 +148,10 @@ impl Leases {
                 "the release of a once lease or a job must say whether the job succeeded",
             )
             .hint("add ?succeeded=true or ?succeeded=false")),
-            (None, None) => self.release_claim(name, handle, None).await,
-            (succeeded, _) => self.finish_job(name, handle, succeeded, error).await,
+            (None, None) => Ok(self.release_claim(name, handle, None).await?),
+            (None, Some(_)) => self.finish_job(name, handle, WorkResult::Abandoned, None).await,
+            (Some(true), _) => self.finish_job(name, handle, WorkResult::Succeeded, None).await,
+            (Some(false), _) => self.finish_job(name, handle, WorkResult::Failed, error).await,
         }
     }
 
@@ -151,19 +160,21 @@ impl Leases {
         &self,
         name: &LockName,
         handle: &Handle,
-        cooldown: Option<(Duration, &str)>,
-    ) -> Result<()> {
+        cooldown: Option<(Duration, String)>,
+    ) -> leasehold::Result<()> {
         let (cooldown, note) = cooldown.unwrap_or_default();
-        let released = detached::release_with_cooldown(&self.client, name, handle.id, cooldown, note).await;
+        let released = detached::release_with_cooldown(&self.client, name, handle.id, cooldown, &note).await;
         self.stats.released(name, handle.token, &released);
-        Ok(released?)
+        released
     }
 
     /// Releases the lease of a client that has gone without saying how its work ended, or whose idempotent call failed.
     pub(crate) async fn abandon(&self, name: &LockName, handle: &Handle) -> Result<()> {
         match handle.job {
-            Some(_) if !handle.is_idempotent() => self.finish_job(name, handle, None, None).await,
-            Some(_) | None => self.release_claim(name, handle, None).await,
+            Some(_) if !handle.is_idempotent() => {
+                self.finish_job(name, handle, WorkResult::Abandoned, None).await
+            }
+            Some(_) | None => Ok(self.release_claim(name, handle, None).await?),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Checks that the files of the engine have no import cycle.
+//! Checks that the files of the engine, and those of the jobs, have no import cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,13 @@ use crate::sources::{self, Files};
 const LIBRARY: &str = "crates/leasehold/src/";
 
 pub(super) fn check(files: &Files) -> Result<Vec<String>> {
-    let engine = format!("{LIBRARY}engine");
+    Ok([check_module(files, "engine")?, check_module(files, "jobs")?].concat())
+}
+
+fn check_module(files: &Files, name: &str) -> Result<Vec<String>> {
+    let prefix = format!("{LIBRARY}{name}");
     let mut paths = BTreeMap::new();
-    for (path, text) in sources::rust(files, &engine) {
+    for (path, text) in sources::rust(files, &prefix).filter(|(path, _)| !path.ends_with("/tests.rs")) {
         let module: Vec<&str> = path[LIBRARY.len()..].trim_end_matches(".rs").split('/').collect();
         paths.insert(module.join("/"), imports(&sources::tokens(path, text)?, &module));
     }

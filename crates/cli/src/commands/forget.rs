@@ -22,6 +22,7 @@ use crate::output::printer::{Printer, print};
 
 pub(crate) const FORGET_HELP: &str = "\
 Examples:
+  leasehold forget report:daily                     let the period that `leasehold jobs` shows run again
   leasehold forget report:daily --once daily        let today's job run again
   leasehold forget report:daily --once 2025-06-03   delete the marker of another day
   leasehold forget import --once order-10017        delete the marker of a key";
@@ -30,13 +31,13 @@ Examples:
 pub(crate) struct ForgetArgs {
     /// The lock
     pub(crate) name: OsString,
-    /// A period (its current slot), a key, or a slot such as 2025-06-03
+    /// A period (its current slot), a key, or a slot such as 2025-06-03 [default: the listed period]
     #[arg(long, value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
     pub(crate) once: Option<OnceSpec>,
     /// A key that is never read as a period
     #[arg(long, value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once")]
     pub(crate) once_key: Option<OnceSpec>,
-    /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
+    /// Time zone of the period: a name, or local [default: the listed zone; else UTC, or local for a cron expression]
     #[arg(long, value_name = "ZONE")]
     pub(crate) tz: Option<String>,
 }
@@ -61,24 +62,47 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     let name = settings::name(&name, global.raw_name)?;
     let config = settings::config(global)?;
     let tz = tz.map(|zone| zone.parse()).transpose()?;
-    let Some(once) = OnceSettings::of(once.or(once_key), tz, &config.lock(name.as_str()))? else {
-        return Err(Failure::usage(
-            leasehold::Code::VALUE,
-            "nothing to forget: --once is not given, and no rule sets it",
-        )
-        .hint(settings::command(global, &["forget", name.as_str(), "--once", "daily"]))
-        .also("use the same --once and --tz as the run"));
-    };
+    let rules = config.lock(name.as_str());
+    let has_zone = tz.is_some() || rules.tz.is_some();
+    let given = OnceSettings::of(once.or(once_key), tz.clone(), &rules)?;
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    let slot = once.slot(Clock::system().wall_micros());
+    let listed = jobs::listed_period(&client, &name).await;
+    let listed = listed.map_err(|error| connect::failure(&error, NOTHING_DONE, true))?;
+    let has_scheduler = listed.as_ref().is_some_and(|(_, is_scheduled)| *is_scheduled);
+    let listed = listed.map(|(listed, _)| listed);
+    let once = match (given, &listed) {
+        (Some(mut given), Some(listed)) if !has_zone && given.spec.period() == listed.spec.period() => {
+            given.zone = listed.zone.clone();
+            given
+        }
+        (Some(given), _) => given,
+        (None, Some(listed)) => {
+            let mut once = listed.clone();
+            once.zone = tz.unwrap_or(once.zone);
+            once
+        }
+        (None, None) => {
+            connect::close(client, store.timeout.value, printer).await;
+            let message = "nothing to forget: --once is not given, and neither a rule nor the list of jobs has a period";
+            return Err(Failure::usage(leasehold::Code::VALUE, message)
+                .hint(settings::command(global, &["forget", name.as_str(), "--once", "daily"]))
+                .also("use the same --once and --tz as the run"));
+        }
+    };
+    let now = Clock::system().wall_micros();
+    let slot = once.slot(now);
     let forgotten = jobs::forget(&client, &name, &slot).await;
-    let Forgotten { was_done: existed, had_attempts } = forgotten.map_err(|error| {
+    let Forgotten { was_done: existed, had_attempts, is_requested } = forgotten.map_err(|error| {
         write_failure(&error, "the marker may or may not have been removed; run this again")
     })?;
     let slot = slot.key();
+    let is_latest = listed.is_some_and(|listed| listed.slot(now).key() == slot);
+    let will_run = is_requested && has_scheduler && is_latest;
+    let next =
+        if will_run { "its scheduler will run it within a minute" } else { "the next run will run it" };
     let marker = ListMarkers { kind: MarkerKind::Once, name: ledger::full_name(&client, &name)? };
     // Only for a hint: the period or zone may differ from the run's.
-    let others = if existed || had_attempts || printer.json || once.spec.is_literal() {
+    let others = if existed || had_attempts || will_run || printer.json || once.spec.is_literal() {
         Vec::new()
     } else {
         client.read_ledger(marker).await.unwrap_or_default()
@@ -95,9 +119,11 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
         print(&if existed {
             // "on" a date, "for" any other slot or key.
             let when = if slot.parse::<jiff::civil::Date>().is_ok() { "on" } else { "for" };
-            format!("forgot that {name} was done {when} {slot}; the next run will run it\n")
+            format!("forgot that {name} was done {when} {slot}; {next}\n")
         } else if had_attempts {
-            format!("forgot the attempts of {name} for {slot}; the next run will run it\n")
+            format!("forgot the attempts of {name} for {slot}; {next}\n")
+        } else if will_run {
+            format!("{name} is not marked as done for {slot}; {next}\n")
         } else {
             let newest = others.first().map_or_else(String::new, |marker| {
                 format!(

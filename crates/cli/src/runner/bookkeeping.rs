@@ -1,18 +1,18 @@
 //! The bookkeeping of a `run`: takes the library's steps of a job, and reports their results.
 
+pub(crate) mod finish;
 mod once_marker;
 mod standby;
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Ref, RefCell};
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused};
 use leasehold::history::{History, Leftovers, RecordText, SeenRun, WINDOW};
-use leasehold::jobs::{Attempt, Refusal, Runner};
+use leasehold::jobs::{Attempt, PendingRecord, Refusal, Runner, Warning};
 use leasehold::markers::{PeriodSlot, eviction_warning};
 use leasehold::{
-    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, Result, StoreError,
-    StoreErrorKind, Token,
+    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, Marker, Result, StoreErrorKind, Token,
 };
 use leasehold_query::{format, ledger, pauses};
 
@@ -46,8 +46,8 @@ pub(crate) struct Bookkeeper<'a> {
     printer: Printer,
     requested: BootTime,
     attempt: Attempt,
-    /// Whether the lease held until the command ended, and was then kept to write or withdraw a marker.
-    kept_for_marker: Cell<bool>,
+    /// The record of a run that has been finished under its lease.
+    record: RefCell<Option<PendingRecord>>,
     /// The failure that replaces a skip's exit code 0.
     refusal: RefCell<Option<Failure>>,
     info: RefCell<RunInfo>,
@@ -79,7 +79,7 @@ impl<'a> Bookkeeper<'a> {
             clock,
             printer,
             attempt: attempt.on_retry(move |error| printer.debug(format_args!("retrying: {error}"))),
-            kept_for_marker: Cell::default(),
+            record: RefCell::default(),
             refusal: RefCell::default(),
             info: RefCell::new(RunInfo { requested_at: wall, ..RunInfo::default() }),
         }
@@ -181,7 +181,7 @@ impl<'a> Bookkeeper<'a> {
         let started =
             self.attempt.start(client, self.runner(client, lease.token()), || lease.check().is_ok()).await;
         if started.is_err() {
-            self.withdraw_start_marker(client).await;
+            self.withdraw_start(client).await;
         }
         if matches!(started, Ok(Some(Refusal::Postponed))) {
             return Ok(Start::Later);
@@ -247,9 +247,9 @@ impl<'a> Bookkeeper<'a> {
     /// Returns what the guard needs to record this run, if this process is killed.
     pub(crate) fn for_guard(&self, client: &Leasehold, now: BootTime) -> String {
         let info = self.info.borrow();
-        let RecordText { token, started_at, waited_ms, .. } = info.record(&Ok(exit::OK), now);
+        let RecordText { token, started_at, waited_ms, .. } = info.details(now);
         let text = RecordText { token, started_at, waited_ms, ..RecordText::default() };
-        KilledRun::encode(&self.attempt, client.owner(), now, text)
+        KilledRun::encode(&self.attempt, self.plan.options.firing.clone(), client.owner(), now, text)
     }
 
     pub(crate) fn ended(&self, ended: &Ended, leftovers: Option<Leftovers>) {
@@ -267,30 +267,6 @@ impl<'a> Bookkeeper<'a> {
                 self.plan.name
             ));
         }
-    }
-
-    /// Releases the lease after the command has exited with `code`. Starts a cooldown if `--at-least` has not
-    /// elapsed.
-    pub(crate) async fn release(&self, client: &Leasehold, lease: Leases, code: u8) -> Result<()> {
-        match self.attempt.with_release(client, self.release_or_cool_down(lease, code)).await {
-            // The lease expired after the command had ended, so the command did have exclusive access.
-            Err(Error::Lost(lost)) if lost.reason == LostReason::Expired && self.kept_for_marker.get() => {
-                let store = self.plan.store.to_string();
-                let error = StoreError::new(StoreErrorKind::Unavailable, Op::Release, &store);
-                Err(error.with_message("it expired while the marker was being updated").into())
-            }
-            released => released,
-        }
-    }
-
-    async fn release_or_cool_down(&self, lease: Leases, code: u8) -> Result<()> {
-        let job = self.attempt.settings();
-        let started = self.info.borrow().started;
-        let ran = started.map_or(Duration::MAX, |(start, _)| self.clock.now().since(start));
-        let left = job.cooldown(ran, code == exit::OK);
-        self.info.borrow_mut().cooldown = Some(left).filter(|left| !left.is_zero());
-        // `unused` skips the cooldown that applies if the run is killed.
-        lease.unused().release_with_cooldown(left, &job.cooldown_note()).await
     }
 
     /// Returns the lock's history for use in a message, or an empty one if it is unreadable.
@@ -319,24 +295,20 @@ impl<'a> Bookkeeper<'a> {
         result: &Result<u8, Failure>,
         timeout: Duration,
     ) {
-        let (kind, text, busy) = {
-            let info = self.info.borrow();
-            let Some(kind) = info.kind(result) else { return };
-            (kind, info.record(result, self.clock.now()), info.busy.clone())
+        let unfinished = || {
+            let text = self.info.borrow().record(result, self.clock.now())?;
+            Some(self.attempt.record(client, client.owner(), text))
         };
-        let record_outcome = Box::pin(self.attempt.record(client, client.owner(), kind, text));
+        let Some(record) = self.record.take().or_else(unfinished) else { return };
         let eviction = async {
             if self.attempt.has_marker() { Box::pin(eviction_warning(client, "marker")).await } else { None }
         };
         let (recorded, eviction) = tokio::join!(
-            tokio::time::timeout(timeout, record_outcome),
+            tokio::time::timeout(timeout, record.write()),
             tokio::time::timeout(timeout, eviction)
         );
         match recorded {
-            Ok(Ok(Some(overdue))) => {
-                overdue::warn(self.plan, &overdue, busy.as_ref(), &self.clock, self.printer);
-            }
-            Ok(Ok(None)) => {}
+            Ok(Ok(warnings)) => warnings.into_iter().for_each(|warning| self.warn(warning)),
             Ok(Err(error @ Error::Unsupported(_))) if self.plan.options.job.overdue.is_none() => {
                 self.printer.debug(format_args!("this run is not recorded: {error}"));
                 return;
@@ -350,6 +322,39 @@ impl<'a> Bookkeeper<'a> {
         if let Ok(Some(warning)) = eviction {
             let warning = format::sanitize(&warning);
             self.printer.warn(format_args!("{} may run again: {warning}", self.plan.name));
+        }
+    }
+
+    /// Prints a warning of the library, with the command that deals with it.
+    fn warn(&self, warning: Warning) {
+        let name = &self.plan.name;
+        let text = format!("{name} {}", format::sanitize(&warning.to_string()));
+        match warning {
+            Warning::Overdue(overdue) => {
+                overdue::warn(
+                    self.plan,
+                    &overdue,
+                    self.info.borrow().busy.as_ref(),
+                    &self.clock,
+                    self.printer,
+                );
+            }
+            Warning::MayStayDone(_) => {
+                self.printer.warn(format_args!("{text}\n  undo     {}", self.forget_command()))
+            }
+            Warning::OtherPeriodUndone { period, zone } => self.printer.warn(format_args!(
+                "{text}\n  fix      to do that work, give the run --once {} --tz {zone}\n  \
+                 retire   if that period is no longer in use: {}",
+                format::quoted(period.as_ref()),
+                self.plan.command_line("jobs retire", None)
+            )),
+            Warning::TwoZones { .. } => self.printer.warn(format_args!("{text}, with --tz or CRON_TZ")),
+            Warning::WithoutAlias(_)
+            | Warning::WithoutResult(_)
+            | Warning::RanTwice(_)
+            | Warning::EndNotStored(_) => {
+                self.printer.warn(text);
+            }
         }
     }
 

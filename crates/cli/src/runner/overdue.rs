@@ -1,6 +1,7 @@
 //! The `--overdue` warning. It usually arrives as cron mail, so it includes what to do.
 
 use leasehold::config::exact;
+use leasehold::history::Outcome;
 use leasehold::jobs::Overdue;
 use leasehold::{Busy, Clock, Code, LockName};
 use leasehold_query::format::{command_line, humanize, sanitize, utc_seconds};
@@ -73,11 +74,11 @@ fn text(
         (None, Some(run)) => {
             let code =
                 run.code.filter(|code| *code != 0).map_or_else(String::new, |code| format!(" with {code}"));
-            let how = match run.outcome.as_str() {
-                "at_most" => "was stopped by --at-most".to_owned(),
-                "lost" => "lost its lease".to_owned(),
-                "not_started" => "could not be started".to_owned(),
-                _ => format!("{}{code}", run.outcome_text()),
+            let how = match run.outcome {
+                Outcome::AtMost => "was stopped by --at-most".to_owned(),
+                Outcome::Lost => "lost its lease".to_owned(),
+                Outcome::NotStarted => "could not be started".to_owned(),
+                _ => format!("{}{code}", run.outcome.text()),
             };
             rows.push(("cause", format!("the job is failing: the last run ({}) {how}", run.host)));
             rows.push(("fix", command("status")));
@@ -121,7 +122,7 @@ mod tests {
             ms: 250_000,
             ..EndedRun::default()
         });
-        let run = PastRun { outcome: "failed".to_owned(), code: Some(3), ms: 9000, host: "web-3".to_owned() };
+        let run = PastRun { outcome: Outcome::Failed, code: Some(3), ms: 9000, host: "web-3".to_owned() };
         let mut history = History::default();
         history.ok = ok;
         history.skips = 1741;
@@ -137,8 +138,8 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line}: {text}");
         }
-        let how = |outcome: &str| {
-            let run = PastRun { outcome: outcome.to_owned(), code: None, ms: 9000, host: "web-3".to_owned() };
+        let how = |outcome: Outcome| {
+            let run = PastRun { outcome, code: None, ms: 9000, host: "web-3".to_owned() };
             let mut history = overdue.history.clone();
             history.recent = vec![run];
             super::text(
@@ -149,7 +150,7 @@ mod tests {
                 &str::to_owned,
             )
         };
-        assert!(how("at_most").contains("the last run (web-3) was stopped by --at-most\n"));
-        assert!(how("lost").contains("the last run (web-3) lost its lease\n"));
+        assert!(how(Outcome::AtMost).contains("the last run (web-3) was stopped by --at-most\n"));
+        assert!(how(Outcome::Lost).contains("the last run (web-3) lost its lease\n"));
     }
 }

@@ -268,7 +268,8 @@ impl Plan {
     pub(crate) fn command_line(&self, subcommand: &str, busy: Option<&Busy>) -> String {
         let store = &self.store;
         let name = busy.map_or(&self.name, |busy| self.short_name(&busy.name));
-        let mut argv = vec!["leasehold".to_owned(), subcommand.to_owned()];
+        let mut argv: Vec<_> =
+            ["leasehold"].into_iter().chain(subcommand.split(' ')).map(str::to_owned).collect();
         if matches!(store.origin, Origin::Flag(_)) {
             argv.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }

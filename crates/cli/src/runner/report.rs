@@ -7,8 +7,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::history::{Leftovers, RecordText, SeenRun};
-use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
+use leasehold::history::{self, Leftovers, RecordText, SeenRun, SkipReason};
+use leasehold::{BootTime, Busy, Clock, Code};
 use leasehold_query::format::{micros, millis, utc};
 use leasehold_query::json::display_json_name;
 use schemars::JsonSchema;
@@ -17,8 +17,6 @@ use serde::Serialize;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::supervisor::StopReason;
-
-// History records store the names of both enums.
 
 /// Why the command was skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -132,30 +130,39 @@ impl RunInfo {
         }
     }
 
-    /// Returns the kind of history record to write, or `None` if an error or signal ended the run before it
-    /// ran or skipped.
-    pub(crate) fn kind(&self, result: &Result<u8, Failure>) -> Option<RecordKind> {
-        match self.outcome(result) {
-            Outcome::Ok
-            | Outcome::Failed
-            | Outcome::AtMost
-            | Outcome::Resigned
-            | Outcome::Lost
-            | Outcome::NotStarted => Some(RecordKind::Run),
-            Outcome::Skipped | Outcome::Busy | Outcome::TimedOut => Some(RecordKind::Skip),
-            Outcome::Signalled | Outcome::Error => None,
-        }
+    /// Returns the record of a run that the library has not finished: it was skipped, or its command had no lease. `None` if
+    /// an error or a signal came first.
+    pub(crate) fn record(&self, result: &Result<u8, Failure>, now: BootTime) -> Option<RecordText> {
+        let outcome = match self.outcome(result) {
+            Outcome::Ok => history::Outcome::Ok,
+            Outcome::Failed => history::Outcome::Failed,
+            Outcome::AtMost => history::Outcome::AtMost,
+            Outcome::Resigned => history::Outcome::Resigned,
+            Outcome::Lost => history::Outcome::Lost,
+            Outcome::NotStarted => history::Outcome::NotStarted,
+            Outcome::Skipped => history::Outcome::Skipped,
+            Outcome::Busy => history::Outcome::Busy,
+            Outcome::TimedOut => history::Outcome::TimedOut,
+            Outcome::Signalled | Outcome::Error => return None,
+        };
+        let reason = self.skipped.map(|reason| match reason {
+            Skipped::Busy => SkipReason::Busy,
+            Skipped::Done => SkipReason::Done,
+            Skipped::Paused => SkipReason::Paused,
+            Skipped::StoreDown => SkipReason::StoreDown,
+            Skipped::GaveUp => SkipReason::GaveUp,
+        });
+        Some(RecordText { outcome: Some(outcome), reason, ..self.details(now) })
     }
 
-    /// Builds the history record. It is short because the store retains it and other runs read it.
-    pub(crate) fn record(&self, result: &Result<u8, Failure>, now: BootTime) -> RecordText {
+    /// Returns what the history record says besides the outcome. It is short because the store retains it and other runs
+    /// read it.
+    pub(crate) fn details(&self, now: BootTime) -> RecordText {
         let seen = |SeenHolder { host, token, since: (since, at) }: &SeenHolder| {
             let held = now.since(*since);
             SeenRun::new(host, *token, held, at.saturating_add(micros(held)))
         };
         RecordText {
-            outcome: Some(self.outcome(result).to_string()),
-            reason: self.skipped.map(|reason| reason.to_string()),
             token: self.token,
             started_at: self.started.and_then(|(_, at)| utc(at)),
             ms: self.ran.map(millis),
@@ -181,6 +188,8 @@ impl RunInfo {
 
 #[cfg(test)]
 mod tests {
+    use leasehold::RecordKind;
+
     use super::*;
 
     #[test]
@@ -204,8 +213,9 @@ mod tests {
             (RunInfo::default(), Ok(143), "signalled", None),
         ] {
             assert_eq!(info.outcome(&result).to_string(), outcome);
-            assert_eq!(info.kind(&result), kind, "{outcome}");
-            assert_eq!(info.record(&result, now).is_success(), outcome == "ok");
+            let recorded = info.record(&result, now).and_then(|text| text.outcome);
+            assert_eq!(recorded.as_ref().map(history::Outcome::kind), kind, "{outcome}");
+            assert!(recorded.is_none_or(|recorded| recorded.to_string() == outcome), "{outcome}");
         }
         let report = json::RunReport::new(&ended(9), &Ok(137), "n", "s", None);
         assert_eq!(serde_json::json!(report)["signal"], 9);

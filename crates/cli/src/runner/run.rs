@@ -5,6 +5,7 @@ mod cleanup;
 mod command;
 mod environment;
 mod errors;
+mod held_lease;
 pub(crate) mod outer_lease;
 mod partial_outage;
 mod with_lease;

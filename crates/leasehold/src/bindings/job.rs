@@ -13,9 +13,11 @@ use super::leases;
 use super::lock::configure;
 use crate::client::Leasehold;
 use crate::config::period::{Zone, timestamp};
-use crate::jobs::job::{Job, JobOutcome, Skip, parse_once, parse_period};
+use crate::jobs::job::handle::{Job, JobOutcome, parse_once, parse_period};
+use crate::jobs::job::stop::StopHandle;
 use crate::jobs::once::{Once, OnceOutcome};
-use crate::jobs::run::JobRun;
+use crate::jobs::outcome::Skip;
+use crate::jobs::run::job_run::JobRun;
 use crate::jobs::{Attempt, Ending, JobOptions, Rules};
 use crate::lease::Lease;
 use crate::markers::OnceSpec;
@@ -114,7 +116,7 @@ impl Previous {
 /// Rejects text that the library would take for a key, which would stop a job for good if the caller had swapped the
 /// period and the name. `method` is the caller's name for [`Leasehold::once_per`].
 pub fn check_period(text: &str, method: &str) -> Result<()> {
-    if text.parse::<OnceSpec>().is_ok() {
+    if text.parse::<OnceSpec>().is_ok_and(|spec| spec.is_constant()) {
         parse_period(text, &format!("{method}(\"daily\", NAME)"))?;
     }
     Ok(())
@@ -171,6 +173,12 @@ impl Run {
     /// Returns the argument of [`Description::begin_after`], for use once this run is finished.
     pub fn previous(&self) -> Previous {
         Previous(self.0.steps())
+    }
+
+    /// Returns a handle with which a stop request limits the writes of [`finish`](Self::finish) to one TTL. Without that, a
+    /// success is marked for as long as the job would stand by.
+    pub fn stopper(&self) -> StopHandle {
+        StopHandle(self.0.stopper())
     }
 
     /// See [`JobRun::attempt`].

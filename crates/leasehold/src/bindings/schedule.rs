@@ -7,8 +7,9 @@ use tokio::sync::Mutex;
 
 use super::job::{Description, Run};
 use crate::client::Leasehold;
+use crate::jobs::job::stop::StopHandle;
 use crate::jobs::schedule::Firings;
-use crate::jobs::schedule::local::{Runs, StopHandle};
+use crate::jobs::schedule::local::Runs;
 
 /// The options of a schedule, beyond those of its job.
 #[derive(Debug, Clone, Default)]

@@ -11,9 +11,9 @@ use super::lease::Lease;
 use super::mirror::{conversions, mirror};
 use super::wait;
 use crate::config::{OnFail, OnceAfter};
-use crate::jobs::job::JobOutcome;
-use crate::jobs::run::Ending;
-use crate::jobs::schedule::local::StopHandle;
+use crate::jobs::job::handle::JobOutcome;
+use crate::jobs::job::stop::StopHandle;
+use crate::jobs::outcome::Ending;
 use crate::primitives::run::call_under;
 
 /// A reusable handle to a job. Blocking version of [`crate::Job`].

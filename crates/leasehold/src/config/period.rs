@@ -11,7 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use leasehold_core::ConfigError;
 
 use super::duration::parse_compact;
@@ -221,6 +221,18 @@ impl Period {
         Timestamp::from_millisecond(inside).ok().zip(Timestamp::from_millisecond(outside).ok())
     }
 
+    /// Returns the local time for which the slot of `now` is scheduled, if the period is a cron expression with a fixed
+    /// hour and minute. Hosts with different rules for one zone agree on it, even if one of them skips that time.
+    pub(crate) fn local_start(&self, now: Timestamp, zone: &Zone) -> Option<String> {
+        let Self::Cron(expression) = self else { return None };
+        let schedule = cron::Schedule::parse(expression).filter(cron::Schedule::has_fixed_time)?;
+        let start = schedule.latest(now, &zone.rules)?;
+        let offset = zone.rules.to_offset(start).seconds();
+        let on_the_clock = Timestamp::from_second(start.as_second() + i64::from(offset)).ok()?;
+        let scheduled = schedule.latest(on_the_clock, &TimeZone::UTC)?;
+        Some(format_in(&TimeZone::UTC, scheduled, "%Y-%m-%dT%H:%M:%S"))
+    }
+
     /// Returns whether its slots are named by the calendar, so that hosts in different zones share them.
     pub(crate) fn is_calendar(&self) -> bool {
         matches!(self, Self::Daily | Self::Weekly | Self::Monthly)
@@ -281,9 +293,22 @@ impl Zone {
     /// name no zone.
     #[must_use]
     pub fn local() -> Self {
-        let Ok(rules) = TimeZone::try_system() else { return Self::default() };
+        let Some(rules) = TimeZone::try_system().ok().or_else(built_in_local) else {
+            return Self::default();
+        };
         Self { name: rules.iana_name().unwrap_or("local").to_owned(), rules }
     }
+}
+
+fn built_in(name: &str) -> Option<TimeZone> {
+    TimeZoneDatabase::bundled().get(name).ok()
+}
+
+/// Returns the built-in rules of a zone that the host names, but whose file it lacks.
+fn built_in_local() -> Option<TimeZone> {
+    let link = || std::fs::read_link("/etc/localtime").ok()?.into_os_string().into_string().ok();
+    let named = std::env::var("TZ").ok().or_else(link)?;
+    built_in(named.trim_start_matches(':').rsplit("zoneinfo/").next()?)
 }
 
 impl Default for Zone {
@@ -302,7 +327,7 @@ impl FromStr for Zone {
         if name == "local" {
             return Ok(Self::local());
         }
-        let rules = TimeZone::get(name).map_err(|_| {
+        let rules = TimeZone::get(name).ok().or_else(|| built_in(name)).ok_or_else(|| {
             invalid(
                 format!("unknown time zone {name:?}"),
                 "write a time zone such as UTC, Europe/Berlin or local",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::{Holder, LockName, Record, RecordKind};
 use serde::{Deserialize, Serialize};
 
-use super::{Summary, is_dated, micros, millis, utc};
+use super::{Outcome, SkipReason, Summary, is_dated, micros, millis, utc};
 
 /// The longest reason for a failure, in bytes.
 const MAX_ERROR_BYTES: usize = 200;
@@ -22,11 +22,10 @@ pub struct RecordText {
     pub host: Option<String>,
     /// The user that caused an event.
     pub user: Option<String>,
-    /// How a run or a skip ended, such as `ok`, `failed` or `skipped`. A standby records a run as `vanished` if it
-    /// has left no ending; that run may still write its own record later.
-    pub outcome: Option<String>,
-    /// Why a run was skipped: `busy`, `done`, `paused`, `store_down` or `gave_up`.
-    pub reason: Option<String>,
+    /// How a run or a skip ended.
+    pub outcome: Option<Outcome>,
+    /// Why a run was skipped.
+    pub reason: Option<SkipReason>,
     /// The fencing token of the run, or of the lease that was broken.
     pub token: Option<u64>,
     /// When the work started, by its host's clock.
@@ -47,6 +46,8 @@ pub struct RecordText {
     pub error: Option<String>,
     /// The slot of a job with a period or key.
     pub slot: Option<String>,
+    /// Set if that slot is not one of the period that the list of jobs has for this name.
+    pub other_period: Option<bool>,
     /// The number of the run among the attempts at its slot, if the job has a standby or retries.
     pub attempt: Option<u32>,
     /// Set if the run took over from one that was stopped or killed, or had lost its lease.
@@ -129,6 +130,18 @@ impl RecordText {
         Self { event: Some(name.to_owned()), ..Self::default() }
     }
 
+    /// Returns the text of a run or a skip, to which the caller adds the details.
+    #[must_use]
+    pub fn ended(outcome: Outcome) -> Self {
+        Self { outcome: Some(outcome), ..Self::default() }
+    }
+
+    /// Returns the text of a skip, to which the caller adds the details.
+    #[must_use]
+    pub fn skipped(reason: SkipReason) -> Self {
+        Self { reason: Some(reason), ..Self::ended(Outcome::Skipped) }
+    }
+
     /// Parses a record's text. A text in an unknown format has no details.
     #[must_use]
     pub fn of(record: &Record) -> Self {
@@ -144,18 +157,23 @@ impl RecordText {
     /// Returns whether this is a run that succeeded.
     #[must_use]
     pub fn is_success(&self) -> bool {
-        self.outcome.as_deref() == Some("ok")
+        self.outcome == Some(Outcome::Ok)
     }
 
-    /// Returns whether this is a run that did not do its work. A leader that steps down has not failed.
+    /// Returns whether this is a run that did not do its work.
     #[must_use]
     pub fn is_failure(&self) -> bool {
-        !matches!(self.outcome.as_deref(), None | Some("ok" | "resigned" | "skipped" | "busy" | "timed_out"))
+        self.outcome.as_ref().is_some_and(Outcome::is_failure)
     }
 
     /// Returns whether this is a skip because of a pause.
     pub(crate) fn is_paused(&self) -> bool {
-        self.reason.as_deref() == Some("paused")
+        self.reason == Some(SkipReason::Paused)
+    }
+
+    /// Returns whether its writer had the period that the list of jobs has for this name.
+    pub(crate) fn is_for_listed_period(&self) -> bool {
+        self.slot.as_deref().is_some_and(is_dated) && self.other_period != Some(true)
     }
 
     /// Returns whether its writer had a period or an overdue limit.
@@ -194,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_record_has_only_the_keys_that_are_set() {
-        let text = RecordText { outcome: Some("failed".to_owned()), ms: Some(5), ..RecordText::default() };
+        let text = RecordText { ms: Some(5), ..RecordText::ended(Outcome::Failed) };
         let record = text.record(RecordKind::Run, LockName::parse("a").unwrap(), String::new());
         let stored: serde_json::Value = serde_json::from_str(&record.text).unwrap();
         assert_eq!(stored, serde_json::json!({"v": 1, "outcome": "failed", "ok": false, "ms": 5}));

@@ -9,7 +9,7 @@ use leasehold_core::{Record, RecordId, RecordKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{RecordText, millis};
+use super::{Outcome, RecordText, millis};
 
 /// Number of recent records to read. Concurrent writers miss each other's records, and this window recovers
 /// them unless more than this many write at once.
@@ -25,7 +25,7 @@ const MAX_HOSTS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastRun {
     /// How it ended.
-    pub outcome: String,
+    pub outcome: Outcome,
     /// The command's exit code.
     pub code: Option<u64>,
     /// How long it took.
@@ -38,14 +38,7 @@ impl PastRun {
     /// Returns whether it succeeded.
     #[must_use]
     pub fn ok(&self) -> bool {
-        self.outcome == "ok"
-    }
-
-    /// Returns the outcome for display: `failed`, `lost`, `not started`, `at-most`.
-    #[must_use]
-    pub fn outcome_text(&self) -> String {
-        // Spelled like the flag that caused it.
-        if self.outcome == "at_most" { "at-most".to_owned() } else { self.outcome.replace('_', " ") }
+        self.outcome == Outcome::Ok
     }
 }
 
@@ -73,13 +66,12 @@ impl EndedRun {
     /// Describes the run of a record of age `ago`.
     #[must_use]
     pub fn of(text: &RecordText, ago: Duration) -> Self {
-        let reason = match (text.outcome.as_deref(), &text.error, text.exit_code, text.signal) {
-            (Some("ok") | None, ..) => None,
-            (Some("failed"), Some(error), ..) => Some(error.clone()),
-            (Some("failed"), _, Some(code), _) => Some(format!("exit {code}")),
-            (Some("failed"), _, _, Some(signal)) => Some(format!("signal {signal}")),
-            (Some("at_most"), ..) => Some(Self::AT_MOST.to_owned()),
-            (Some(outcome), ..) => Some(outcome.replace('_', " ")),
+        let reason = match (&text.outcome, &text.error, text.exit_code, text.signal) {
+            (Some(Outcome::Ok) | None, ..) => None,
+            (Some(Outcome::Failed), Some(error), ..) => Some(error.clone()),
+            (Some(Outcome::Failed), _, Some(code), _) => Some(format!("exit {code}")),
+            (Some(Outcome::Failed), _, _, Some(signal)) => Some(format!("signal {signal}")),
+            (Some(outcome), ..) => Some(outcome.text()),
         };
         let retry_within = text.retry_within_ms.map(Duration::from_millis);
         Self { ago, host: text.host().to_owned(), ms: text.ms.unwrap_or(0), reason, retry_within }
@@ -120,6 +112,15 @@ pub struct History {
     pub has_slot: bool,
     /// Whether the newest run is that of a program that runs even while it is paused.
     pub ignores_pauses: bool,
+    of_period: PeriodRuns,
+}
+
+/// The fields of a [`History`] with the same names, for only the runs of the period that the list of jobs has.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct PeriodRuns {
+    ok: Option<EndedRun>,
+    failed: Option<EndedRun>,
+    last_run_ago: Option<Duration>,
 }
 
 impl History {
@@ -141,6 +142,10 @@ impl History {
         history.overdue_limit = limit.map(Duration::from_millis);
         history.has_slot = texts.iter().any(|(.., text)| text.slot.is_some());
         let mut runs = texts.iter().rev().filter(|(_, record, _)| record.kind == RecordKind::Run);
+        let mut period_runs = runs.clone().filter(|(.., text)| text.is_for_listed_period());
+        history.of_period.last_run_ago = period_runs.clone().next().map(|(_, record, _)| record.age);
+        let failed = period_runs.find(|(.., text)| text.is_failure());
+        history.of_period.failed = failed.map(|(_, record, text)| EndedRun::of(text, record.age));
         history.last_run_ago = runs.clone().next().map(|(_, record, _)| record.age);
         let paused = texts.iter().rev().find(|(.., text)| text.is_paused());
         history.paused_ago = paused.map(|(_, record, _)| record.age);
@@ -153,6 +158,13 @@ impl History {
         history
     }
 
+    /// Leaves out how runs without a period, or with another than the listed one, have ended.
+    #[must_use]
+    pub(crate) fn of_listed_period(self) -> Self {
+        let PeriodRuns { ok, failed, last_run_ago } = self.of_period.clone();
+        Self { ok, failed, last_run_ago, ..self }
+    }
+
     /// Adds a record of age `ago`.
     fn add(&mut self, kind: RecordKind, text: &RecordText, ago: Duration) {
         let host = text.host().to_owned();
@@ -160,11 +172,14 @@ impl History {
         match kind {
             RecordKind::Run => {
                 let ms = text.ms.unwrap_or(0);
-                let outcome = text.outcome.as_deref().unwrap_or("?").to_owned();
+                let outcome = text.outcome.clone().unwrap_or_else(|| Outcome::Other("?".to_owned()));
                 let code = text.exit_code.and_then(|code| u64::try_from(code).ok());
                 let past = PastRun { outcome, code, ms, host };
                 if past.ok() {
                     self.ok = Some(EndedRun::of(text, ago));
+                    if text.is_for_listed_period() {
+                        self.of_period.ok.clone_from(&self.ok);
+                    }
                     self.skips = 0;
                     self.hosts.clear();
                     self.success_ms.insert(0, ms);
@@ -200,14 +215,20 @@ impl History {
     /// Serializes the summary for embedding in a record.
     #[must_use]
     pub fn summary(&self) -> Summary {
-        let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, .. } = self;
-        let ok = ok.as_ref().map(|EndedRun { ago, host, ms, .. }| json!([millis(*ago), host, ms]));
+        let Self { upto, first_ago, ok, skips, hosts, success_ms, recent, of_period, .. } = self;
+        let stored = |run: &Option<EndedRun>| {
+            json!(run.as_ref().map(|EndedRun { ago, host, ms, .. }| json!([millis(*ago), host, ms])))
+        };
         let recent =
             recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
-        Summary(json!({
-            "upto": upto.0, "first_ago_ms": first_ago.map(millis), "ok": ok, "skips": skips, "hosts": hosts,
-            "good_ms": success_ms, "recent": recent.collect::<Vec<_>>(),
-        }))
+        let mut summary = json!({
+            "upto": upto.0, "first_ago_ms": first_ago.map(millis), "ok": stored(ok), "skips": skips,
+            "hosts": hosts, "good_ms": success_ms, "recent": recent.collect::<Vec<_>>(),
+        });
+        if of_period.ok != *ok {
+            summary["period_ok"] = stored(&of_period.ok);
+        }
+        Summary(summary)
     }
 
     /// Parses the summary embedded in a record of this age. Returns `None` if it is missing or unrecognized.
@@ -223,24 +244,22 @@ impl History {
         };
         let past = |value: &Value| {
             Some(PastRun {
-                outcome: value[0].as_str()?.to_owned(),
+                outcome: Outcome::deserialize(&value[0]).ok()?,
                 code: value[1].as_u64(),
                 ms: value[2].as_u64()?,
                 host: value[3].as_str()?.to_owned(),
             })
         };
-        let ok = &value["ok"];
+        let success = |ok: &Value| {
+            let host = ok[1].as_str()?.to_owned();
+            Some(EndedRun { ago: aged(&ok[0])?, host, ms: ok[2].as_u64()?, ..EndedRun::default() })
+        };
+        let period_ok = value.get("period_ok").unwrap_or(&value["ok"]);
         Some(Self {
             upto: RecordId(value["upto"].as_u64()?),
             first_ago: aged(&value["first_ago_ms"]),
-            ok: aged(&ok[0]).and_then(|ago| {
-                Some(EndedRun {
-                    ago,
-                    host: ok[1].as_str()?.to_owned(),
-                    ms: ok[2].as_u64()?,
-                    ..EndedRun::default()
-                })
-            }),
+            ok: success(&value["ok"]),
+            of_period: PeriodRuns { ok: success(period_ok), ..PeriodRuns::default() },
             skips: value["skips"].as_u64().unwrap_or(0),
             hosts: texts(&value["hosts"]),
             success_ms: value["good_ms"].as_array().into_iter().flatten().filter_map(Value::as_u64).collect(),

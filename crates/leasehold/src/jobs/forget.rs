@@ -1,39 +1,68 @@
-//! Lets a job run again for a slot that is done, or has no attempt left.
+//! Lets a job run again for a slot that is done, was skipped, or has no attempt left.
 
-use futures_util::future::try_join_all;
-use leasehold_core::{Error, LockName, Result, StoreErrorKind};
+use leasehold_core::{Error, LockName, Result};
 
-use super::series::{self, Found};
+use super::facts::attempts::SlotHistory;
+use super::facts::retry::unless_denied;
+use super::facts::{entry, marker, requests, schedules};
+use super::run::attempt::Attempt;
+use super::settings::{OnceSettings, Recording};
 use crate::client::Leasehold;
-use crate::markers::{self, PeriodSlot, Relation, Remove};
+use crate::markers::PeriodSlot;
 
-/// What [`forget`] has removed.
+/// What [`forget`] has done.
 #[derive(Debug, Clone, Copy)]
 pub struct Forgotten {
     /// Whether the slot was done.
     pub was_done: bool,
     /// Whether it had attempts.
     pub had_attempts: bool,
+    /// Whether the job has had a scheduler, which was asked to run the slot if it is that of its latest firing.
+    pub is_requested: bool,
 }
 
 /// Removes the attempts at a slot and its markers, so that the job can run again. `job` has no namespace.
 pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<Forgotten> {
-    let mut attempts = Vec::new();
-    // A key may spell out the slot of a period.
-    for key in std::iter::once(None).chain(slot.constant_key().map(Some)) {
-        match series::read(client, &series::name(client, job, key)?, slot).await {
-            // A user who may not read attempts has stored none.
-            Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => {}
-            found => attempts.extend(found?.into_iter().filter(|found| found.relation == Relation::Same)),
-        }
+    let is_scheduled = schedules::has_any(client, job).await?;
+    forget_slot(client, job, slot, is_scheduled).await
+}
+
+/// Like [`forget`], for the slot of a run. Returns whether it was done.
+pub(crate) async fn forget_run(client: &Leasehold, run: &Attempt) -> Result<bool> {
+    let Some(slot) = run.slot() else { return Ok(false) };
+    // Work that has a lock of its own, as with `once(key)`, has no scheduler.
+    let forgotten = if run.settings().recording == Recording::Off {
+        forget_slot(client, run.name(), slot, false).await
+    } else {
+        forget(client, run.name(), slot).await
+    };
+    Ok(forgotten?.was_done)
+}
+
+async fn forget_slot(
+    client: &Leasehold,
+    job: &LockName,
+    slot: &PeriodSlot,
+    is_scheduled: bool,
+) -> Result<Forgotten> {
+    // The firing may have run under the schedule from before an edit.
+    let slot = &slot.clone().of_any_task();
+    let history = SlotHistory::read(client, job, slot).await?;
+    let had_attempts = history.has_attempts;
+    let was_done = marker::remove(client, job, slot).await?;
+    history.remove(client).await?;
+    if is_scheduled {
+        // Last, so that a scheduler that reads it finds the slot untouched.
+        requests::add(client, job, slot).await.map_err(|error| match error {
+            Error::Store(error) => Error::from((*error).unknown()),
+            error => error,
+        })?;
     }
-    let was_done = markers::forget(client, &job.within(client.namespace())?, slot).await?;
-    let had_attempts = !attempts.is_empty();
-    let remove = |Found { marker, .. }| client.with_ledger(Remove(marker.name, marker.key));
-    try_join_all(attempts.into_iter().map(remove)).await.map_err(|error| match error {
-        // Other markers may have been removed.
-        Error::Store(error) => Error::from((*error).unknown()),
-        error => error,
-    })?;
-    Ok(Forgotten { was_done, had_attempts })
+    Ok(Forgotten { was_done, had_attempts, is_requested: is_scheduled })
+}
+
+/// Returns the period and the zone that the list of jobs has for a name, and whether a scheduler has them.
+pub async fn listed_period(client: &Leasehold, job: &LockName) -> Result<Option<(OnceSettings, bool)>> {
+    let definition = unless_denied(entry::read(client, job).await)?.definition;
+    Ok(definition.and_then(|definition| Some((definition.schedule()?, definition.is_scheduled))))
 }

@@ -3,9 +3,6 @@
 //! A call is a [`Job`] on the key's own lock. It has the marker of [`Leasehold::once`], so the two never repeat each
 //! other's work.
 
-mod key;
-pub mod stored;
-
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -14,12 +11,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
 
-pub use self::key::{Fingerprint, lock_name};
-use self::stored::{Replay, Stored, Value};
-use super::job::{Job, Skip};
-use super::once::{self, Remembered};
-use super::run::{Ending, JobRun};
-use super::{JobOptions, Refusal};
+pub use super::facts::key::{Fingerprint, lock_name};
+pub use super::facts::result as stored;
+use super::facts::result::{Replay, Stored, Value};
+use super::job::handle::Job;
+use super::once;
+use super::outcome::{Ending, Refusal, Remembered, Skip};
+use super::policy::Rules;
+use super::run::job_run::JobRun;
+use super::settings::JobOptions;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
@@ -31,7 +31,7 @@ const DEFAULT_REMEMBER: Duration = Duration::from_secs(24 * 3600);
 /// The shortest default wait. Some stores round a short TTL up.
 const MIN_DEFAULT_WAIT: Duration = Duration::from_secs(10);
 
-/// Returns the options of the job behind a call whose lock has this `ttl`, for [`Rules::Once`](super::Rules::Once).
+/// Returns the options of the job behind a call whose lock has this `ttl`.
 #[must_use]
 pub fn job_options(
     wait: Option<Duration>,
@@ -89,7 +89,12 @@ impl Leasehold {
     pub fn idempotent(&self, key: impl AsRef<str>) -> Idempotent {
         let name = lock_name(key.as_ref());
         let job = self.once(name.as_ref().map_or("", |name| name.as_str())).0.with(|_| name.map(drop));
-        Idempotent { job, fingerprint: None, wait: None, remember: None }
+        Idempotent {
+            job: Job { rules: Rules::Idempotent, ..job },
+            fingerprint: None,
+            wait: None,
+            remember: None,
+        }
     }
 }
 
@@ -245,7 +250,7 @@ impl IdempotentRun {
         if let Some(why) = stored.missing() {
             tracing::warn!(target: "leasehold::idempotent", %name, "later callers will get an error, because {why}");
         }
-        run.mark_even_if_lost(stored.text());
+        run.set_remembered(stored.text());
         if let Err(error) = run.finish(Ending::default()).await {
             tracing::warn!(target: "leasehold::idempotent", %name, %error, "another caller may repeat the work, or may have");
         }

@@ -3,40 +3,35 @@
 //! A job joins it at its first run or skip, if it has a period or an overdue limit, or is a ShedLock job. A reader adds
 //! the jobs that only the configuration or older versions' records show, and those versions' runs.
 
-mod days;
-pub(crate) mod deadline;
-pub(crate) mod entry;
-mod search;
 pub(crate) mod status;
 mod vanished;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
-use leasehold_core::{
-    Error, Ledger, LockName, Marker, MarkerKind, RecordId, Result, StoreErrorKind, StoreUrl, Token,
-};
+use futures_util::future::try_join;
+use leasehold_core::{Error, LockName, Marker, Result, StoreUrl, Token};
 
-use self::entry::{Dated, Definition, Entry, Fact, Names, newer};
-pub use self::search::{newest_records, search_history, search_history_under};
+use self::status::AGE_TOLERANCE;
 pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
 use self::vanished::Verdict;
-use super::pauses::past::PastPauses;
-use super::{JobOptions, JobSettings, Rules, pauses};
+use super::facts::definition::{COMPARED_AT, Definition};
+use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};
+use super::facts::listing::{self, Stored};
+use super::facts::pauses;
+use super::facts::pauses::past::PastPauses;
+pub use super::facts::search::{newest_records, search_history, search_history_under};
+use super::policy::Rules;
+use super::settings::{JobOptions, JobSettings};
 use crate::client::Leasehold;
-use crate::client::ledger::AsyncLedger;
 use crate::config::{Config, LockSettings};
-use crate::history::{EndedRun, History, WINDOW, host_of, millis};
+use crate::history::{EndedRun, History, host_of, millis};
 use crate::markers::{self, PeriodSlot};
 
 /// How long the list's markers last.
 pub const MARKER_LIFETIME: Duration = leasehold_core::MAX_DURATION;
 /// How many jobs are read at once. They share round trips and one timeout.
 const BATCH_SIZE: usize = 100;
-/// Ages that are closer than this may be those of one run, because some stores report whole seconds.
-const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// The names of the known jobs of a client's namespace.
 #[derive(Debug, Default)]
@@ -51,13 +46,10 @@ pub struct Index {
 impl Index {
     /// Reads the names in the list, and adds the jobs that rules name and put into `store`, which is the client's.
     pub async fn read(client: &Leasehold, config: &Config, store: Option<&StoreUrl>) -> Result<Self> {
-        let parts = entry::index_names(client)
-            .map(async |name| unless_refused(markers::list(client, MarkerKind::Job, &name?).await));
-        let parts = match try_join_all(parts).await {
+        let indexed = match listing::read_index(client).await {
             Err(Error::Unsupported(_)) => return Ok(Self::default()),
             read => read?,
         };
-        let indexed = parts.iter().flatten().filter_map(|marker| LockName::parse(&marker.text).ok());
         let default = config.store(None).ok().map(|choice| choice.url);
         let is_here = |name: &&str| {
             if config.has_store_rule(name) {
@@ -67,7 +59,7 @@ impl Index {
             }
         };
         let configured = config.named_jobs().filter(is_here).filter_map(|name| LockName::parse(name).ok());
-        Ok(Self { indexed: indexed.collect(), configured: configured.collect(), ..Self::default() })
+        Ok(Self { indexed, configured: configured.collect(), ..Self::default() })
     }
 
     /// Adds the jobs of an earlier read. One that the store has lost since, or never let the reader write, stays a job.
@@ -120,7 +112,7 @@ impl Index {
                 jobs.push(job.with_pause(&pauses));
             }
             if !writes.is_empty()
-                && let Err(error) = client.with_ledger(WriteAll(writes)).await
+                && let Err(error) = listing::write_all(client, writes).await
             {
                 tracing::debug!(target: "leasehold::job", %error, "cannot update the list of jobs");
             }
@@ -150,15 +142,34 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
     Ok(job.map(|(job, _)| job.with_pause(&pauses)))
 }
 
+/// Returns the listed jobs that have an [other zone](JobStatus::other_zone): all of them, or the one with this name. It
+/// writes nothing.
+pub async fn in_two_zones(client: &Leasehold, config: &Config, only: Option<&str>) -> Result<Vec<JobStatus>> {
+    let mut names = listing::read_index(client).await?;
+    names.retain(|name| only.is_none_or(|only| name.as_str() == only));
+    let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
+    let mut jobs = Vec::new();
+    for batch in names.chunks(BATCH_SIZE) {
+        for (name, entry) in batch.iter().zip(listing::read_entries(client, batch).await?) {
+            if entry.definition.is_some_and(|definition| definition.other_tz.is_some()) {
+                jobs.extend(
+                    read_one(client, config, &name.short).await?.filter(|job| job.other_zone.is_some()),
+                );
+            }
+        }
+    }
+    Ok(jobs)
+}
+
 /// Removes a job from the list until it runs again, and returns whether it was there. Its history stays.
 pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Result<bool> {
     if read_one(client, config, name).await?.is_none() {
         return Ok(false);
     }
+    let known = entry::read(client, name).await?;
     let name = Names::new(client, name)?;
-    let known = client.read_ledger(entry::Read(name.full.clone())).await?;
     let facts = vec![Fact::Retired.dated(Duration::ZERO)];
-    client.with_ledger(entry::Write { name, by: client.owner().id(), known, facts }).await.map(|_| true)
+    entry::Write { name, by: client.owner().id(), known, facts }.send(client).await.map(|()| true)
 }
 
 /// Returns those of `names` that were retired and have not returned to the list.
@@ -166,7 +177,7 @@ pub async fn retired(client: &Leasehold, names: &[LockName]) -> Result<Vec<LockN
     let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
     let mut retired = Vec::new();
     for batch in names.chunks(BATCH_SIZE) {
-        let entries = match unless_refused(client.read_ledger(ReadEntries(batch.into())).await) {
+        let entries = match listing::read_entries(client, batch).await {
             Err(Error::Unsupported(_)) => break,
             read => read?,
         };
@@ -177,15 +188,10 @@ pub async fn retired(client: &Leasehold, names: &[LockName]) -> Result<Vec<LockN
     Ok(retired)
 }
 
-/// Returns the current pauses and the past ones. In this order, a pause that is ending is among one of them.
+/// Returns the current pauses and the past ones.
 async fn read_pauses(client: &Leasehold) -> Result<(Vec<Marker>, PastPauses)> {
     let current = pauses::read(client).await?;
-    let past = match markers::list(client, MarkerKind::Job, &pauses::past::name(client)?).await {
-        Err(error) if error.is_retryable() || error.outcome_unknown() => return Err(error),
-        // Past pauses that cannot be read must not hide the jobs.
-        read => read.unwrap_or_default(),
-    };
-    Ok((current, PastPauses::of(&past, client.clock().wall_micros())))
+    Ok((current, PastPauses::read(client).await?))
 }
 
 /// What a reader knows of a job, besides what the store has under its name.
@@ -200,8 +206,8 @@ struct Reader<'a> {
     now: u64,
 }
 
-/// Everything that the store has about a name.
-struct Found {
+/// What one read has found under a name.
+struct Reading {
     entry: Entry,
     history: History,
     /// Its run-once markers, newest first.
@@ -214,7 +220,18 @@ struct Found {
     is_free: bool,
 }
 
-impl Found {
+impl Reading {
+    fn new(Stored { entry, history, mut markers }: Stored) -> Self {
+        if let Some(listed) = entry.definition.as_ref().filter(|listed| listed.ignores_other_runs()) {
+            let has_listed_period = |slot: PeriodSlot| {
+                Definition { period: Some(slot.period().to_string()), ..Definition::default() }
+                    .keeps_period_of(listed)
+            };
+            markers.retain(|marker| PeriodSlot::like(marker, COMPARED_AT).is_none_or(has_listed_period));
+        }
+        Self { entry, history, markers, is_marked_by_holder: false, is_running: false, is_free: false }
+    }
+
     /// Returns the newest marker if it is the only trace of a run, as older libraries leave it.
     fn unrecorded_marker(&self) -> Option<&Marker> {
         let Self { entry, history, markers, is_marked_by_holder, .. } = self;
@@ -282,6 +299,7 @@ impl Found {
         let definition = entry.definition.as_ref()?;
         let mut job =
             JobStatus::new(name.short.clone(), (&entry, definition), &history, file, past_pauses, now);
+        job.skip_done_period(&markers);
         job.is_running = is_running;
         job.missing_since = missing_since;
         job.storage = storage;
@@ -299,9 +317,9 @@ impl Found {
 
     /// Returns whether its last run failed with a retry left.
     fn may_be_retrying(&self) -> bool {
-        let Entry { succeeded, failed, .. } = &self.entry;
-        let is_newest = |failed: &EndedRun| succeeded.as_ref().is_none_or(|ok| failed.ago < ok.ago);
-        failed.as_ref().is_some_and(|failed| failed.retry_within.is_some() && is_newest(failed))
+        let Entry { succeeded, failed, sibling_failed, .. } = &self.entry;
+        let is_newest = |failed: &&EndedRun| succeeded.as_ref().is_none_or(|ok| failed.ago < ok.ago);
+        failed.iter().filter(is_newest).chain(sibling_failed).any(|failed| failed.retry_within.is_some())
     }
 }
 
@@ -344,16 +362,8 @@ fn recall(job: &JobStatus, history: &mut History, now: u64) -> Definition {
     }
 }
 
-/// A user with an older version's permissions may be refused the list. The history then shows what it can.
-fn unless_refused<T: Default>(read: Result<T>) -> Result<T> {
-    match read {
-        Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => Ok(T::default()),
-        read => read,
-    }
-}
-
-async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Found>> {
-    let mut all = client.read_ledger(ReadAll(names.into())).await?;
+async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Reading>> {
+    let mut all: Vec<_> = listing::read_jobs(client, names).await?.into_iter().map(Reading::new).collect();
     // An older version's marker does not say whether it was written before the work.
     let (names, suspects): (Vec<_>, Vec<_>) = names
         .iter()
@@ -364,72 +374,17 @@ async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Found>> {
             has_open_start || found.unrecorded_marker().is_some() || found.may_be_retrying()
         })
         .unzip();
-    for (found, snapshot) in suspects.into_iter().zip(client.inspect_many(&names).await?) {
+    for (found, snapshot) in suspects.into_iter().zip(listing::read_locks(client, &names).await?) {
         found.is_free =
             snapshot.as_ref().is_ok_and(|lock| lock.holders.iter().all(|holder| holder.has_expired()));
         let holders = snapshot.map(|lock| lock.holders).unwrap_or_default();
         let marked_by = found.markers.first().and_then(markers::token_of);
         found.is_marked_by_holder = holders.iter().any(|holder| holder.token == marked_by);
         let last_run = found.entry.last_run.as_ref().and_then(|run| Token::new(run.token));
-        found.is_running = last_run.is_some()
-            && holders.iter().any(|holder| holder.token == last_run && !holder.has_expired());
+        // A sibling does not note its start in the entry.
+        let is_retry =
+            |token| found.entry.sibling_failed.is_some() || (last_run.is_some() && token == last_run);
+        found.is_running = holders.iter().any(|holder| is_retry(holder.token) && !holder.has_expired());
     }
     Ok(all)
-}
-
-#[derive(Clone)]
-struct ReadAll(Arc<[Names]>);
-
-impl AsyncLedger<Vec<Found>> for ReadAll {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Found>>> {
-        Box::pin(async move { try_join_all(self.0.iter().map(|name| find(ledger, &name.full))).await })
-    }
-}
-
-async fn find(ledger: &dyn Ledger, name: &LockName) -> Result<Found> {
-    let entry_and_markers = async {
-        let entry = unless_refused(entry::Read(name.clone()).run(ledger).await)?;
-        // A job with keys may have many thousands of markers, and its runs keep its entry up to date.
-        let has_no_period = |job: &Definition| job.period.is_none() && !job.is_inferred;
-        if entry.definition.as_ref().is_some_and(has_no_period) {
-            return Ok((entry, Vec::new()));
-        }
-        Ok((entry, ledger.marks(MarkerKind::Once, name).await?))
-    };
-    let ((entry, mut markers), records) =
-        try_join(entry_and_markers, ledger.records(Some(name), RecordId(0), WINDOW)).await?;
-    markers.retain(|marker| !markers::is_alias(marker));
-    Ok(Found {
-        entry,
-        history: History::of(&records),
-        markers,
-        is_marked_by_holder: false,
-        is_running: false,
-        is_free: false,
-    })
-}
-
-#[derive(Clone)]
-struct ReadEntries(Arc<[Names]>);
-
-impl AsyncLedger<Vec<Entry>> for ReadEntries {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Entry>>> {
-        let reads: Vec<_> = self.0.iter().map(|name| entry::Read(name.full.clone()).run(ledger)).collect();
-        Box::pin(try_join_all(reads))
-    }
-}
-
-struct WriteAll(Vec<entry::Write>);
-
-impl AsyncLedger<()> for WriteAll {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            join_all(self.0.into_iter().map(|write| repair(ledger, write))).await.into_iter().collect()
-        })
-    }
-}
-
-/// Without facts, the job is only missing from the index, which the store may have evicted.
-async fn repair(ledger: &dyn Ledger, write: entry::Write) -> Result<()> {
-    if write.facts.is_empty() { write.index(ledger).await } else { write.run(ledger).await.map(drop) }
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Busy, Code, ConfigError, Cooldown, Note, Result};
-use serde::de::DeserializeOwned;
+use leasehold_core::{Busy, ConfigError, Cooldown, Note, Result};
 
-use super::Rules;
-use super::job::{Job, JobOutcome, Skip};
-use super::run::JobRun as OnceRun;
+use super::job::handle::{Job, JobOutcome, parse_once};
+use super::outcome::{Remembered, Skip};
+use super::policy::Rules;
+use super::run::job_run::JobRun as OnceRun;
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::config::period::Period;
@@ -101,7 +101,7 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn once_per(&self, period: impl AsRef<str>, name: impl AsRef<str>) -> Once {
-        self.once_in(name.as_ref(), super::job::parse_once(period.as_ref()))
+        self.once_in(name.as_ref(), parse_once(period.as_ref()))
     }
 
     fn once_in(&self, short_name: &str, period: Result<OnceSpec, ConfigError>) -> Once {
@@ -129,29 +129,6 @@ pub enum OnceOutcome<T, E> {
     },
     /// The job is running elsewhere.
     InProgress(Box<Busy>),
-}
-
-/// A result that a completed run stored for later callers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remembered(pub(super) String);
-
-impl Remembered {
-    /// Returns the text passed to [`OnceRun::remember_text`], or the JSON from [`OnceRun::remember_value`].
-    #[must_use]
-    pub fn text(&self) -> &str {
-        &self.0
-    }
-
-    /// Deserializes the value passed to [`OnceRun::remember_value`].
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the stored text is not valid JSON for `T`.
-    pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
-        let invalid = |error| ConfigError::new(format!("cannot deserialize the remembered value: {error}"));
-        let help = "check whether another version of the program stored it";
-        Ok(serde_json::from_str(&self.0).map_err(|error| invalid(error).code(Code::VALUE).help(help))?)
-    }
 }
 
 impl Once {

@@ -1,15 +1,20 @@
 //! Starts a job at each of its firings.
 //!
-//! A [`Scheduler`] decides when the job may start, and its caller makes one try for each [`Firing`] that it returns. The
-//! libraries make that try in their own process, and `leasehold cron` in a child `run`.
+//! A [`Scheduler`] computes the firings, and stands by for each like any other run. Its caller makes one try for each
+//! [`Firing`] that it returns. The libraries make that try in their own process, and `leasehold cron` in a child `run`.
 
-mod catch_up;
+mod due;
 mod firing;
 mod firings;
+mod job;
 pub(crate) mod local;
+mod progress;
+mod register;
 mod reporter;
 mod scheduler;
 
 pub use self::firing::Firing;
 pub use self::firings::Firings;
-pub use self::scheduler::{Progress, ScheduledJob, Scheduler};
+pub use self::job::ScheduledJob;
+pub use self::progress::Progress;
+pub use self::scheduler::Scheduler;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, MAX_DURATION};
 
+use super::policy::{ConfigKeys, Policy, Role, Rules};
 use crate::client::Leasehold;
 use crate::config::period::Zone;
 use crate::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, Wait, exact};
@@ -37,21 +38,6 @@ pub struct JobOptions {
     pub excludes_standby: Option<&'static str>,
     /// Whether the job joins the list of jobs even without a period or an overdue limit.
     pub is_listed: bool,
-}
-
-/// Which keys of the configuration apply. An API keeps ignoring the keys that it ignored when it was released.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rules {
-    /// `leasehold run`, `job`, and an HTTP request with `job`.
-    All,
-    /// `once` and `once_per`.
-    Once,
-    /// `only_one`.
-    OnlyOne,
-    /// The ShedLock provider.
-    ShedLock,
-    /// Any other HTTP request.
-    Http,
 }
 
 /// What a job writes besides its marker.
@@ -105,7 +91,7 @@ pub struct OnceSettings {
     /// How early a run may start and still count for the next slot.
     pub tolerance: Duration,
     /// The zone in which older versions ran the same request.
-    pub(super) old_zone: Option<Zone>,
+    pub(crate) old_zone: Option<Zone>,
 }
 
 impl OnceSettings {
@@ -181,7 +167,7 @@ impl Recovery {
     }
 
     /// Returns the delay before a retry that follows `earlier` other retries.
-    pub(super) fn delay(&self, earlier: u32) -> Duration {
+    pub(crate) fn delay(&self, earlier: u32) -> Duration {
         self.retry_delay.saturating_mul(2_u32.saturating_pow(earlier)).min(MAX_DURATION)
     }
 }
@@ -209,6 +195,11 @@ pub struct JobSettings {
     pub recording: Recording,
     /// Whether `recording` includes history records. The list of jobs does not depend on them.
     pub writes_history: bool,
+    pub(crate) policy: Policy,
+    /// Whether every run of its period is recorded with its slot. That of a job inside a plain `leasehold run` is not.
+    pub(crate) records_slots: bool,
+    /// The other periods that its scheduler has under the same name.
+    pub(crate) siblings: Vec<String>,
 }
 
 impl JobSettings {
@@ -256,8 +247,10 @@ impl JobSettings {
             stop_grace: _,
             log: _,
         } = file;
-        let all = rules == Rules::All;
-        let markers = matches!(rules, Rules::All | Rules::Once);
+        let mut policy = Policy::of(rules);
+        policy.is_always_listed |= options.is_listed;
+        let all = policy.keys == ConfigKeys::All;
+        let markers = policy.keys != ConfigKeys::None;
         let spec = match (options.once.clone(), once) {
             (None, Some(setting)) if all => {
                 let parsed = if *once_is_key { OnceSpec::key(&setting.value) } else { setting.value.parse() };
@@ -271,7 +264,7 @@ impl JobSettings {
                 (Some(zone), _) => (zone, None),
                 (None, Some(setting)) => (
                     setting.value.parse().map_err(|error| InvalidSetting::of(setting, error))?,
-                    (rules == Rules::Http).then_some(default_zone),
+                    policy.had_default_zone.then_some(default_zone),
                 ),
                 (None, None) => (default_zone, None),
             };
@@ -309,18 +302,32 @@ impl JobSettings {
             at_least: options.at_least.or(value(at_least, all)).unwrap_or_default(),
             at_most: options.at_most.or(value(at_most, all)).filter(|limit| !limit.is_zero()),
             on_fail: options.on_fail.or(value(on_fail, all)).unwrap_or(OnFail::Hold),
-            respects_pauses: matches!(rules, Rules::All | Rules::Http)
+            respects_pauses: policy.always_obeys_pauses
                 || options.respect_pauses.or(value(respect_pauses, has_key != Some(true))).unwrap_or(false),
             recording: match has_key {
-                Some(true) if rules == Rules::Once => Recording::Off,
+                Some(true) if !policy.records_keys => Recording::Off,
                 Some(false) => Recording::List,
-                _ if options.is_listed || overdue.is_some() || rules == Rules::ShedLock => Recording::List,
+                _ if policy.is_always_listed || overdue.is_some() => Recording::List,
                 _ => Recording::History,
             },
             writes_history: !options.no_history.or(value(no_history, true)).unwrap_or(false),
             once,
             overdue,
+            policy,
+            records_slots: has_key == Some(false),
+            siblings: Vec::new(),
         })
+    }
+
+    /// Returns whether its marker is written at this point.
+    #[must_use]
+    pub fn marks_after(&self, after: OnceAfter) -> bool {
+        self.once.as_ref().is_some_and(|once| once.after == after)
+    }
+
+    /// Returns whether a scheduler has started it, or is standing by for it.
+    pub(crate) fn has_scheduler(&self) -> bool {
+        self.policy.role != Role::Caller
     }
 
     /// Returns how long a run that cannot start stays, if the job has a standby.

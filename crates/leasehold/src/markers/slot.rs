@@ -8,6 +8,7 @@
 //! Durations and cron expressions name a slot by its start, so two periods under one name can have the same key. The
 //! period in a marker's text tells them apart, and the second marker goes [beside](beside_key) the first.
 
+mod firing;
 mod work;
 
 use std::time::Duration;
@@ -15,8 +16,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use leasehold_core::{LockName, Marker, MarkerKind, Token, fault};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+pub(crate) use self::firing::{FixedSlot, Task};
 pub(crate) use self::work::{Relation, Work};
 use super::OnceSpec;
 use crate::config::period::cron::Schedule;
@@ -42,6 +45,11 @@ pub struct PeriodSlot {
     key: String,
     /// The zone in which older versions ran the same request.
     old_zone: Option<Zone>,
+    /// The local time for which it is scheduled, if its period has a fixed hour and minute.
+    local: Option<String>,
+    /// When it began, if a scheduler has said so.
+    fixed_start: Option<Timestamp>,
+    task: Option<Task>,
 }
 
 /// What a marker says about the run that wrote it.
@@ -139,7 +147,9 @@ fn millis(duration: Duration) -> i64 {
 impl PeriodSlot {
     pub(super) fn new(spec: OnceSpec, wall_micros: u64, zone: Zone) -> Self {
         let at = timestamp(wall_micros);
-        Self { key: spec.period.slot_at(at, &zone), spec, zone, at, old_zone: None }
+        let key = spec.period.slot_at(at, &zone);
+        let local = spec.period.local_start(at, &zone);
+        Self { spec, zone, at, key, old_zone: None, local, fixed_start: None, task: None }
     }
 
     /// Makes a marker from `zone` count for the slot in which its run began, whatever its key.
@@ -218,8 +228,8 @@ impl PeriodSlot {
         if self.spec.old_key.as_ref() == Some(&marker.key) {
             return self.period().slot_at(started(marker, now_micros), &self.zone) == self.key;
         }
-        // Another spelling may have other keys, as `hourly` and `0 * * * *` do.
-        fields["period"] != self.period().to_string()
+        // Another spelling may have other keys, as `hourly` and `0 * * * *` do. So may other rules for the zone.
+        (fields["period"] != self.period().to_string() || self.local.is_some())
             && theirs().is_some_and(|theirs| self.is_same_as(&theirs))
     }
 
@@ -227,7 +237,10 @@ impl PeriodSlot {
     fn of_marker(marker: &Marker, now_micros: u64) -> Option<Self> {
         let key = slot_key(marker);
         let at = key.parse().unwrap_or_else(|_| started(marker, now_micros));
-        Some(Self { at, key: key.to_owned(), ..Self::like(marker, now_micros)? })
+        let fields = fields(marker);
+        let local = fields["local"].as_str().map(str::to_owned);
+        let task = Task::deserialize(&fields["task"]).ok();
+        Some(Self { at, key: key.to_owned(), local, task, ..Self::like(marker, now_micros)? })
     }
 
     /// Returns the slot of a marker that has this slot's key, but belongs to another period.
@@ -263,7 +276,7 @@ impl PeriodSlot {
     }
 
     fn start(&self) -> Option<Timestamp> {
-        self.period().start(self.at, &self.zone)
+        self.fixed_start.or_else(|| self.period().start(self.at, &self.zone))
     }
 
     fn is_from_old_zone(&self, marker: &Marker) -> bool {
@@ -324,6 +337,12 @@ impl PeriodSlot {
         });
         if is_from_start {
             text["after"] = "start".into();
+        }
+        if let Some(local) = &self.local {
+            text["local"] = local.as_str().into();
+        }
+        if let Some(task) = &self.task {
+            text["task"] = json!(task);
         }
         if let Some(remembered) = remembered {
             text["remembered"] = remembered.into();

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use leasehold_core::ConfigError;
 
 use super::PeriodSlot;
-use crate::config::period::{Period, Zone, cron, lookalike};
+use crate::config::period::{Period, Zone, cron, lookalike, spring};
 
 /// The value of `--once` or `--once-key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,10 +21,16 @@ impl FromStr for OnceSpec {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let period: Period = text.parse()?;
+        let period = on_days_of_both_numberings(text).map_or_else(|| text.parse(), Ok)?;
         let old_key = (Period::parse_plain(text)? != period).then(|| text.to_owned());
         Ok(Self { period, old_key, literal: false })
     }
+}
+
+/// Returns the period of six cron fields with numbered weekdays. Whichever dialect they are in, each firing begins a slot.
+fn on_days_of_both_numberings(text: &str) -> Option<Period> {
+    cron::weekday_advice(text)?;
+    cron::normalize(&spring::with_both_numberings(text)?).map(Period::Cron)
 }
 
 impl From<Period> for OnceSpec {
@@ -66,9 +72,23 @@ impl OnceSpec {
         matches!(self.period, Period::Text(_))
     }
 
-    /// Returns a warning if this is a constant key that was probably meant as a schedule.
+    /// Whether it says when a job fires. A key does not, and neither do weekdays that dialects number differently.
+    pub(crate) fn is_schedule(&self) -> bool {
+        !self.is_constant() && self.weekday_advice().is_none()
+    }
+
+    fn weekday_advice(&self) -> Option<&'static str> {
+        cron::weekday_advice(self.old_key.as_ref()?)
+    }
+
+    /// Returns a warning if this was probably meant as a schedule, but is a constant key or has numbered weekdays.
     #[must_use]
     pub fn lookalike_warning(&self) -> Option<String> {
+        if let Some(advice) = self.weekday_advice() {
+            let text = self.text();
+            let period = &self.period;
+            return Some(format!("{text:?} has a numbered weekday, so it is read as \"{period}\"; {advice}"));
+        }
         let Period::Text(key) = &self.period else { return None };
         if self.literal || !lookalike::looks_like_schedule(key) {
             return None;

@@ -2,7 +2,10 @@
 
 mod alerts;
 mod idempotent;
+mod lifecycle;
 mod list;
+mod operators;
+mod other_runs;
 mod periods;
 mod retention;
 mod runs;
@@ -74,14 +77,18 @@ impl World {
     /// Returns each record's outcome, with its reason or error.
     async fn outcomes(&self, of: &str) -> Vec<String> {
         let words = |text: RecordText| {
-            [text.outcome, text.reason, text.error].into_iter().flatten().collect::<Vec<_>>()
+            let outcome = text.outcome.map(|outcome| outcome.to_string());
+            [outcome, text.reason.map(|reason| reason.to_string()), text.error]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
         };
         self.records(of).await.into_iter().map(|text| words(text).join(" ")).collect()
     }
 
     /// Writes a run as fd507719 does, without a change to the list of jobs.
     async fn old_run(&self, of: &str, outcome: &str, overdue: Option<Duration>) {
-        let outcome = Some(outcome.to_owned());
+        let outcome = serde_json::from_value(outcome.into()).unwrap();
         let overdue_ms = overdue.map(leasehold::history::millis);
         let text = RecordText { outcome, overdue_ms, ms: Some(5), ..RecordText::default() };
         self.store.record(&text.record(RecordKind::Run, name(of), "old/1/a".to_owned())).await.unwrap();

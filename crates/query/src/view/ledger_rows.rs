@@ -68,7 +68,7 @@ fn format_run(run: &PastRun) -> String {
         return format!("ok {took}");
     }
     let code = run.code.map_or_else(String::new, |code| format!("exit {code}, "));
-    format!("{} {took} ({code}{})", run.outcome_text().to_uppercase(), run.host)
+    format!("{} {took} ({code}{})", run.outcome.text().to_uppercase(), run.host)
 }
 
 /// Returns the pause or cooldown note of a lock with no holder.

@@ -1,12 +1,13 @@
 //! The steps of an acquire: check pauses and markers, acquire the lock, and check them again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
 use leasehold::jobs::{Attempt, Refusal as JobRefusal, Runner};
 use leasehold::markers::PeriodSlot;
-use leasehold::{Busy, Error, Unsupported};
+use leasehold::{Busy, Error, Owner, Unsupported};
 use leasehold_query::pauses;
 
 use super::Leases;
@@ -19,6 +20,7 @@ use crate::problem::{Problem, Refusal, Result};
 pub(crate) struct Acquired {
     pub(crate) lease: Detached,
     pub(crate) handle: Handle,
+    pub(crate) owner: Arc<Owner>,
     pub(crate) validity: Validity,
     /// The slot of a once lease.
     pub(crate) slot: Option<String>,
@@ -51,7 +53,7 @@ impl Leases {
     async fn outlast_pauses(&self, request: &Request, busy: &mut Option<Box<Busy>>) -> Result<Acquired> {
         let clock = self.client.clock();
         let deadline = request.received.after(request.wait);
-        let _waiting = (!request.wait.is_zero()).then(|| self.stats.waiting());
+        let _waiting = request.may_wait().then(|| self.stats.waiting());
         let id = match request.id {
             Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
             None => None,
@@ -132,7 +134,7 @@ impl Leases {
         let validity = handed_out.await;
         // A repeat of a request with a key would get the same lease.
         if let Some(job) = job.filter(|_| !matches!(validity, Ok(Some(_))) && request.id.is_none()) {
-            self.warn(&request.name, job.withdraw_marker(&self.client, Duration::ZERO).await);
+            self.warn(&request.name, job.withdraw(&self.client, Duration::ZERO).await);
         }
         let Some(validity) = validity? else { return Ok(None) };
         let slot = job.and_then(Attempt::slot);
@@ -142,8 +144,12 @@ impl Leases {
             job: job.map(|job| Box::new(job.save())),
             idempotent: request.idempotent.clone(),
         };
+        if handle.at_most().is_some_and(|limit| request.ttl >= limit) {
+            self.expect_limit(&request.name, &handle, &request.owner).await;
+        }
         Ok(Some(Acquired {
             handle,
+            owner: request.owner.clone(),
             lease,
             validity,
             slot: slot.map(|slot| slot.key().to_owned()),
@@ -183,10 +189,10 @@ impl Leases {
         self.refuse(request, pause.map(refusal))
     }
 
-    /// Checks that the job is not done. A standby waits here.
+    /// Checks that the job is not done. A standby waits here, and so does a retry that is not due yet.
     async fn check_job(&self, request: &Request) -> Result<()> {
         let Some(job) = &request.job else { return Ok(()) };
-        let refusal = if request.stands_by() {
+        let refusal = if request.stands_by() || request.awaits_retry {
             job.stand_by(&self.client, request.ttl, request.received).await?
         } else {
             job.check(&self.client).await?
@@ -199,7 +205,7 @@ impl Leases {
     async fn start_job(&self, request: &Request, job: &Attempt, lease: &Detached) -> Result<bool> {
         let runner = Runner { owner: &request.owner, token: lease.token(), retry_for: Duration::ZERO };
         // The id of a request with an idempotency key is granted only once.
-        let may_stay = request.stands_by() && request.id.is_none();
+        let may_stay = (request.stands_by() || request.awaits_retry) && request.id.is_none();
         let refusal = match job.start(&self.client, runner, || false).await {
             Ok(Some(JobRefusal::Postponed)) if may_stay => return Ok(false),
             Err(error) if may_stay && self.stays_after(request, &error) => return Ok(false),

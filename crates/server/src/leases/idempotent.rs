@@ -6,7 +6,7 @@ use leasehold::bindings::detached;
 use leasehold::config::exact;
 use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
 use leasehold::jobs::idempotent::{Fingerprint, job_options};
-use leasehold::jobs::{JobSettings, Rules, Runner, Warning};
+use leasehold::jobs::{Finished, JobSettings, Rules, RunEnd, Runner, Warning, WorkResult};
 use leasehold::markers::token_of;
 use leasehold::{Code, Error, LockName, Marker, Owner};
 use leasehold_query::format::host_of;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Leases;
 use super::handle::Handle;
+use super::job::ClientsLease;
 use super::request::{AcquireOptions, Request, duration};
 use crate::problem::{Problem, Result};
 
@@ -56,7 +57,7 @@ impl Leases {
         let request = self.request(name, AcquireOptions { ttl, ..plain }, owner)?;
         let remember = options.remember.map(|text| duration("remember", &text)).transpose()?;
         let job = job_options(has_wait.then_some(request.wait), remember, request.ttl, &file);
-        let settings = JobSettings::resolve(job, &file, Rules::Once).map_err(Error::from)?;
+        let settings = JobSettings::resolve(job, &file, Rules::HttpIdempotent).map_err(Error::from)?;
         settings.check().map_err(Error::from)?;
         let fingerprint =
             options.fingerprint.map(|text| Fingerprint::new(request.name.as_str(), text.as_bytes()));
@@ -73,8 +74,7 @@ impl Leases {
         value: Value,
     ) -> Result<Option<Missing>> {
         let client = &self.client;
-        let saved = handle.job.as_deref().cloned().unwrap_or_default();
-        let job = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()))?;
+        let (_, job) = self.restore(name, handle)?;
         // The renewal keeps the lease while the marker is written.
         let entry = match detached::renew(client, name, handle.id, None).await {
             Ok((entry, _)) => Some(entry),
@@ -84,9 +84,12 @@ impl Leases {
         let owner = entry.as_ref().map_or(caller, |entry| &entry.owner);
         let runner = Runner { owner, token: handle.token, retry_for: Duration::ZERO };
         let stored = Stored::new(handle.idempotent.as_ref().and_then(|call| call.fingerprint.clone()), value);
-        let warning = job.mark_done(client, runner, stored.text()).await?;
-        // The result is stored, so a lease that cannot be released keeps nobody waiting for longer than its TTL.
-        drop(self.release_claim(name, handle, None).await);
+        let took = entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
+        let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, took) };
+        let lease = ClientsLease { leases: self, name, handle, is_gone: false };
+        // Once the result is stored, a lease that cannot be released keeps nobody waiting for longer than its TTL.
+        let Finished { marked, warning, .. } = job.finish(client, runner, &end, &lease).await;
+        marked?;
         match warning {
             // The client has repeated its release.
             Some(Warning::RanTwice(first)) if token_of(&first) == Some(handle.token) => {

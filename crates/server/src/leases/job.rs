@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use leasehold::bindings::detached;
-use leasehold::history::{RecordText, SeenRun};
-use leasehold::jobs::{Attempt, End, Recording, Refusal as JobRefusal, Runner, SavedAttempt, Warning};
-use leasehold::{Busy, Entry, Error, LockName, LostReason, Owner, RecordKind};
+use leasehold::history::{Outcome, RecordText, SeenRun, SkipReason};
+use leasehold::jobs::{
+    Attempt, Finished, HeldLease, PendingRecord, Recording, Refusal as JobRefusal, Rules, RunEnd, Runner,
+    SavedAttempt, Warning, WorkResult,
+};
+use leasehold::{Busy, Error, LockName, Lost, LostReason, Owner};
 use leasehold_query::format::{host_of, humanize, micros, millis, utc};
 use leasehold_query::pauses;
 
@@ -71,103 +74,121 @@ impl Leases {
         let Some(job) = request.job.as_ref().filter(|job| job.settings().recording == Recording::List) else {
             return;
         };
-        let (outcome, reason) = match reason {
-            Refusal::Paused => ("skipped", Some("paused")),
-            Refusal::Done => ("skipped", Some("done")),
-            Refusal::GaveUp => ("skipped", Some("gave_up")),
-            _ if request.wait.is_zero() || request.stands_by() => ("skipped", Some("busy")),
-            _ => ("timed_out", None),
+        let text = match reason {
+            Refusal::Paused => RecordText::skipped(SkipReason::Paused),
+            Refusal::Done => RecordText::skipped(SkipReason::Done),
+            Refusal::GaveUp => RecordText::skipped(SkipReason::GaveUp),
+            _ if request.wait.is_zero() || request.stands_by() => RecordText::skipped(SkipReason::Busy),
+            _ => RecordText::ended(Outcome::TimedOut),
         };
         let clock = self.client.clock();
         let text = RecordText {
-            outcome: Some(outcome.to_owned()),
-            reason: reason.map(str::to_owned),
             waited_ms: Some(millis(clock.now().since(request.received))),
             held_by: busy
                 .and_then(|busy| busy.holder.as_ref())
                 .map(|holder| SeenRun::of(holder, clock.wall_micros())),
-            ..RecordText::default()
+            ..text
         };
-        self.record(job, &request.owner, RecordKind::Skip, text).await;
+        self.record(&request.name, job.record(&self.client, &request.owner, text)).await;
     }
 
-    /// Writes or withdraws the marker, releases the lease, and records the run if the client says whether it `succeeded`.
-    /// If the marker cannot be written, the lease stays held, so that the client can repeat the release.
+    /// Ends a run with what its client has said about the work. If the marker cannot be written, the lease stays held, so
+    /// that the client can repeat the release.
     pub(super) async fn finish_job(
         &self,
         name: &LockName,
         handle: &Handle,
-        succeeded: Option<bool>,
+        work: WorkResult,
         error: Option<String>,
     ) -> Result<()> {
         let client = &self.client;
-        let file = self.config.lock(name.as_str());
-        let plain = SavedAttempt::default();
-        let saved = handle.job.as_deref().unwrap_or(&plain);
-        let job = saved.restore(name, Vec::new(), &file)?;
+        let (saved, job) = self.restore(name, handle)?;
         // The renewal proves that the lease is held, and keeps it while the marker is written.
-        let (entry, _) = detached::renew(client, name, handle.id, None)
-            .await
-            .inspect_err(|error| self.stats.released(name, handle.token, &Err(error.clone())))?;
-        let is_late = handle.at_most().is_some_and(|limit| entry.age >= limit);
-        let has_succeeded = succeeded == Some(true) && !is_late;
-        let token = entry.token.unwrap_or(handle.token);
-        let runner = Runner { owner: &entry.owner, token, retry_for: Duration::ZERO };
+        let (owner, token, age, gone) = match detached::renew(client, name, handle.id, None).await {
+            Ok((entry, _)) => (entry.owner, entry.token.unwrap_or(handle.token), entry.age, None),
+            Err(error) => {
+                self.stats.released(name, handle.token, &Err(error.clone()));
+                let may_be_late = work == WorkResult::Succeeded && matches!(error, Error::Lost(_));
+                let unclaimed =
+                    if may_be_late { job.find_unclaimed(client, handle.token).await? } else { None };
+                let Some((owner, age)) = unclaimed else { return Err(error.into()) };
+                (owner, handle.token, age, Some(error))
+            }
+        };
+        let is_late = handle.at_most().is_some_and(|limit| age >= limit);
+        let runner = Runner { owner: &owner, token, retry_for: Duration::ZERO };
         saved.resume(&job, client, runner)?;
-        if succeeded.is_none() && !is_late {
-            // The connection of a hold has closed, as it does when its client is killed.
-            job.note_end(client, End::Lost);
-        }
-        let warning = match has_succeeded {
-            true => job.mark_done(client, runner, None).await?,
-            false => job.mark_failed(client, Duration::ZERO).await,
-        };
+        let started_at = utc(client.clock().wall_micros().saturating_sub(micros(age)));
+        let details = RecordText { started_at, error, ..RecordText::default() };
+        let end = RunEnd { details, ..RunEnd::new(if is_late { WorkResult::AtMost } else { work }, age) };
+        let lease = ClientsLease { leases: self, name, handle, is_gone: gone.is_some() };
+        let Finished { marked, warning, released, record, .. } =
+            job.finish(client, runner, &end, &lease).await;
+        marked?;
         self.warn(name, warning);
-        let settings = job.settings();
-        let cooldown = settings.cooldown(entry.age, has_succeeded);
-        let note = settings.cooldown_note();
-        let release = self.release_claim(name, handle, Some((cooldown, &note)));
-        let released =
-            if succeeded.is_some() { job.with_release(client, release).await } else { release.await };
-        let outcome = match succeeded {
-            _ if is_late => Some("at_most"),
-            Some(true) => Some("ok"),
-            Some(false) => Some("failed"),
-            None => None,
-        };
-        if let Some(outcome) = outcome {
-            let text =
-                RecordText { error: error.filter(|_| !has_succeeded), ..self.run_text(&entry, outcome) };
-            self.record(&job, &entry.owner, RecordKind::Run, text).await;
+        self.record(name, record).await;
+        match (gone, released) {
+            (Some(error), _) => {
+                Err(Problem::from(error).hint("nobody had taken over, so the job is marked as done"))
+            }
+            _ if is_late => Err(Error::from(Lost::new(LostReason::HeldTooLong)).into()),
+            (None, released) => Ok(released.transpose().map(drop)?),
         }
-        if is_late {
-            return Err(Error::from(leasehold::Lost::new(LostReason::HeldTooLong)).into());
-        }
-        released
     }
 
-    pub(super) fn warn(&self, name: &LockName, warning: Option<Warning>) {
-        if let Some(warning) = warning {
+    /// Stores that a job's lease lasts until its time limit. Only the client could store its ending then, and a standby
+    /// must not take a client that is still at work for one that has died.
+    pub(super) async fn expect_limit(&self, name: &LockName, handle: &Handle, owner: &Owner) {
+        let runner = Runner { owner, token: handle.token, retry_for: Duration::ZERO };
+        let stored = async {
+            let (saved, job) = self.restore(name, handle)?;
+            saved.resume(&job, &self.client, runner)?;
+            job.expect_limit(&self.client).await
+        };
+        self.warn(name, Box::pin(stored).await.err().map(Warning::EndNotStored));
+    }
+
+    /// Rebuilds the run of a lease. A plain lease whose release says whether it succeeded has one too.
+    pub(super) fn restore(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+    ) -> leasehold::Result<(SavedAttempt, Attempt)> {
+        let saved = handle.job.as_deref().cloned().unwrap_or_default();
+        let rules = if handle.is_idempotent() { Rules::HttpIdempotent } else { Rules::Http };
+        let job = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), rules)?;
+        Ok((saved, job))
+    }
+
+    pub(super) fn warn(&self, name: &LockName, warnings: impl IntoIterator<Item = Warning>) {
+        for warning in warnings {
             self.log.warn(&format!("{name} {warning}"));
         }
     }
 
-    fn run_text(&self, entry: &Entry, outcome: &str) -> RecordText {
-        RecordText {
-            outcome: Some(outcome.to_owned()),
-            token: entry.token.map(leasehold::Token::get),
-            started_at: utc(self.client.clock().wall_micros().saturating_sub(micros(entry.age))),
-            ms: Some(millis(entry.age)),
-            ..RecordText::default()
-        }
-    }
-
-    async fn record(&self, job: &Attempt, owner: &Owner, kind: RecordKind, text: RecordText) {
-        let name = job.name();
-        match job.record(&self.client, owner, kind, text).await {
-            Ok(None) | Err(Error::Unsupported(_)) => {}
-            Ok(Some(overdue)) => self.log.warn(&format!("{name} {overdue}")),
+    async fn record(&self, name: &LockName, record: PendingRecord) {
+        match record.write().await {
+            Ok(warnings) => self.warn(name, warnings),
+            Err(Error::Unsupported(_)) => {}
             Err(error) => self.log.warn(&format!("{name}: a run may be missing from the history: {error}")),
         }
+    }
+}
+
+/// The lease of a client whose run is being finished.
+pub(super) struct ClientsLease<'a> {
+    pub(super) leases: &'a Leases,
+    pub(super) name: &'a LockName,
+    pub(super) handle: &'a Handle,
+    /// Whether it is known to have ended.
+    pub(super) is_gone: bool,
+}
+
+impl HeldLease for ClientsLease<'_> {
+    async fn release(&self, cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+        if self.is_gone {
+            return Ok(());
+        }
+        self.leases.release_claim(self.name, self.handle, cooldown).await
     }
 }

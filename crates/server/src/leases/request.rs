@@ -82,6 +82,8 @@ pub(crate) struct Request {
     pub(crate) ttl: Duration,
     /// How long it may stay open, in the lock's queue or as a standby.
     pub(crate) wait: Duration,
+    /// Whether it has `retries` without a standby, and so stays open until its retry is due.
+    pub(super) awaits_retry: bool,
     pub(crate) received: BootTime,
     pub(super) job: Option<Box<Attempt>>,
     pub(super) idempotent: Option<Idempotent>,
@@ -98,6 +100,17 @@ impl Request {
         let wait = settings.wait.and_then(finite).unwrap_or_default().min(MAX_WAIT);
         let job = Attempt::new(self.name.clone(), Vec::new(), settings, client.clock().wall_micros());
         Self { lock, wait, job: Some(Box::new(job)), idempotent: Some(call), ..self }
+    }
+
+    /// Returns whether it may stay open.
+    pub(crate) fn may_wait(&self) -> bool {
+        !self.wait.is_zero() || self.awaits_retry
+    }
+
+    /// Makes it end at once if it cannot have the lock.
+    pub(crate) fn forbid_waiting(&mut self) {
+        self.wait = Duration::ZERO;
+        self.awaits_retry = false;
     }
 
     /// Returns whether it spends its wait as a standby, outside the lock's queue.
@@ -142,7 +155,7 @@ impl Leases {
             remember: _,
         } = options;
         let client = &self.client;
-        let rules = if job == Some(true) { Rules::All } else { Rules::Http };
+        let rules = if job == Some(true) { Rules::HttpJob } else { Rules::Http };
         let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
         let options = JobOptions {
             once: parse_once(once, once_key)?,
@@ -216,10 +229,24 @@ impl Leases {
         if let Some(holder) = holder {
             owner.host = parse_label("holder", &holder)?;
         }
+        let awaits_retry = settings.is_some_and(|job| job.recovery.is_some() && job.standby().is_none());
+        job.iter().for_each(|job| job.set_callers_host(&owner.host));
         let owner = Arc::new(owner);
         let received = client.clock().now();
         let mode = (shared, slots.unwrap_or(0));
-        Ok(Request { name, lock, owner, ttl, wait, received, job, idempotent: None, id: None, mode })
+        Ok(Request {
+            name,
+            lock,
+            owner,
+            ttl,
+            wait,
+            awaits_retry,
+            received,
+            job,
+            idempotent: None,
+            id: None,
+            mode,
+        })
     }
 
     /// Returns the run of a request that is a job, and the configuration of its lock if that applies too.
@@ -230,15 +257,17 @@ impl Leases {
         rules: Rules,
     ) -> Result<(Option<Box<Attempt>>, Option<LockSettings>)> {
         let JobOptions { once, tz, at_least, at_most, overdue, standby, retries, retry_delay, .. } = &options;
-        if tz.is_some() && once.as_ref().map_or(rules != Rules::All, OnceSpec::is_literal) {
+        if tz.is_some() && once.as_ref().map_or(rules != Rules::HttpJob, OnceSpec::is_literal) {
             return Err(Problem::invalid("tz needs once"));
         }
         let has_times = [at_least, at_most, overdue, standby, retry_delay].into_iter().any(Option::is_some);
-        if rules != Rules::All && once.is_none() && retries.is_none() && !has_times {
+        if rules != Rules::HttpJob && once.is_none() && retries.is_none() && !has_times {
             return Ok((None, None));
         }
         let file = self.config.lock(name.as_str());
-        if let Some(also) = file.also.as_ref().filter(|also| rules == Rules::All && !also.value.is_empty()) {
+        if let Some(also) =
+            file.also.as_ref().filter(|also| rules == Rules::HttpJob && !also.value.is_empty())
+        {
             let what = format!("{name} as a job here: {} gives it further locks", also.origin);
             return Err(Error::from(
                 Unsupported::new(what).help("a request takes one lock; use leasehold run"),
@@ -255,11 +284,11 @@ impl Leases {
         {
             self.log.warn(&format!("{name}: {warning}"));
         }
-        let has_standby = settings.standby().is_some();
+        let may_stand_by = settings.recovery.is_some();
         let attempt = Attempt::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
-        // A standby must see a pause that begins while it waits.
-        let attempt = if has_standby { attempt } else { attempt.without_reading_pauses() };
-        Ok((Some(Box::new(attempt)), (rules == Rules::All).then_some(file)))
+        // A standby or a retry must see a pause that begins while it waits.
+        let attempt = if may_stand_by { attempt } else { attempt.without_reading_pauses() };
+        Ok((Some(Box::new(attempt)), (rules == Rules::HttpJob).then_some(file)))
     }
 
     /// Derives the claim's id from an `Idempotency-Key`, so that every server arrives at the same one.

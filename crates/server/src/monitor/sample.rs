@@ -145,7 +145,7 @@ impl Monitor {
             paused: ledger_state.paused.as_ref().map(|marker| Pause::new(marker, at)),
             recent: recent
                 .map(|run| RecentRun {
-                    outcome: run.outcome,
+                    outcome: run.outcome.to_string(),
                     exit_code: run.code,
                     ms: run.ms,
                     host: run.host,

@@ -64,7 +64,7 @@ pub(super) struct Granted {
 
 impl Granted {
     pub(super) fn new(request: &Request, acquired: &Acquired) -> Self {
-        let Acquired { handle, validity, slot, period_start, attempt, lease: _ } = acquired;
+        let Acquired { handle, validity, slot, period_start, attempt, lease: _, owner: _ } = acquired;
         let held = Held::new(&request.name, handle.token, *validity, request.received);
         Self {
             held,
@@ -171,14 +171,15 @@ async fn acquire_within_limits(
     mut request: Request,
     check_rights: impl Fn() -> Result<()>,
 ) -> Result<Granted> {
-    let place = (!request.wait.is_zero()).then(|| app.waiter_place()).transpose();
-    // A free lock needs no place.
-    let wait = if place.is_ok() { request.wait } else { Default::default() };
-    request.wait = wait;
+    let place = request.may_wait().then(|| app.waiter_place()).transpose();
+    if place.is_err() {
+        // A free lock needs no place.
+        request.forbid_waiting();
+    }
     let result = tokio::select! {
         biased;
         result = app.leases.acquire(&request) => result,
-        problem = until_refused(app, check_rights), if !wait.is_zero() => Err(problem),
+        problem = until_refused(app, check_rights), if request.may_wait() => Err(problem),
     };
     match (result, place) {
         (Err(problem), Err(full)) if problem.0.reason.is_some_and(|reason| !reason.is_final()) => Err(full),

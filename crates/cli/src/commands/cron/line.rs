@@ -178,12 +178,14 @@ impl LineCommand {
 
     /// Returns whether both lines end in the same command.
     pub(super) fn runs_same_as(&self, other: &Self) -> bool {
-        let command = |line: &Self| {
-            let words =
-                line.words.iter().skip_while(|word| word.text != "--" && !word.text.starts_with("-c"));
-            words.map(|word| word.text.clone()).collect::<Vec<_>>()
-        };
-        command(self) == command(other) && self.input == other.input && self.variables == other.variables
+        self.task() == other.task() && self.variables == other.variables
+    }
+
+    /// Returns its command and its input, which stay the same if the schedule or a flag is edited.
+    pub(super) fn task(&self) -> Vec<u8> {
+        let words = self.words.iter().skip_while(|word| word.text != "--" && !word.text.starts_with("-c"));
+        let words: Vec<_> = words.map(|word| &word.text).collect();
+        serde_json::json!([words, self.input]).to_string().into_bytes()
     }
 
     /// Builds the process. `program` replaces the line's `leasehold`, and `flags` follow it.

@@ -102,6 +102,7 @@ impl Source {
         for (number, text) in reader.warnings.iter().filter(|(_, text)| shown.insert(text)) {
             printer.warn(format_args!("{file} line {number}: {text}"));
         }
+        reader.link_siblings();
         Ok(reader.entries)
     }
 }
@@ -163,7 +164,9 @@ impl Reader<'_> {
         })?;
         let config = self.config(&global, &command.variables)?;
         let rules = config.lock(settings::name(&args.name, global.raw_name)?.as_str());
-        let firings = set_period(&mut args.options, &rules, firings, &command.variables)?;
+        let has_own_period =
+            args.options.once.is_some() || args.options.once_key.is_some() || rules.once.is_some();
+        let firings = set_period(&mut args.options, &rules, (firings, has_own_period), &command.variables)?;
         let plan = Plan::new(args, &global, &config)?;
         let job = ScheduledJob {
             excludes_standby: plan.excludes_standby(),
@@ -173,6 +176,8 @@ impl Reader<'_> {
             ttl: plan.ttl,
             firings,
             catch_up: self.source.catch_up,
+            task: (!has_own_period).then(|| command.task()),
+            siblings: Vec::new(),
         };
         let runs_without_store = plan.store_down == StoreDown::Run;
         Ok(Entry { line: number, job, command, config, store: plan.store, runs_without_store })
@@ -203,6 +208,23 @@ impl Reader<'_> {
         let config = Rc::new(Config::load_with_variables(overrides, variables)?);
         self.config = Some((variables.clone(), flags, config.clone()));
         Ok(config)
+    }
+
+    /// Tells each line the periods of the lines with the same name and store. They are no edits of each other.
+    fn link_siblings(&mut self) {
+        for indexes in self.by_name.values().filter(|indexes| indexes.len() > 1) {
+            let period_of = |index: &usize| {
+                let entry = &self.entries[*index];
+                let once = entry.job.settings.once.as_ref()?;
+                Some((entry.location(), (once.spec.period().clone(), once.zone.clone())))
+            };
+            let periods: Vec<_> = indexes.iter().filter_map(period_of).collect();
+            for index in indexes {
+                let own = self.entries[*index].location();
+                let siblings = periods.iter().filter(|(location, _)| *location == own);
+                self.entries[*index].job.siblings = siblings.map(|(_, period)| period.clone()).collect();
+            }
+        }
     }
 
     /// Refuses a line whose work another line's success would skip.
@@ -258,7 +280,7 @@ fn cron_zone(variables: &Variables) -> Result<Zone, Failure> {
 fn set_period(
     options: &mut OptionArgs,
     rules: &LockSettings,
-    firings: Firings,
+    (firings, has_own_period): (Firings, bool),
     variables: &Variables,
 ) -> Result<Firings, Failure> {
     let chosen = options.tz.take().or_else(|| rules.tz.as_ref().map(|tz| tz.value.clone()));
@@ -268,7 +290,7 @@ fn set_period(
         (Some(name), _) => name.parse()?,
     };
     options.tz = Some(zone.to_string());
-    if options.once.is_some() || options.once_key.is_some() || rules.once.is_some() {
+    if has_own_period {
         return Ok(firings);
     }
     options.once = Some(firings.as_period().clone());

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use leasehold::config::LockSettings;
 use leasehold::history::{RecordText, millis};
-use leasehold::jobs::{Attempt, End, Runner, SavedAttempt};
-use leasehold::{BootTime, Leasehold, LockName, Owner, RecordKind, Token};
+use leasehold::jobs::schedule::Firing;
+use leasehold::jobs::{Attempt, HeldLease, Rules, RunEnd, Runner, SavedAttempt, WorkResult};
+use leasehold::{BootTime, Leasehold, LockName, Owner, Token};
 use serde::{Deserialize, Serialize};
 
 /// The reason in the record.
@@ -27,6 +28,9 @@ pub(crate) struct KilledRun {
     /// The primary lock and then the others, without their namespace.
     names: Vec<String>,
     attempt: SavedAttempt,
+    /// Set if a scheduler has started it.
+    #[serde(default)]
+    firing: Option<Firing>,
     /// On the boot clock, in nanoseconds.
     started: u64,
     /// The parts of the run's owner that the guard does not share.
@@ -37,44 +41,55 @@ pub(crate) struct KilledRun {
 
 impl KilledRun {
     /// Encodes a run of `owner` for the guard. `text` has the details that are known already.
-    pub(crate) fn encode(attempt: &Attempt, owner: &Owner, started: BootTime, text: RecordText) -> String {
+    pub(crate) fn encode(
+        attempt: &Attempt,
+        firing: Option<Firing>,
+        owner: &Owner,
+        started: BootTime,
+        text: RecordText,
+    ) -> String {
         let names = attempt.names().map(ToString::to_string).collect();
         let attempt = attempt.save();
         let started = started.as_nanos();
         let pid = owner.pid;
         let tag = owner.tag.clone();
-        serde_json::to_string(&Self { names, attempt, started, pid, tag, text }).unwrap_or_default()
+        serde_json::to_string(&Self { names, attempt, firing, started, pid, tag, text }).unwrap_or_default()
     }
 
-    /// Records the run as failed, even if its command had exited with 0: nothing has marked it as done.
+    /// Finishes the run as killed, even if its command had exited with 0: nothing has marked it as done.
     pub(super) async fn record(encoded: &str, client: &Leasehold, progress: Progress) -> Option<()> {
-        let Self { names, attempt: saved, started, pid, tag, text } = serde_json::from_str(encoded).ok()?;
+        let Self { names, attempt: saved, firing, started, pid, tag, text } =
+            serde_json::from_str(encoded).ok()?;
         let mut names = names.iter().filter_map(|name| LockName::parse(name).ok());
         let name = names.next()?;
-        let attempt = saved.restore(&name, names.collect(), &LockSettings::default()).ok()?;
+        let attempt = saved.restore(&name, names.collect(), &LockSettings::default(), Rules::Command).ok()?;
+        let attempt = firing.iter().fold(attempt, |attempt, firing| firing.assign(attempt));
         let owner = Owner { pid, tag, ..client.owner().clone() };
-        if let Some(token) = text.token.and_then(Token::new) {
-            saved
-                .resume(&attempt, client, Runner { owner: &owner, token, retry_for: Duration::ZERO })
-                .ok()?;
-        }
-        if attempt.settings().recovery.is_some() {
-            attempt.note_end(client, End::Lost);
-            // Without this ending, a standby finds that the attempt has vanished.
-            attempt.mark_failed(client, Duration::ZERO).await;
-        }
-        let (outcome, status) = match progress {
-            Progress::NotStarted => ("not_started", None),
-            Progress::Ended(status) => ("failed", status),
+        let runner =
+            Runner { owner: &owner, token: text.token.and_then(Token::new)?, retry_for: Duration::ZERO };
+        saved.resume(&attempt, client, runner).ok()?;
+        let elapsed = client.clock().now().since(BootTime::from_nanos(started));
+        let (took, status) = match progress {
+            Progress::NotStarted => (None, None),
+            Progress::Ended(status) => (Some(elapsed), status),
         };
-        let text = RecordText {
-            outcome: Some(outcome.to_owned()),
+        let details = RecordText {
             error: Some(REASON.to_owned()),
-            ms: Some(millis(client.clock().now().since(BootTime::from_nanos(started)))),
+            ms: Some(millis(elapsed)),
             exit_code: status.and_then(|status| status.code()).map(i64::from),
             signal: status.and_then(|status| status.signal()).map(i64::from),
             ..text
         };
-        attempt.record(client, &owner, RecordKind::Run, text).await.ok().map(drop)
+        let end = RunEnd { took, details, ..RunEnd::new(WorkResult::Killed, elapsed) };
+        attempt.finish(client, runner, &end, &ReleasedLater).await.record.write().await.ok().map(drop)
+    }
+}
+
+/// The guard releases the lease after the record, so that the failure cannot seem newer than the next holder's success.
+struct ReleasedLater;
+
+impl HeldLease for ReleasedLater {
+    async fn release(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+        Ok(())
     }
 }

@@ -1,17 +1,14 @@
-//! The standby and the retries of a run: how its attempt has ended, and what follows.
+//! The standby and the retries of a run: what it says while it waits, and what follows its attempt.
 
 use std::time::Duration;
 
-use leasehold::config::exact;
-use leasehold::jobs::{Attempt, BusyWarning, End, GiveUp, Remedy};
-use leasehold::{Busy, Code, Error, Leasehold, Lost, LostReason};
+use leasehold::config::{OnBusy, exact};
+use leasehold::jobs::{Attempt, BusyWarning, GiveUp, Remedy};
+use leasehold::{Busy, Error, Leasehold};
 use leasehold_query::format::sanitize;
 
 use super::Bookkeeper;
 use crate::context::leases::Leases;
-use crate::output::error::Failure;
-use crate::output::exit;
-use crate::process::supervisor::{Ended, StopReason};
 use crate::runner::report::{RunInfo, Skipped};
 
 /// A check that takes longer than this is standing by.
@@ -66,7 +63,13 @@ impl Bookkeeper<'_> {
     pub(super) fn report_gave_up(&self, why: GiveUp) {
         self.skip(Skipped::GaveUp);
         let text = format!("skipped, {}", self.describe_undone(why));
-        if self.attempt.warns_of(why) { self.printer.warn(text) } else { self.printer.info(text) }
+        // The exit code is 0 even under `--busy fail`, whose caller expects to hear of every skip.
+        let expects_word = self.plan.busy == OnBusy::Fail && !self.is_provisional();
+        if expects_word || self.attempt.warns_of(why) {
+            self.printer.warn(text)
+        } else {
+            self.printer.info(text)
+        }
     }
 
     /// Warns if this run was the last attempt, and did not succeed. Cron mails output, but not exit codes.
@@ -78,13 +81,8 @@ impl Bookkeeper<'_> {
 
     fn describe_undone(&self, why: GiveUp) -> String {
         let slot = sanitize(self.slot().unwrap_or_default());
-        let text = format!("{} is not done for {slot}: {why}", self.plan.name);
-        match why {
-            GiveUp::NoRetryLeft { .. } | GiveUp::NoTakeoverLeft { .. } | GiveUp::Broken => {
-                format!("{text}\n  reset    {}", self.forget_command())
-            }
-            GiveUp::Superseded | GiveUp::OutOfTime | GiveUp::Unverified => text,
-        }
+        let text = format!("{} is not done for {slot}: {}", self.plan.name, self.attempt.explain(why));
+        if why.needs_forget() { format!("{text}\n  reset    {}", self.forget_command()) } else { text }
     }
 
     /// Returns a warning if a skip for this busy lock leaves the work undone, unless `--busy` was chosen.
@@ -101,47 +99,6 @@ impl Bookkeeper<'_> {
             _ => "Use --wait to run after it",
         };
         Some(sanitize(&format!("skipped, {busy}: {cause}. {remedy}; --busy skip silences this")))
-    }
-
-    /// Notes how the attempt has ended if its command could not be started. Without a `failure`, a signal came first.
-    pub(crate) fn not_started(&self, client: &Leasehold, failure: Option<&Failure>) {
-        let end = match failure {
-            None => End::Stopped,
-            Some(failure) if failure.code == Code::LOST => End::Lost,
-            Some(_) => End::Failed,
-        };
-        self.attempt.note_end(client, end);
-    }
-
-    /// Notes how the attempt has ended, given the state of the lease when its command did.
-    pub(crate) fn note_end(
-        &self,
-        client: &Leasehold,
-        ended: &Ended,
-        lease: &Result<(), Lost>,
-        is_signalled: bool,
-    ) {
-        let stopped = ended.stopped.map(|(reason, _)| reason);
-        let is_broken = stopped == Some(StopReason::Lost(LostReason::Broken))
-            || lease.as_ref().is_err_and(|lost| lost.reason == LostReason::Broken);
-        let is_lost = lease.is_err() || stopped.is_some_and(StopReason::is_lease_loss);
-        let end = match stopped {
-            _ if is_broken => End::Broken,
-            _ if !is_lost && ended.code() == exit::OK => End::Succeeded,
-            Some(StopReason::AtMost) => End::Failed,
-            _ if is_signalled || ended.interrupted_by.is_some() => End::Stopped,
-            _ if is_lost => End::Lost,
-            _ => End::Failed,
-        };
-        self.attempt.note_end(client, end);
-    }
-
-    /// Stores the ending of an attempt whose lease is lost, or about to be.
-    pub(crate) async fn store_loss(&self, client: &Leasehold) {
-        if self.plan.options.job.recovery.is_some() {
-            // If this fails, a standby finds that the attempt has vanished, which has the same effect.
-            self.attempt.mark_failed(client, self.plan.store.timeout.value).await;
-        }
     }
 
     /// Returns the bookkeeper of the next attempt, if this one has failed or lost its lease and another is left.

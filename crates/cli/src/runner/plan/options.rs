@@ -153,7 +153,7 @@ impl Options {
             is_listed: false,
         };
         let job = firing.iter().try_fold(job, |job, firing| firing.apply_to(job))?;
-        let job = JobSettings::resolve(job, &file, Rules::All)?;
+        let job = JobSettings::resolve(job, &file, Rules::Command)?;
         // A command that a deployment stops has not done its work, and a standby is there to finish it.
         let default_on_interrupt =
             if job.standby().is_some() { OnInterrupt::Fail } else { OnInterrupt::Accept };

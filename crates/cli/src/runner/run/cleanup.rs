@@ -60,8 +60,12 @@ impl Run<'_> {
             lease.keep();
             return;
         }
-        // If it is abandoned, closing the client tries again and warns.
-        if let Some(Err(error)) = self.cleanup(lease.unused().release()).await {
+        self.warn_if_unreleased(self.cleanup(lease.unused().release()).await);
+    }
+
+    /// Reports the failed release of an unused lease. If it was abandoned, closing the client tries again and warns.
+    pub(super) fn warn_if_unreleased(&self, released: Option<leasehold::Result<()>>) {
+        if let Some(Err(error)) = released {
             self.printer.warn(format_args!("{}: the lease could not be released: {error}", self.plan.name));
         }
     }

@@ -63,12 +63,14 @@ impl Run<'_> {
         let (child, deadlines, capture) = match started {
             Ok(Some(started)) => started,
             other => {
-                if let Some(client) = client {
-                    self.bookkeeper.not_started(client, other.as_ref().err());
-                    self.bookkeeper.withdraw_start_marker(client).await;
-                }
-                if let Some(lease) = lease {
-                    self.release_unused(lease).await;
+                match (client, lease) {
+                    (Some(client), Some(lease)) => {
+                        let end = self.bookkeeper.end_before_start(other.as_ref().err());
+                        let released = self.finish(client, (lease.token(), Some(lease)), &end, signals).await;
+                        self.warn_if_unreleased(released.result);
+                    }
+                    (None, Some(lease)) => self.release_unused(lease).await,
+                    (_, None) => {}
                 }
                 let signal = signals.termination_signal().unwrap_or(libc::SIGTERM);
                 return other.map(|_| CommandResult::Signalled(signal));

@@ -3,18 +3,20 @@
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use leasehold::{Error, Lease, Leasehold, Reach, Token};
+use leasehold::config::OnceAfter;
+use leasehold::{Error, Lease, Leasehold, Lost, Reach, Token};
 use leasehold_query::format::{self, humanize};
 
 use super::errors::lost_failure;
 use super::{CommandResult, NOT_RUN, Run};
+use crate::context::connect;
 use crate::context::leases::Leases;
-use crate::context::{connect, store_activity};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::process::supervisor::StopReason;
 use crate::runner::bookkeeping::Start;
+use crate::runner::bookkeeping::finish::Released;
 use crate::sys::signals::Signals;
 
 impl Run<'_> {
@@ -41,7 +43,7 @@ impl Run<'_> {
         };
         let result = match checked {
             Err(signal) => {
-                self.cleanup(Box::pin(self.bookkeeper.withdraw_start_marker(client))).await;
+                self.cleanup(Box::pin(self.bookkeeper.withdraw_start(client))).await;
                 drop(lease.unused());
                 return Some(Ok(exit::signalled(signal)));
             }
@@ -98,19 +100,16 @@ impl Run<'_> {
                 CommandResult::Ended { lease_check, ended, lease } => (lease_check, ended, lease),
                 CommandResult::Signalled(signal) => return Ok(exit::signalled(signal)),
             };
-        // The shared timeout counts from here, so the retries of a marker use it up.
-        self.cleanup_deadline();
         let ran = self.clock.now().since(started);
         let code = ended.code();
         printer.debug(format_args!("the command exited with {code} after {}", humanize(ran)));
-        self.bookkeeper.note_end(client, &ended, &lease_check, signals.termination_signal().is_some());
-        if let Some((cause, at)) = ended.stopped.filter(|(cause, _)| cause.is_lease_loss()) {
-            let took = self.clock.now().since(at);
-            let left = lease.as_ref().map(Leases::remaining).unwrap_or_default();
-            let unreachable =
-                self.observer.state().unreachable && client.capabilities().reach == Reach::Fleet;
-            self.cleanup(self.bookkeeper.store_loss(client)).await;
-            drop(lease);
+        let stopped = ended.stopped.filter(|(cause, _)| cause.is_lease_loss());
+        let took = stopped.map(|(_, at)| self.clock.now().since(at)).unwrap_or_default();
+        let left = lease.as_ref().map(Leases::remaining).unwrap_or_default();
+        let unreachable = self.observer.state().unreachable && client.capabilities().reach == Reach::Fleet;
+        let end = self.bookkeeper.end_of(&ended, lease_check, signals.termination_signal().is_some());
+        let Released { result, lost, is_marked } = self.finish(client, (token, lease), &end, signals).await;
+        if let Some((cause, _)) = stopped {
             self.report_stopped(client).await;
             let reason = match cause {
                 StopReason::Lost(reason) => {
@@ -124,53 +123,41 @@ impl Run<'_> {
             };
             return Err(self.stopped_failure(&reason, token, ran, (took, left), ended.was_killed()));
         }
-        // The marker is retried for up to one TTL, beyond the shared timeout. It warns by itself when interrupted.
-        let interrupted = async {
-            signals.next_termination().await;
-            // The signal may be the one that ended the command, so the write under way gets to finish.
-            tokio::time::sleep(store_activity::slow_request().max(Duration::from_secs(1))).await;
+        let Some(Lost { reason, .. }) = lost else {
+            self.report_release(result, ran);
+            return Ok(code);
         };
-        tokio::select! {
-            biased;
-            () = self.bookkeeper.settle_marker(client, token, code, lease_check.is_ok()) => {}
-            () = interrupted => {}
-        }
-        let released = match lease {
-            Some(lease) => self.cleanup(self.bookkeeper.release(client, lease, code)).await,
-            None => Some(Ok(())),
-        };
-        let lost = match (&lease_check, &released) {
-            (Err(lost), _) | (_, Some(Err(Error::Lost(lost)))) => Some(lost.reason),
-            (Ok(_), None) => {
-                printer.warn(format_args!(
-                    "{}: the command ended, but the lease could not be released: the store did not respond",
-                    plan.name
-                ));
-                None
-            }
-            (Ok(_), Some(Err(error))) => {
-                printer.warn(format_args!(
-                    "{}: the command ended, but the lease could not be released: {error}",
-                    plan.name
-                ));
-                None
-            }
-            (Ok(_), Some(Ok(()))) => {
-                printer.info(format_args!("{} released after {}", plan.title(), humanize(ran)));
-                None
-            }
-        };
-        let Some(reason) = lost else { return Ok(code) };
         self.report_stopped(client).await;
         let reason = self.broken_by(client, &tokens).await.unwrap_or_else(|| reason.to_string());
         if code == exit::OK {
-            return Err(self
-                .lost_failure(token, ran, &reason)
-                .row("command", "exited with 0, but the lease was lost before it finished"));
+            let mut failure = self.lost_failure(token, ran, &reason);
+            if is_marked {
+                let forget = self.bookkeeper.forget_command();
+                failure = failure
+                    .hint(format!("it is marked as done, so no run repeats it; to undo that: {forget}"));
+                failure.retryable = false;
+            }
+            return Err(failure.row("command", "exited with 0, but the lease was lost before it finished"));
         }
         // The command's own failure code takes precedence.
         printer.warn(format_args!("{}: the lease was lost before the command ended: {reason}", plan.name));
         Ok(code)
+    }
+
+    /// Reports the release of a lease that has held until the command ended.
+    fn report_release(&self, released: Option<leasehold::Result<()>>, ran: Duration) {
+        let why = match released {
+            Some(Ok(())) => {
+                self.printer.info(format_args!("{} released after {}", self.plan.title(), humanize(ran)));
+                return;
+            }
+            None => "the store did not respond".to_owned(),
+            Some(Err(Error::Lost(_))) => "it expired while the marker was being updated".to_owned(),
+            Some(Err(error)) => error.to_string(),
+        };
+        let name = &self.plan.name;
+        self.printer
+            .warn(format_args!("{name}: the command ended, but the lease could not be released: {why}"));
     }
 
     /// Builds the error for a command stopped by lease loss. `took` is the time since SIGTERM, and `left` is
@@ -195,7 +182,9 @@ impl Run<'_> {
     fn lost_failure(&self, token: Token, ran: Duration, reason: &str) -> Failure {
         let failure = lost_failure(&self.plan.name, Some(token), ran, reason);
         // The stored attempts decide whether another run follows.
-        if self.plan.options.job.recovery.is_some() {
+        // A job that is marked at its start has none.
+        let job = &self.plan.options.job;
+        if job.recovery.is_some() || job.marks_after(OnceAfter::Start) {
             failure.hint("the work may be incomplete")
         } else {
             failure

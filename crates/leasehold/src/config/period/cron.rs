@@ -19,7 +19,10 @@ const FIELDS: [(&str, &str); 6] = [
     ("day of the week", "SUN to SAT"),
 ];
 
-pub(crate) struct Schedule(Cron);
+pub(crate) struct Schedule {
+    cron: Cron,
+    has_fixed_time: bool,
+}
 
 impl Schedule {
     pub(crate) fn parse(expression: &str) -> Option<Self> {
@@ -31,8 +34,8 @@ impl Schedule {
         }
         // Cron decides both rules by a field's first character, so `*/2` counts as a wildcard.
         let either_is_wildcard = |a: &str, b: &str| a.starts_with('*') || b.starts_with('*');
-        let clock_changes =
-            if either_is_wildcard(minute, hour) { FixedTimeRule::NoWildcard } else { FixedTimeRule::All };
+        let has_fixed_time = !either_is_wildcard(minute, hour);
+        let clock_changes = if has_fixed_time { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
         let parser = CronParser::builder()
             .seconds(if has_seconds { Seconds::Required } else { Seconds::Disallowed })
             .year(Year::Disallowed)
@@ -42,19 +45,25 @@ impl Schedule {
             .dom_and_dow(!has_seconds && either_is_wildcard(day, weekday))
             .fixed_time_rule(clock_changes)
             .build();
-        parser.parse(expression).ok().map(Self)
+        Some(Self { cron: parser.parse(expression).ok()?, has_fixed_time })
+    }
+
+    /// Whether it fires exactly once for each local time, whatever daylight saving does.
+    pub(crate) fn has_fixed_time(&self) -> bool {
+        self.has_fixed_time
     }
 
     /// The latest firing at or before `now`.
     pub(crate) fn latest(&self, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         let firing =
-            self.0.find_previous_occurrence(&whole_second(now).to_zoned_datetime(zone.clone()), true);
+            self.cron.find_previous_occurrence(&whole_second(now).to_zoned_datetime(zone.clone()), true);
         Some(firing.ok()?.timestamp())
     }
 
     /// The first firing after `now`.
     pub(crate) fn next(&self, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        let firing = self.0.find_next_occurrence(&whole_second(now).to_zoned_datetime(zone.clone()), false);
+        let firing =
+            self.cron.find_next_occurrence(&whole_second(now).to_zoned_datetime(zone.clone()), false);
         Some(firing.ok()?.timestamp())
     }
 }
@@ -129,7 +138,7 @@ fn whole_second(time: Timestamp) -> Timestamp {
 }
 
 /// Returns the expression with single spaces, if it is valid and ever fires.
-pub(super) fn normalize(expression: &str) -> Option<String> {
+pub(crate) fn normalize(expression: &str) -> Option<String> {
     Schedule::parse(expression)?.latest(Timestamp::UNIX_EPOCH, &TimeZone::UTC)?;
     Some(expression.split_whitespace().collect::<Vec<_>>().join(" "))
 }

@@ -1,4 +1,5 @@
-//! Translates the cron dialect of Spring's `@Scheduled` into the six fields that a period accepts.
+//! Translates the cron dialect of Spring's `@Scheduled`, and the numbered weekdays of Quartz, into the six fields that a
+//! period accepts.
 
 const WEEKDAYS: [&str; 7] = ["MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"];
 const SUNDAY: usize = 7;
@@ -21,6 +22,38 @@ pub(crate) fn translate(expression: &str) -> Option<String> {
     let is_restricted = |field: &str| !matches!(field, "*" | "?");
     let both = if is_restricted(day) && is_restricted(&weekdays) { "+" } else { "" };
     Some(format!("{second} {minute} {hour} {day} {month} {both}{weekdays}"))
+}
+
+/// Returns six fields that fire on every day that the numbered weekdays mean in Spring or in Quartz.
+pub(crate) fn with_both_numberings(expression: &str) -> Option<String> {
+    let expression = expression.to_ascii_uppercase();
+    let fields: Vec<_> = expression.split_whitespace().collect();
+    let (weekdays, others) = fields.split_last()?;
+    let in_spring = weekdays.split(',').map(by_name).collect::<Option<Vec<_>>>();
+    let in_quartz = weekdays.split(',').map(|item| by_name(&renumbered(item)?)).collect::<Option<Vec<_>>>();
+    let mut days = Vec::new();
+    for day in in_spring.iter().chain(&in_quartz).flatten().flat_map(|item| item.split(',')) {
+        if !days.contains(&day) {
+            days.push(day);
+        }
+    }
+    (!days.is_empty()).then(|| format!("{} {}", others.join(" "), days.join(",")))
+}
+
+/// Gives an item of Quartz's list of weekdays, in which Sunday is 1, the numbers of Spring.
+fn renumbered(item: &str) -> Option<String> {
+    let (days, suffix) = item.split_at(item.find(['/', '#', 'L']).unwrap_or(item.len()));
+    let earlier = |day: &str| match day.parse::<usize>() {
+        Ok(number) => number.checked_sub(1).filter(|number| *number < SUNDAY),
+        Err(_) => number(day).map(|number| number % SUNDAY),
+    };
+    let days = match days.split_once('-') {
+        Some((first, last)) => format!("{}-{}", earlier(first)?, earlier(last)?),
+        None if days == "*" => "0-6".to_owned(),
+        None if suffix.starts_with('/') => format!("{}-6", earlier(days)?),
+        None => earlier(days)?.to_string(),
+    };
+    Some(days + suffix)
 }
 
 /// Rewrites one item of the list of weekdays, such as `1-5`, `*/2`, `5L` or `5#2`.
@@ -63,6 +96,24 @@ fn name(number: usize) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn numbered_weekdays_mean_the_days_of_both_numberings() {
+        for (weekdays, expected) in [
+            ("1", Some("MON,SUN")),
+            ("1-5", Some("MON,TUE,WED,THU,FRI,SUN")),
+            ("0", Some("SUN")),
+            ("7", Some("SUN,SAT")),
+            ("*/3", Some("MON,THU,SUN,WED,SAT")),
+            ("2/3", Some("TUE,FRI,MON,THU")),
+            ("6L", Some("SATL,FRIL")),
+            ("2#1,fri", Some("TUE#1,FRI,MON#1")),
+            ("8", None),
+        ] {
+            let expected = expected.map(|days| format!("0 0 2 ? * {days}"));
+            assert_eq!(with_both_numberings(&format!("0 0 2 ? * {weekdays}")), expected, "{weekdays}");
+        }
+    }
 
     #[test]
     fn weekdays_are_written_by_name() {

@@ -4,16 +4,25 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
-use super::entry::{Definition, Entry};
-use super::{AGE_TOLERANCE, deadline};
+use crate::config::LockSettings;
 use crate::config::period::timestamp;
-use crate::config::{LockSettings, OnceAfter};
 use crate::history::{EndedRun, History, micros};
-use crate::jobs::pauses::past::{Excuses, PastPauses};
-use crate::jobs::{OnceSettings, pauses};
+use crate::jobs::decide::overdue;
+use crate::jobs::facts::definition::Definition;
+use crate::jobs::facts::entry::Entry;
+use crate::jobs::facts::pauses;
+use crate::jobs::facts::pauses::past::{Excuses, PastPauses};
+use crate::jobs::settings::OnceSettings;
+use crate::markers;
 
 /// The number of days in [`JobStatus::days`].
 pub const DAYS: u64 = 30;
+/// Ages that are closer than this may be those of one run, because some stores report whole seconds.
+pub(super) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+/// Schedulers store their zone every hour, so one that has not done so for this long is gone.
+const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
+/// A runner's clock may be this far ahead. A period that was run earlier than that has not had its run.
+const MAX_EARLY_RUN: Duration = Duration::from_secs(300);
 
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +81,8 @@ pub struct JobStatus {
     pub at: u64,
     /// Its period and time zone.
     pub schedule: Option<OnceSettings>,
+    /// Another zone in which the same cron expression has lately been in use. It then fires once in each.
+    pub other_zone: Option<String>,
     /// The longest time allowed without a success.
     pub overdue_limit: Option<Duration>,
     /// How long ago it was first known.
@@ -90,6 +101,8 @@ pub struct JobStatus {
     pub last_success: Option<EndedRun>,
     /// The last failed run.
     pub last_failure: Option<EndedRun>,
+    /// Whether that run had another period under the same name, which has not succeeded since.
+    has_sibling_failed: bool,
     /// The number of skips since the last success.
     pub skips: u64,
     /// When the first period without a success begins, or began. A job that has run without ever succeeding is due
@@ -124,13 +137,10 @@ impl JobStatus {
             if definition.is_inferred { recorded.1.or(recorded.0) } else { recorded.0.or(recorded.1) };
         let overdue_limit =
             file.overdue.as_ref().map(|limit| limit.value).or(recorded).filter(|limit| !limit.is_zero());
-        let schedule = schedule(definition);
+        let schedule = definition.schedule();
         let first_seen = history.first_ago.unwrap_or_default();
         let before = |age: Duration| at.saturating_sub(micros(age));
-        let next_start = |after: u64| {
-            let OnceSettings { spec, zone, .. } = schedule.as_ref()?;
-            u64::try_from(spec.period().next_start(timestamp(after), zone)?.as_microsecond()).ok()
-        };
+        let next_start = |after: u64| next_start(schedule.as_ref()?, after);
         let counted_from = before(history.ok.as_ref().map_or(first_seen, EndedRun::started_ago));
         let next_due = next_start(counted_from.saturating_add(definition.tolerance_ms.saturating_mul(1000)));
         let excuses = if definition.ignores_pauses {
@@ -139,7 +149,7 @@ impl JobStatus {
             past_pauses.excuses(name.as_str(), history, at)
         };
         let overdue_at = |excuses: &Excuses| {
-            overdue_limit.map(|limit| deadline::overdue_at(schedule.as_ref(), limit, history, excuses, at))
+            overdue_limit.map(|limit| overdue::overdue_at(schedule.as_ref(), limit, history, excuses, at))
         };
         let after_whole_period = |resumed: u64| next_start(resumed).and_then(next_start);
         let starts = [&history.ok, &history.failed]
@@ -152,9 +162,10 @@ impl JobStatus {
             succeeded: entry.good_days.has(at, before),
             failed: entry.bad_days.has(at, before),
         };
-        Self {
+        let mut job = Self {
             name,
             at,
+            other_zone: other_zone(entry, definition, at),
             overdue_limit,
             first_seen,
             last_start,
@@ -171,6 +182,7 @@ impl JobStatus {
             storage: Storage::Stored,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
+            has_sibling_failed: false,
             skips: history.skips,
             next_due: if is_due_already { Some(counted_from) } else { next_due },
             late_at: next_due.and_then(next_start).map(|late| excuses.extend(late, after_whole_period)),
@@ -180,6 +192,25 @@ impl JobStatus {
             ignores_pauses: definition.ignores_pauses,
             days: (0..DAYS).rev().map(day).collect(),
             schedule,
+        };
+        if entry.sibling_failed.is_some() && !job.has_failed() {
+            job.last_failure.clone_from(&entry.sibling_failed);
+            job.has_sibling_failed = true;
+        }
+        job
+    }
+
+    /// Makes it due one period later if a marker shows that period as done, by a host whose clock is a little ahead.
+    pub(super) fn skip_done_period(&mut self, done: &[Marker]) {
+        let Some((schedule, due)) = self.schedule.as_ref().zip(self.next_due) else { return };
+        let started = self.last_success.as_ref().map(|run| self.at.saturating_sub(micros(run.started_ago())));
+        if started.is_none_or(|started| due.saturating_sub(started) > micros(MAX_EARLY_RUN)) {
+            return;
+        }
+        let marker = schedule.spec.slot(due, &schedule.zone).find(done, self.at);
+        if marker.is_some_and(|marker| !markers::is_from_start(marker) || !self.has_failed()) {
+            self.next_due = next_start(schedule, due);
+            self.late_at = self.late_at.max(self.next_due.and_then(|due| next_start(schedule, due)));
         }
     }
 
@@ -228,6 +259,9 @@ impl JobStatus {
     }
 
     fn unresolved_failure(&self) -> Option<&EndedRun> {
+        if self.has_sibling_failed {
+            return self.last_failure.as_ref();
+        }
         let is_newest = |failed: &&EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
         // A holder that wakes after its work was taken over records its failure after the success.
         let is_taken_over = |failed: &&EndedRun| {
@@ -251,14 +285,15 @@ impl JobStatus {
     }
 }
 
-fn schedule(definition: &Definition) -> Option<OnceSettings> {
-    Some(OnceSettings {
-        spec: definition.period.as_ref()?.parse().ok()?,
-        // This host may not know the zone.
-        zone: definition.tz.as_ref()?.parse().unwrap_or_default(),
-        after: OnceAfter::Success,
-        keep: None,
-        tolerance: Duration::from_millis(definition.tolerance_ms),
-        old_zone: None,
-    })
+/// Returns when the period after that of this wall-clock time begins.
+fn next_start(schedule: &OnceSettings, after: u64) -> Option<u64> {
+    u64::try_from(schedule.spec.period().next_start(timestamp(after), &schedule.zone)?.as_microsecond()).ok()
+}
+
+/// Returns the other zone of a job whose zone has changed so lately that hosts may still differ.
+fn other_zone(entry: &Entry, definition: &Definition, at: u64) -> Option<String> {
+    let other = definition.other_tz.clone()?;
+    let lately =
+        if definition.is_scheduled { SCHEDULER_SILENCE } else { definition.schedule()?.slot(at).keep() };
+    (entry.defined < lately).then_some(other)
 }

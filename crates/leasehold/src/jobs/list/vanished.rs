@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use super::entry::Entry;
-use super::{AGE_TOLERANCE, JobStatus};
+use super::status::{AGE_TOLERANCE, JobStatus};
 use crate::history::{EndedRun, History, micros};
-use crate::jobs::attempt::START_ALLOWANCE;
+use crate::jobs::decide::limits::START_ALLOWANCE;
+use crate::jobs::facts::entry::Entry;
 
 /// How long a result may take to follow its release.
 const RESULT_DELAY: Duration = Duration::from_secs(5);

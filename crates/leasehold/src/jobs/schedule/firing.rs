@@ -6,11 +6,12 @@ use leasehold_core::{ConfigError, LockName};
 use serde::{Deserialize, Serialize};
 
 use crate::history::millis;
-use crate::jobs::attempt::standby::Role;
-use crate::jobs::{Attempt, JobOptions, JobSettings, OnceSettings};
-use crate::markers::OnceSpec;
+use crate::jobs::policy::Role;
+use crate::jobs::run::attempt::{Assignment, Attempt};
+use crate::jobs::settings::{JobOptions, JobSettings, OnceSettings};
+use crate::markers::{FixedSlot, OnceSpec};
 
-/// One try to start a job for one of its firings. It has the period, so that the run and its scheduler cannot disagree.
+/// One try to start a job for one of its firings. It has the slot, so that the run and its scheduler cannot disagree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Firing {
     at_micros: u64,
@@ -21,10 +22,24 @@ pub struct Firing {
     standby_ms: u64,
     /// Whether the scheduler makes no further try.
     pub(super) is_last: bool,
+    /// A scheduler of version 0.1.3, whose executable has been replaced, sends none of the rest.
+    #[serde(default)]
+    slot: Option<FixedSlot>,
+    #[serde(default)]
+    siblings: Vec<String>,
+    #[serde(default)]
+    next_start: Option<String>,
 }
 
 impl Firing {
-    pub(super) fn new(at_micros: u64, once: &OnceSettings, standby: Duration) -> Self {
+    /// `assignment` is that of the scheduler's own standby.
+    pub(super) fn new(
+        at_micros: u64,
+        once: &OnceSettings,
+        standby: Duration,
+        assignment: Assignment,
+    ) -> Self {
+        let Assignment { role: _, slot, siblings, next_start } = assignment;
         Self {
             at_micros,
             once: once.spec.text(),
@@ -32,6 +47,9 @@ impl Firing {
             tz: once.zone.to_string(),
             standby_ms: millis(standby),
             is_last: standby.is_zero(),
+            slot,
+            siblings,
+            next_start,
         }
     }
 
@@ -61,7 +79,14 @@ impl Firing {
     /// Creates the run. Its `settings` come from options that this firing was [applied to](Self::apply_to).
     #[must_use]
     pub fn attempt(&self, name: LockName, also: Vec<LockName>, settings: JobSettings) -> Attempt {
-        let attempt = Attempt::new(name, also, settings, self.at_micros);
-        if self.has_standby() { attempt.in_role(Role::Try { is_last: self.is_last }) } else { attempt }
+        self.assign(Attempt::new(name, also, settings, self.at_micros))
+    }
+
+    /// Makes a run that was restored the run of this firing again.
+    #[must_use]
+    pub fn assign(&self, attempt: Attempt) -> Attempt {
+        let Self { is_last, slot, siblings, next_start, .. } = self.clone();
+        let role = if self.has_standby() { Role::Try { is_last } } else { Role::OnlyTry };
+        attempt.assigned(Assignment { role, slot, siblings, next_start })
     }
 }

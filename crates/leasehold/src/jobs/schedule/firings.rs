@@ -24,7 +24,7 @@ impl Firings {
     /// Fires at the start of each period. Returns `None` for a constant key.
     #[must_use]
     pub fn of_period(spec: &OnceSpec, zone: &Zone) -> Option<Self> {
-        (!spec.is_constant()).then(|| Self { spec: spec.clone(), zone: zone.clone() })
+        spec.is_schedule().then(|| Self { spec: spec.clone(), zone: zone.clone() })
     }
 
     /// Parses the schedule of a crontab line: five fields, six with the seconds first, or a word such as `@daily`.
@@ -50,7 +50,8 @@ impl Firings {
     fn of_expression(expression: &str, typed: &str, zone: &Zone) -> Result<Self, ConfigError> {
         // Wide spacing must not make the text too long for a period.
         let spec = expression.split_whitespace().collect::<Vec<_>>().join(" ").parse::<OnceSpec>().ok();
-        let Some(spec) = spec.filter(|spec| matches!(spec.period(), Period::Cron(_))) else {
+        let Some(spec) = spec.filter(|spec| spec.is_schedule() && matches!(spec.period(), Period::Cron(_)))
+        else {
             let fault = cron::fault(expression);
             return Err(invalid(format!("invalid schedule {typed:?}: {}", fault.problem), fault.advice));
         };

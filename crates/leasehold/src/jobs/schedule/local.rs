@@ -3,54 +3,47 @@
 use std::fmt;
 use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::Result;
-use tokio_util::sync::CancellationToken;
 
-use super::scheduler::no_period;
-use super::{Firings, Progress, ScheduledJob, Scheduler};
+use super::firing::Firing;
+use super::firings::Firings;
+use super::job::{ScheduledJob, no_period};
+use super::progress::Progress;
+use super::scheduler::Scheduler;
+use crate::client::Leasehold;
+use crate::client::schedulers::ActiveSchedule;
 use crate::config::period::Zone;
-use crate::jobs::job::{Job, JobOutcome};
-use crate::jobs::run::JobRun;
-
-/// Ends the [schedules](Job::schedule) that were [given](Job::stopped_by) it. Clones share their state.
-#[derive(Debug, Clone, Default)]
-pub struct StopHandle(CancellationToken);
-
-impl StopHandle {
-    /// Creates a handle that has not been stopped.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Makes each schedule return. A run in progress is finished first.
-    pub fn stop(&self) {
-        self.0.cancel();
-    }
-}
-
-/// The options of a job that only its schedule uses.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ScheduleOptions {
-    catch_up: Duration,
-    stop: Option<StopHandle>,
-}
+use crate::jobs::job::handle::{Job, JobOutcome};
+use crate::jobs::job::stop::StopHandle;
+use crate::jobs::outcome::{AttemptEnd, Skip};
+use crate::jobs::run::attempt::Attempt;
+use crate::jobs::run::job_run::JobRun;
 
 /// The runs of a scheduled job.
 #[derive(Debug)]
 pub(crate) struct Runs {
     job: Job,
+    firings: Firings,
     scheduler: Scheduler,
-    stop: StopHandle,
+    /// It tells the client's other schedules of the same name about this one.
+    active: Arc<ActiveSchedule>,
+    /// The run that was returned last.
+    last: Option<Arc<Attempt>>,
 }
 
 impl Runs {
     /// Waits for the next run, and begins it. Returns `None` once the schedule is stopped or the client is closed.
     pub(crate) async fn next(&mut self) -> Option<JobRun> {
-        let Self { job, scheduler, stop } = self;
+        let Self { job, firings, scheduler, active, last } = self;
+        match last.take().and_then(|run| run.end()) {
+            Some(AttemptEnd::Succeeded) => scheduler.note_success(),
+            Some(AttemptEnd::Failed) => scheduler.note_failure("failed".to_owned()),
+            Some(_) | None => {}
+        }
         let begin = async {
             loop {
                 let firing = scheduler.next_firing().await.ok()?;
@@ -66,7 +59,13 @@ impl Runs {
                 }
             }
         };
-        stop.0.run_until_cancelled(begin).await.flatten()
+        let run = active.stop.run_until_cancelled(begin).await.flatten()?;
+        *last = Some(run.steps());
+        let report =
+            run.while_overrunning(report_missed(job.client.clone(), job.name.clone(), firings.clone()));
+        // A closed client has no firings.
+        drop(job.client.client.call(move |engine| drop(engine.spawn(report))));
+        Some(run)
     }
 
     /// Logs a run that did not succeed, because no caller gets its outcome.
@@ -83,18 +82,41 @@ impl Runs {
     }
 }
 
+/// Warns at each firing. It runs while work that has lost its lease keeps its scheduler from going on.
+async fn report_missed(client: Leasehold, name: Arc<str>, firings: Firings) {
+    let now = || client.clock().wall_micros();
+    let mut next = firings.after(now());
+    while let Some(at) = next
+        && client.client.sleep_while_open(Duration::from_micros(at.saturating_sub(now()))).await.is_ok()
+    {
+        tracing::warn!(
+            target: "leasehold::job",
+            "{name} cannot start its firing at {} here, because a run that has lost its lease has not returned",
+            firings.describe(at)
+        );
+        next = firings.after(at.max(now()));
+    }
+}
+
 impl Job {
+    /// Makes one try for a scheduler.
+    async fn begin_firing(&self, firing: &Firing) -> Result<ControlFlow<Skip, JobRun>> {
+        let file = self.file();
+        let (name, also, settings) = self.resolve(firing.apply_to(self.options.clone()?)?, &file)?;
+        self.begin_as(firing.attempt(name, also, settings), &file).await
+    }
+
     /// Sets how late a [schedule](Self::schedule) may start the latest firing after a time in which no scheduler was up.
     /// Earlier firings are never caught up, and neither is one from before the schedule was first used. Defaults to zero;
     /// a firing that is under a minute late always counts.
     pub fn catch_up(mut self, limit: Duration) -> Self {
-        self.schedule.catch_up = limit;
+        self.catch_up = limit;
         self
     }
 
     /// Lets `handle` end the job's [schedule](Self::schedule).
     pub fn stopped_by(mut self, handle: &StopHandle) -> Self {
-        self.schedule.stop = Some(handle.clone());
+        self.stop = Some(handle.clone());
         self
     }
 
@@ -169,18 +191,25 @@ impl Job {
         let attempt = self.attempt(&file)?;
         let lock = self.primary_lock(&attempt, &file)?;
         lock.full_name()?;
+        let once = attempt.settings().once.as_ref().ok_or_else(no_period)?;
+        let stop = self.stop.clone().unwrap_or_default().0;
+        let active =
+            Arc::new(ActiveSchedule { period: once.spec.period().clone(), zone: once.zone.clone(), stop });
+        self.client.client.schedulers.add(attempt.name(), &active);
         let job = ScheduledJob {
             name: attempt.name().clone(),
             also: attempt.names().skip(1).cloned().collect(),
             settings: attempt.settings().clone(),
             excludes_standby: false,
             ttl: lock.options(true)?.ttl,
-            firings,
-            catch_up: self.schedule.catch_up,
+            task: (once.spec == *firings.as_period()).then(Vec::new),
+            siblings: Vec::new(),
+            firings: firings.clone(),
+            catch_up: self.catch_up,
         };
         let progress = Progress::new(self.client.clock().wall_micros());
         let warn = |text: &str| tracing::warn!(target: "leasehold::job", "{text}");
         let scheduler = Scheduler::new(self.client.clone(), job, progress, warn)?;
-        Ok(Runs { job: self.clone(), scheduler, stop: self.schedule.stop.clone().unwrap_or_default() })
+        Ok(Runs { job: self.clone(), firings, scheduler, active, last: None })
     }
 }

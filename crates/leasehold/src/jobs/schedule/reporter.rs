@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use leasehold_core::{Error, LockName, RecordKind};
+use leasehold_core::{Error, LockName};
 
 use crate::client::Leasehold;
 use crate::history::RecordText;
-use crate::jobs::Attempt;
+use crate::jobs::run::attempt::Attempt;
 
 /// Clones share their state.
 #[derive(Clone)]
@@ -39,17 +39,11 @@ impl Reporter {
         self.has_reported_error.store(false, Ordering::Relaxed);
     }
 
-    /// Writes a record for the firing of `watcher`, and warns if the job is overdue.
-    pub(super) async fn record(
-        &self,
-        client: &Leasehold,
-        watcher: &Attempt,
-        kind: RecordKind,
-        text: RecordText,
-    ) {
-        match watcher.record(client, client.owner(), kind, text).await {
-            Ok(None) | Err(Error::Unsupported(_)) => {}
-            Ok(Some(overdue)) => self.warn(overdue),
+    /// Writes a record for the firing of `standby`, and warns if the job is overdue.
+    pub(super) async fn record(&self, client: &Leasehold, standby: &Attempt, text: RecordText) {
+        match standby.record(client, client.owner(), text).write().await {
+            Ok(warnings) => warnings.into_iter().for_each(|warning| self.warn(warning)),
+            Err(Error::Unsupported(_)) => {}
             Err(error) => self.warn(format_args!("may have a record missing from its history: {error}")),
         }
     }

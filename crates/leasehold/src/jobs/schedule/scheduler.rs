@@ -3,112 +3,32 @@
 use std::fmt;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{BootTime, Code, ConfigError, LockName, MAX_DURATION, RecordKind, Result};
+use leasehold_core::{Error, Result};
 
-use super::catch_up::{self, Verdict};
+use super::due::{self, Due, MIN_WAIT};
+use super::firing::Firing;
+use super::job::{ScheduledJob, no_period};
+use super::progress::{OpenFiring, Progress};
+use super::register::{REGISTER_EVERY, register};
 use super::reporter::Reporter;
-use super::{Firing, Firings};
 use crate::client::Leasehold;
-use crate::config::OnceAfter;
 use crate::engine::options::jitter;
-use crate::history::{RecordText, micros};
-use crate::jobs::attempt::standby::{Role, Standing};
-use crate::jobs::{Attempt, DEFAULT_RETRY_DELAY, JobSettings, OnceSettings, Recovery, Refusal};
+use crate::history::{Outcome, RecordText, SkipReason, micros};
+use crate::jobs::decide::next::{GRACE, Next};
+use crate::jobs::facts::requests;
+use crate::jobs::outcome::{GiveUp, Refusal};
+use crate::jobs::settings::OnceSettings;
 
-/// A firing that is less late than this always counts.
-const GRACE: Duration = Duration::from_secs(60);
-/// How often the wall clock is read, because it may be set.
-const MAX_SLEEP: Duration = Duration::from_secs(60);
-/// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_SLEEP`].
+/// How often an idle scheduler reads the requests, and the wall clock, which may be set.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-/// A store that has lost its data learns the schedule again within this time.
-const REGISTER_EVERY: Duration = Duration::from_secs(3600);
-/// How often a firing without an attempt left is read.
-const FORGET_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// One failed start may be an accident, such as a refused connection.
 const FAILED_STARTS_TO_RECORD: u32 = 2;
-const MIN_WAIT: Duration = Duration::from_millis(1);
-
-/// A job and its schedule.
-#[derive(Debug, Clone)]
-pub struct ScheduledJob {
-    /// Its name, without the namespace.
-    pub name: LockName,
-    /// Its other locks.
-    pub also: Vec<LockName>,
-    /// Its settings, which need a period or a key.
-    pub settings: JobSettings,
-    /// Whether an option of the front end rules out a standby.
-    pub excludes_standby: bool,
-    /// The TTL of its lock.
-    pub ttl: Duration,
-    /// When it fires.
-    pub firings: Firings,
-    /// How late the latest firing may start after a downtime.
-    pub catch_up: Duration,
-}
-
-impl ScheduledJob {
-    /// Returns whether another scheduler may stand by to take over a firing.
-    pub fn allows_standby(&self) -> bool {
-        let needs_success = self.settings.once.as_ref().is_some_and(|once| once.after == OnceAfter::Success);
-        needs_success && !self.excludes_standby
-    }
-}
-
-/// How far a scheduler has got. One that is created with a clone carries on from there, as after a reload.
-#[derive(Debug, Clone)]
-pub struct Progress(Arc<Mutex<Position>>);
-
-/// All times are wall-clock microseconds.
-#[derive(Debug)]
-struct Position {
-    /// The scheduler was up for the firings from this time on.
-    counts_from: u64,
-    /// The last firing that was taken up or dismissed.
-    last: Option<u64>,
-    /// Whether that firing is still due.
-    is_open: bool,
-}
-
-impl Progress {
-    /// Starts at this wall-clock time.
-    #[must_use]
-    pub fn new(now: u64) -> Self {
-        let position =
-            Position { counts_from: now.saturating_sub(micros(GRACE)), last: None, is_open: false };
-        Self(Arc::new(Mutex::new(position)))
-    }
-
-    fn position(&self) -> MutexGuard<'_, Position> {
-        self.0.lock().ignore_poison()
-    }
-}
-
-/// The firing that is due.
-#[derive(Debug)]
-struct Due {
-    firing: Firing,
-    next_at: u64,
-    /// The standby that watches the other runs.
-    watcher: Attempt,
-    since: BootTime,
-    ends: BootTime,
-    has_tried: bool,
-    /// The token of the newest attempt before the last try.
-    tried_after: Option<u64>,
-    /// The number of errors, and of tries that have stored no attempt.
-    setbacks: u32,
-    /// Why the last try has failed, if it has.
-    failure: Option<String>,
-    /// The number of tries that have failed without storing an attempt.
-    failed_starts: u32,
-}
 
 /// The loop of one job.
 pub struct Scheduler {
@@ -124,6 +44,18 @@ pub struct Scheduler {
     due: Option<Box<Due>>,
 }
 
+/// The result of standing by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standby {
+    /// A try is worthwhile.
+    Ready,
+    /// The store has failed.
+    Failed,
+    /// The store has failed before the standby for a late firing could begin.
+    NotBegun,
+    Over,
+}
+
 impl fmt::Debug for Scheduler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scheduler").field("job", &self.job).finish_non_exhaustive()
@@ -131,7 +63,7 @@ impl fmt::Debug for Scheduler {
 }
 
 fn backoff(setbacks: u32) -> Duration {
-    jitter(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(setbacks)).min(MAX_SLEEP))
+    jitter(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(setbacks)).min(MAX_BACKOFF))
 }
 
 impl Scheduler {
@@ -161,31 +93,44 @@ impl Scheduler {
             if self.due.is_none() {
                 self.due = Some(Box::pin(self.await_due()).await?);
             }
-            if let Some(firing) = Box::pin(self.stand_by()).await? {
+            if let Some(firing) = Box::pin(self.next_try()).await? {
                 return Ok(firing);
             }
-            self.due = None;
-            self.progress.position().is_open = false;
+            self.close();
         }
     }
 
     /// Returns whether the last firing that was returned is still worth a try, after the caller has had to wait.
     pub async fn is_still_due(&mut self) -> bool {
         let Some(due) = self.due.as_mut().filter(|due| !due.firing.is_last) else { return true };
+        let next = Box::pin(due.standby.look(&self.client, self.job.ttl)).await;
         // Once the standby is over, only the try can report what is in the way.
-        let is_due = Box::pin(due.watcher.may_start_now(&self.client, self.job.ttl)).await
+        let is_due = matches!(next, Ok(Next::Claim(_) | Next::Close(..)) | Err(_))
             || self.client.clock().now() >= due.ends;
         if !is_due {
-            due.tried_after = None;
+            due.tries.tried_after = None;
         }
         is_due
     }
 
     /// Notes why the last try has failed. That is recorded if tries keep failing before they can record it themselves.
+    ///
+    /// Like any run that has failed, the scheduler then stands by afresh, and leaves the next attempt to others for a while.
     pub fn note_failure(&mut self, reason: String) {
-        if let Some(due) = &mut self.due {
-            due.failure = Some(reason);
+        let Some(due) = self.due.as_mut().filter(|due| due.firing.has_standby()) else { return };
+        due.tries.failure = Some(reason);
+        due.open.has_failed = true;
+        // The firing has been found to count.
+        due.open.late = None;
+        let has_time = self.client.clock().wall_micros() < due.next_at;
+        if has_time && due.tries.failed_starts < FAILED_STARTS_TO_RECORD {
+            self.restart_standby();
         }
+    }
+
+    /// Notes that the work of the last try has succeeded. The scheduler never repeats it, even if it is not marked as done.
+    pub(crate) fn note_success(&mut self) {
+        self.close();
     }
 
     fn now(&self) -> u64 {
@@ -201,7 +146,40 @@ impl Scheduler {
         self.sleep(Duration::from_micros(time.saturating_sub(self.now())).min(limit).max(MIN_WAIT)).await
     }
 
-    /// Waits for a firing that counts.
+    async fn await_time(&self, time: u64) -> Result<()> {
+        while self.now() < time {
+            self.sleep_towards(time, GRACE).await?;
+        }
+        Ok(())
+    }
+
+    /// Reports an error of the store. That of a closed client is returned instead.
+    async fn report_error(&self, error: &Error) -> Result<()> {
+        self.sleep(Duration::ZERO).await?;
+        self.reporter.error(error);
+        Ok(())
+    }
+
+    fn due_for(&self, window: Range<u64>, open: OpenFiring) -> Box<Due> {
+        Due::new(&self.client, (&self.job, &self.once), window, open, &self.reporter)
+    }
+
+    fn restart_standby(&mut self) {
+        let Some(due) = self.due.take() else { return };
+        let Due { firing, next_at, open, tries, .. } = *due;
+        let open = OpenFiring { since: self.client.clock().now(), ..open };
+        self.progress.update(&open);
+        self.due.insert(self.due_for(firing.at()..next_at, open)).tries = tries;
+    }
+
+    fn close(&mut self) {
+        self.progress.close();
+        // Other schedulers have had the whole standby to find the requests.
+        let Some(due) = self.due.take().filter(|due| due.firing.has_standby()) else { return };
+        due.open.requests.into_iter().for_each(|request| requests::remove(&self.client, request));
+    }
+
+    /// Waits for a firing, or for a request to run the latest one again.
     async fn await_due(&mut self) -> Result<Box<Due>> {
         let mut setbacks = 0;
         loop {
@@ -209,277 +187,216 @@ impl Scheduler {
             if !self.window.contains(&now) {
                 self.window = self.job.firings.around(now);
             }
-            let next_at = self.window.end;
             let needs_registering =
                 self.registered_at.is_none_or(|at| now.abs_diff(at) >= micros(REGISTER_EVERY));
-            if self.take_up_if_on_time() {
+            if let Some(open) = self.take_up() {
                 // A job that is always due is never idle. The standby reports a failure.
-                if needs_registering
-                    && self.standby().is_some()
-                    && Box::pin(catch_up::register(&self.client, &self.job)).await.is_ok()
-                {
+                if needs_registering && self.job.allows_standby() && self.register().await.is_ok() {
                     self.registered_at = Some(now);
                 }
-                return Ok(self.due_now());
+                self.reporter.reset();
+                return Ok(self.due_for(self.window.clone(), open));
             }
+            let next_at = self.window.end;
             // A store that hangs must not delay the next firing of a job that runs without it.
-            let settled =
-                match select(pin!(self.settle(needs_registering)), pin!(self.await_time(next_at))).await {
-                    Either::Left((settled, _)) => Some(settled),
-                    Either::Right((reached, _)) => reached.map(|()| None)?,
-                };
-            match settled {
-                None => continue,
-                Some(Ok(Verdict::Pursue)) => return Ok(self.due_now()),
-                Some(Ok(Verdict::Ignore | Verdict::Missed)) => {
+            let idle = match select(pin!(self.while_idle(needs_registering)), pin!(self.await_time(next_at)))
+                .await
+            {
+                Either::Left((idle, _)) => Some(idle),
+                Either::Right((reached, _)) => reached.map(|()| None)?,
+            };
+            match idle {
+                None => {}
+                Some(Ok(is_requested)) => {
                     if needs_registering {
                         self.registered_at = Some(now);
                     }
-                    self.sleep_towards(next_at, MAX_SLEEP).await?;
+                    if !is_requested {
+                        self.sleep_towards(next_at, self.until_next_read()).await?;
+                    }
                 }
                 Some(Err(error)) => {
-                    // The error of a closed client is not reported: the sleep returns it.
-                    self.sleep(Duration::ZERO).await?;
-                    self.reporter.error(&error);
+                    self.report_error(&error).await?;
                     self.sleep_towards(next_at, backoff(setbacks)).await?;
                     setbacks += 1;
                 }
             }
             if self.now() >= next_at {
-                // The machine may have been suspended, or its clock set.
-                self.progress.position().counts_from = self.now().saturating_sub(micros(GRACE));
+                self.progress.wake(self.now());
             }
         }
     }
 
-    async fn await_time(&self, time: u64) -> Result<()> {
-        while self.now() < time {
-            self.sleep_towards(time, MAX_SLEEP).await?;
-        }
-        Ok(())
-    }
-
-    /// Takes up the latest firing if it is unfinished, and the scheduler was up for it.
-    fn take_up_if_on_time(&self) -> bool {
+    /// Takes up the latest firing, unless it has been dealt with.
+    fn take_up(&self) -> Option<OpenFiring> {
         let at = self.window.start;
-        let mut position = self.progress.position();
-        if position.last == Some(at) {
-            return position.is_open;
-        }
-        if at < position.counts_from {
-            return false;
-        }
-        let previous = position.last.replace(at).map(|last| last.max(position.counts_from));
-        position.is_open = true;
-        // A clock that is set back must not repeat older firings.
-        position.counts_from = at;
-        drop(position);
-        if let Some(missed) = previous.and_then(|time| self.job.firings.after(time)).filter(|time| *time < at)
-        {
-            let firings = &self.job.firings;
+        let firings = &self.job.firings;
+        let (open, up_since) = self.progress.take_up(at, self.client.clock().now())?;
+        if let Some(missed) = up_since.and_then(|time| firings.after(time)).filter(|time| *time < at) {
             self.reporter.warn(format_args!(
                 "was delayed past its next firing, so this scheduler skips from {} to {}",
                 firings.describe(missed),
                 firings.describe(at)
             ));
         }
-        true
+        Some(open)
     }
 
-    /// Does what needs the store while the job is idle: judges a late firing, and registers the schedule.
-    async fn settle(&self, needs_registering: bool) -> Result<Verdict> {
-        let at = self.window.start;
-        let is_judged = self.progress.position().last.is_some_and(|last| last >= at);
-        let mut verdict = Verdict::Ignore;
-        if !is_judged {
-            let seen_at = self.progress.position().counts_from.saturating_add(micros(GRACE));
-            let late = Duration::from_micros(seen_at.saturating_sub(at));
-            let watcher = self.watcher(self.standby().map(|_| MAX_DURATION));
-            verdict = Box::pin(catch_up::judge(&self.client, &self.job, &watcher, late)).await?;
-            let mut position = self.progress.position();
-            position.last = Some(at);
-            position.is_open = verdict == Verdict::Pursue;
+    async fn register(&self) -> Result<()> {
+        let settings = due::listed_settings(&self.client, (&self.job, &self.once));
+        Box::pin(register(&self.client, &self.job, &settings, &self.reporter)).await
+    }
+
+    /// Does what needs the store while the job is idle. Returns whether the latest firing is requested.
+    async fn while_idle(&self, needs_registering: bool) -> Result<bool> {
+        if needs_registering {
+            self.register().await?;
         }
-        if verdict == Verdict::Missed {
-            let time = self.job.firings.describe(at);
-            self.reporter
-                .warn(format_args!("has missed its firing at {time}; a longer catch-up would run it"));
-        }
-        if verdict != Verdict::Pursue && needs_registering {
-            Box::pin(catch_up::register(&self.client, &self.job)).await?;
-        }
-        Ok(verdict)
+        let clock = self.client.clock();
+        let slot = || self.once.slot(self.window.start);
+        let found = requests::find(&self.client, &self.job.name, slot, clock.now().before(IDLE_INTERVAL / 2));
+        let found = Box::pin(found).await;
+        Ok(self.progress.reopen(found, clock.now()))
     }
 
-    /// Returns how long a firing is pursued unless the next comes first, or `None` if the job cannot have a standby.
-    fn standby(&self) -> Option<Duration> {
-        self.job.allows_standby().then(|| self.job.settings.standby().unwrap_or(MAX_DURATION))
-    }
-
-    /// Creates the standby for the latest firing.
-    fn watcher(&self, standby: Option<Duration>) -> Attempt {
-        let ScheduledJob { name, also, settings, .. } = self.job.clone();
-        let no_retries = Recovery { standby: Duration::ZERO, retries: 0, retry_delay: DEFAULT_RETRY_DELAY };
-        let recovery = standby.map(|standby| Recovery { standby, ..settings.recovery.unwrap_or(no_retries) });
-        let settings = JobSettings { wait: None, recovery, ..settings };
-        let reporter = self.reporter.clone();
-        Attempt::new(name, also, settings, self.window.start)
-            .in_role(Role::Scheduler)
-            .on_retry(move |error| reporter.error(error))
-    }
-
-    fn due_now(&self) -> Box<Due> {
-        let since = self.client.clock().now();
-        let until_next = Duration::from_micros(self.window.end.saturating_sub(self.now()));
-        let standby = self.standby().map(|limit| limit.min(until_next).max(MIN_WAIT));
-        self.reporter.reset();
-        Box::new(Due {
-            firing: Firing::new(self.window.start, &self.once, standby.unwrap_or_default()),
-            next_at: self.window.end,
-            watcher: self.watcher(standby),
-            since,
-            ends: since.after(standby.unwrap_or_default()),
-            has_tried: false,
-            tried_after: None,
-            setbacks: 0,
-            failure: None,
-            failed_starts: 0,
-        })
+    /// The idle schedulers of a client wake together, so that they share one read.
+    fn until_next_read(&self) -> Duration {
+        let since_boot = Duration::from_nanos(self.client.clock().now().as_nanos());
+        IDLE_INTERVAL - Duration::from_micros(micros(since_boot) % micros(IDLE_INTERVAL))
     }
 
     /// Waits until a try is worthwhile. Returns `None` once the firing is no longer due.
-    async fn stand_by(&mut self) -> Result<Option<Firing>> {
+    async fn next_try(&mut self) -> Result<Option<Firing>> {
         let clock = self.client.clock().clone();
         loop {
             let Some(due) = self.due.as_deref() else { return Ok(None) };
-            if due.has_tried && (due.firing.is_last || clock.now() >= due.ends) {
+            if due.tries.has_tried && (due.firing.is_last || clock.now() >= due.ends) {
+                if due.ends_early && due.firing.is_last {
+                    self.store_skip(due, SkipReason::Busy).await;
+                }
                 return Ok(None);
             }
-            let look = self.look(due).await?;
+            let standby = self.stand_by(due).await?;
             let Some(due) = self.due.as_deref_mut() else { return Ok(None) };
             // A try that fails before it stores its attempt, as for a wrong option, would fail again at once.
-            let is_fruitless = due.tried_after.take() == Some(due.watcher.newest_token());
-            let failure = due.failure.take();
-            match look {
-                Look::Over => return Ok(None),
-                Look::Forgotten => {
-                    self.due = Some(self.due_now());
-                    continue;
+            let is_fruitless = due.tries.tried_after.take() == Some(due.newest_token());
+            let failure = due.tries.failure.take();
+            match standby {
+                Standby::Over => return Ok(None),
+                Standby::Ready if !is_fruitless => {
+                    due.tries.has_tried = true;
+                    due.tries.tried_after = Some(due.newest_token());
+                    due.firing.is_last |= clock.now() >= due.ends;
+                    return Ok(Some(due.firing.clone()));
                 }
-                Look::Ready if !is_fruitless => {}
-                Look::Ready | Look::Failed => {
-                    Box::pin(self.back_off(failure.filter(|_| look == Look::Ready))).await?;
-                    continue;
+                Standby::Ready => Box::pin(self.back_off(failure)).await?,
+                Standby::Failed => Box::pin(self.back_off(None)).await?,
+                Standby::NotBegun => {
+                    let delay = backoff(due.tries.setbacks);
+                    let next_at = due.next_at;
+                    due.tries.setbacks += 1;
+                    self.sleep_towards(next_at, delay).await?;
+                    if self.now() >= next_at {
+                        return Ok(None);
+                    }
+                    self.restart_standby();
                 }
             }
-            due.has_tried = true;
-            due.tried_after = Some(due.watcher.newest_token());
-            due.firing.is_last |= clock.now() >= due.ends;
-            return Ok(Some(due.firing.clone()));
         }
     }
 
     /// Delays the next look. `failure` is that of a try that has stored no attempt.
     async fn back_off(&mut self, failure: Option<String>) -> Result<()> {
         let Some(due) = self.due.as_deref_mut() else { return Ok(()) };
-        let delay = backoff(due.setbacks).min(due.ends.since(self.client.clock().now()));
-        due.setbacks += 1;
-        due.failed_starts += u32::from(failure.is_some());
-        if failure.is_some() && due.failed_starts == FAILED_STARTS_TO_RECORD {
-            let text =
-                RecordText { outcome: Some("failed".to_owned()), error: failure, ..RecordText::default() };
-            self.reporter.record(&self.client, &due.watcher, RecordKind::Run, text).await;
+        let delay = backoff(due.tries.setbacks).min(due.ends.since(self.client.clock().now()));
+        due.tries.setbacks += 1;
+        due.tries.failed_starts += u32::from(failure.is_some());
+        if failure.is_some() && due.tries.failed_starts == FAILED_STARTS_TO_RECORD {
+            let text = RecordText { error: failure, ..RecordText::ended(Outcome::Failed) };
+            self.reporter.record(&self.client, &due.standby, text).await;
         }
         self.sleep(delay).await
     }
 
-    /// Watches a firing that has no attempt left, because `leasehold forget` makes it due again.
-    async fn await_forget(&self, due: &Due) -> Result<Look> {
-        let clock = self.client.clock();
-        let mut was_exhausted = false;
-        while clock.now() < due.ends && self.now() < due.next_at {
-            match self.watcher(self.standby()).standing(&self.client).await {
-                Ok(Standing::Exhausted) => was_exhausted = true,
-                Ok(Standing::Attempted | Standing::Untouched) if was_exhausted => return Ok(Look::Forgotten),
-                Ok(Standing::Attempted | Standing::Untouched | Standing::Settled) => break,
-                // The next look may succeed.
-                Err(_) => {}
-            }
-            self.sleep(jitter(FORGET_INTERVAL).min(due.ends.since(clock.now()))).await?;
+    /// Asks what to do about the firing, as any standby does. A job without a standby asks only about a late one.
+    async fn stand_by(&self, due: &Due) -> Result<Standby> {
+        let has_standby = due.firing.has_standby();
+        if !has_standby && due.open.late.is_none() {
+            return Ok(Standby::Ready);
         }
-        Ok(Look::Over)
-    }
-
-    async fn look(&self, due: &Due) -> Result<Look> {
-        if !due.firing.has_standby() {
-            return Ok(Look::Ready);
-        }
-        let standby = Box::pin(due.watcher.stand_by(&self.client, self.job.ttl, due.since));
+        let watch = Box::pin(due.standby.watch(&self.client, self.job.ttl));
         // The standby is timed by the boot clock, so it would not notice a wall clock that is set forward.
-        let overtaken = Box::pin(self.await_time(due.next_at.saturating_add(micros(GRACE))));
-        let result = match select(standby, overtaken).await {
-            Either::Left((result, _)) => result,
-            Either::Right((reached, _)) => return reached.map(|()| Look::Over),
+        let is_timed = has_standby && due.open.requests.is_empty();
+        let overtaken = due.next_at.saturating_add(if is_timed { micros(GRACE) } else { 0 });
+        let next = match select(watch, Box::pin(self.await_time(overtaken))).await {
+            Either::Left((next, _)) => next,
+            Either::Right((reached, _)) => return reached.map(|()| Standby::Over),
         };
-        match result {
-            Ok(None) => Ok(Look::Ready),
-            Ok(Some(refusal)) => {
-                Box::pin(self.report(due, &refusal)).await;
-                if matches!(refusal, Refusal::GaveUp(_)) {
-                    Box::pin(self.await_forget(due)).await
-                } else {
-                    Ok(Look::Over)
-                }
+        let time = || self.job.firings.describe(due.firing.at());
+        match next {
+            Ok(Next::Claim(_) | Next::Close(..) | Next::Wait(_)) => return Ok(Standby::Ready),
+            Ok(Next::Skip(refusal)) => Box::pin(self.report(due, &refusal)).await,
+            Ok(Next::Pass { is_missed: false }) => {}
+            Ok(Next::Pass { is_missed: true }) => {
+                self.reporter.warn(format_args!(
+                    "has missed its firing at {}; a longer catch-up would run it",
+                    time()
+                ));
             }
             Err(error) => {
-                // The error of a closed client is not reported: the sleep returns it.
-                self.sleep(Duration::ZERO).await?;
-                if self.client.clock().now() < due.ends {
-                    self.reporter.error(&error);
-                    return Ok(Look::Failed);
+                let is_requested = !due.open.requests.is_empty();
+                let is_in_grace = due.open.late.is_some_and(|late| late <= GRACE) && !is_requested;
+                let standby = match due.open.late {
+                    // Its try may run without the store.
+                    _ if !has_standby && is_in_grace => return Ok(Standby::Ready),
+                    late if is_requested || (late.is_some() && !due.has_read()) => Standby::NotBegun,
+                    _ if self.client.clock().now() < due.ends => Standby::Failed,
+                    _ => Standby::Over,
+                };
+                if standby != Standby::Over {
+                    return self.report_error(&error).await.map(|()| standby);
                 }
-                let time = self.job.firings.describe(due.firing.at());
-                self.reporter.warn(format_args!("may have missed its firing at {time}: {error}"));
-                Ok(Look::Over)
+                self.sleep(Duration::ZERO).await?;
+                self.reporter.warn(format_args!("may have missed its firing at {}: {error}", time()));
             }
         }
+        Ok(Standby::Over)
     }
 
     /// Records a skip that leaves the work undone, and warns of it unless something else does.
     async fn report(&self, due: &Due, refusal: &Refusal) {
-        let watcher = &due.watcher;
-        let reason = match refusal {
+        let standby = &due.standby;
+        // The attempts themselves tell a later scheduler of the other reasons.
+        let is_stored = match refusal {
             Refusal::Done(_) | Refusal::Paused { is_done: true, .. } | Refusal::Postponed => return,
-            Refusal::Paused { is_done: false, .. } => "paused",
+            Refusal::Paused { is_done: false, .. } => true,
+            Refusal::GaveUp(why @ GiveUp::BlockerBroken) => {
+                let time = self.job.firings.describe(due.firing.at());
+                let name = &self.job.name;
+                self.reporter.warn(format_args!(
+                    "has missed its firing at {time}: {why}; to run it, use: leasehold forget {name}"
+                ));
+                true
+            }
             Refusal::GaveUp(why) => {
-                if watcher.warns_of(*why) {
-                    let slot = watcher.slot().map_or("", |slot| slot.key());
-                    self.reporter.warn(format_args!("is not done for {slot}: {why}"));
+                if standby.warns_of(*why) {
+                    let slot = standby.slot().map_or("", |slot| slot.key());
+                    self.reporter.warn(format_args!("is not done for {slot}: {}", standby.explain(*why)));
                 }
-                "gave_up"
+                *why == GiveUp::Unverified || (*why == GiveUp::OutOfTime && due.ends_early)
             }
         };
-        let text = RecordText {
-            outcome: Some("skipped".to_owned()),
-            reason: Some(reason.to_owned()),
-            ..RecordText::default()
-        };
-        self.reporter.record(&self.client, watcher, RecordKind::Skip, text).await;
+        if is_stored {
+            self.store_skip(due, refusal.reason()).await;
+        }
+        self.reporter.record(&self.client, standby, RecordText::skipped(refusal.reason())).await;
     }
-}
 
-/// The result of standing by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Look {
-    Ready,
-    Failed,
-    /// An operator has cleared the attempts.
-    Forgotten,
-    Over,
-}
-
-pub(super) fn no_period() -> ConfigError {
-    ConfigError::new("a scheduled job needs a period")
-        .code(Code::VALUE)
-        .help("give it a period such as daily, 15m or the cron expression 0 2 * * *")
+    async fn store_skip(&self, due: &Due, reason: SkipReason) {
+        if let Err(error) = due.standby.store_skip(&self.client, reason).await {
+            let time = self.job.firings.describe(due.firing.at());
+            self.reporter
+                .warn(format_args!("has skipped its firing at {time}, but a restart may run it: {error}"));
+        }
+    }
 }

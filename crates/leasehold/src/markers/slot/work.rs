@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{PeriodSlot, millis, shifted};
+use super::{PeriodSlot, Task, millis, shifted};
 use crate::config::period::timestamp;
 use crate::markers::OnceSpec;
 
@@ -25,7 +25,11 @@ pub(crate) struct Work {
     pub(crate) period: Option<String>,
     tz: String,
     /// The time that determined the slot.
-    at_ms: i64,
+    pub(crate) at_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    local: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    task: Option<Task>,
 }
 
 /// What another run's work is to a slot.
@@ -50,6 +54,9 @@ impl Work {
             at: Timestamp::from_millisecond(self.at_ms).ok()?,
             key: self.key.clone(),
             old_zone: None,
+            local: self.local.clone(),
+            fixed_start: None,
+            task: self.task.clone(),
         })
     }
 }
@@ -61,6 +68,8 @@ impl PeriodSlot {
             period: (!self.spec.is_constant()).then(|| self.period().to_string()),
             tz: self.zone.to_string(),
             at_ms: self.at.as_millisecond(),
+            local: self.local.clone(),
+            task: self.task.clone(),
         }
     }
 
@@ -90,7 +99,9 @@ impl PeriodSlot {
     /// whatever zone, or the same key.
     pub(crate) fn within(&self, outer: &Work) -> Option<Self> {
         let theirs = outer.slot()?;
-        let own = Self { key: self.period().slot_at(theirs.at, &self.zone), at: theirs.at, ..self.clone() };
+        let key = self.period().slot_at(theirs.at, &self.zone);
+        let local = self.period().local_start(theirs.at, &self.zone);
+        let own = Self { key, local, at: theirs.at, ..self.clone() };
         (self.period() == theirs.period() || own.is_same_as(&theirs)).then_some(own)
     }
 
@@ -104,10 +115,13 @@ impl PeriodSlot {
 
     /// Returns whether both are the same work. A key that spells out a slot, such as `2025-06-03`, is that slot.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        if self.spec.is_constant() || other.spec.is_constant() || self.period() == other.period() {
+        if self.spec.is_constant() || other.spec.is_constant() {
             return self.key == other.key;
         }
-        self.start() == other.start() && self.fires_with(other)
+        if self.period() == other.period() {
+            return self.key == other.key || self.has_local_time_of(other);
+        }
+        self.is_edit_of(other) || (self.start() == other.start() && self.fires_with(other))
     }
 
     /// Returns whether `other` is a later slot of the same period.
@@ -118,6 +132,9 @@ impl PeriodSlot {
         let is_spelt_alike = self.period() == other.period();
         if is_spelt_alike && self.period().is_calendar() {
             return self.key < other.key;
+        }
+        if let Some((own, theirs)) = self.local_times(other).filter(|_| is_spelt_alike) {
+            return own < theirs;
         }
         self.start() < other.start()
             && ((is_spelt_alike && self.zone == other.zone) || self.fires_with(other))

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use leasehold::config::Pattern;
-use leasehold::history::RecordText;
+use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::list::{Index, JobState, JobStatus, Storage};
-use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, Runner, pauses};
-use leasehold::{Ledger as _, Marker, MarkerKind, RecordKind, Token};
+use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, Runner, Warning, pauses};
+use leasehold::{Ledger as _, Marker, MarkerKind, Token};
 
 use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
 
@@ -45,11 +45,10 @@ impl World {
     }
 
     /// Records a skip of a job with a limit of one hour, and returns whether it warns.
-    async fn skip_warns(&self, reason: &str) -> bool {
+    async fn skip_warns(&self, reason: SkipReason) -> bool {
         let attempt = self.attempt(JobOptions { overdue: Some(HOUR), ..JobOptions::default() });
-        let outcome = Some("skipped".to_owned());
-        let text = RecordText { outcome, reason: Some(reason.to_owned()), ..RecordText::default() };
-        attempt.record(&self.client, self.client.owner(), RecordKind::Skip, text).await.unwrap().is_some()
+        let record = attempt.record(&self.client, self.client.owner(), RecordText::skipped(reason));
+        matches!(record.write().await.unwrap()[..], [Warning::Overdue(_)])
     }
 
     /// Starts a run that holds no lock and never ends.
@@ -79,14 +78,14 @@ async fn a_run_does_not_warn_during_a_pause_or_right_after_it() {
     succeed(&world.client.job("a").overdue(HOUR)).await;
     world.begin_pause("*").await;
     world.clock.advance(DAY);
-    assert!(!world.skip_warns("busy").await);
-    assert!(!world.skip_warns("paused").await);
+    assert!(!world.skip_warns(SkipReason::Busy).await);
+    assert!(!world.skip_warns(SkipReason::Paused).await);
     world.clock.advance(DAY);
     world.resume("*").await;
     world.clock.advance(59 * MINUTE);
-    assert!(!world.skip_warns("busy").await);
+    assert!(!world.skip_warns(SkipReason::Busy).await);
     world.clock.advance(2 * MINUTE);
-    assert!(world.skip_warns("busy").await);
+    assert!(world.skip_warns(SkipReason::Busy).await);
 }
 
 #[tokio::test]

@@ -15,20 +15,20 @@ use super::{DAY, HOUR, MINUTE, World};
 const START: Duration = Duration::from_secs(1_767_225_600);
 
 /// A simulation, and the starts of its job: the minute of the firing, and the attempt.
-struct Fleet {
-    sim: Sim,
+pub(super) struct Fleet {
+    pub(super) sim: Sim,
     starts: RefCell<Vec<(u64, u32)>>,
 }
 
 impl Fleet {
     /// Starts at 00:30.
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         let sim = Sim::new();
         sim.advance(30 * MINUTE).await;
         Self { sim, starts: RefCell::default() }
     }
 
-    fn hourly(&self, host: &str) -> Job {
+    pub(super) fn hourly(&self, host: &str) -> Job {
         self.sim.host(host).job("report").period("hourly")
     }
 
@@ -38,7 +38,7 @@ impl Fleet {
     }
 
     /// Runs the schedules for this long, and then cancels them. Returns the starts meanwhile.
-    async fn run(
+    pub(super) async fn run(
         &self,
         jobs: &[Job],
         time: Duration,
@@ -60,7 +60,7 @@ impl Fleet {
         self.starts.take()
     }
 
-    async fn succeed(&self, job: Job, time: Duration) -> Vec<(u64, u32)> {
+    pub(super) async fn succeed(&self, job: Job, time: Duration) -> Vec<(u64, u32)> {
         self.run(&[job], time, async |_| Ok(())).await
     }
 }

@@ -3,9 +3,19 @@
 use std::time::Duration;
 
 use leasehold::Token;
-use leasehold::jobs::{Attempt, JobOptions, JobSettings, Refusal, Remedy, Rules, Runner};
+use leasehold::jobs::{
+    Attempt, HeldLease, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, Runner, WorkResult,
+};
 
 use super::{DAY, HOUR, World, name};
+
+struct NoLease;
+
+impl HeldLease for NoLease {
+    async fn release(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+        Ok(())
+    }
+}
 
 impl World {
     fn daily(&self, tz: Option<&str>) -> Attempt {
@@ -23,13 +33,16 @@ impl World {
         if attempt.check(&self.client).await.unwrap().is_some() {
             return false;
         }
-        let attempt = attempt.save().restore(&name("a"), Vec::new(), &self.config.lock("a")).unwrap();
+        let attempt =
+            attempt.save().restore(&name("a"), Vec::new(), &self.config.lock("a"), Rules::Http).unwrap();
         let runner = Runner {
             owner: self.client.owner(),
             token: Token::new(self.clock.wall_micros()).unwrap(),
             retry_for: Duration::ZERO,
         };
-        assert!(attempt.mark_done(&self.client, runner, None).await.unwrap().is_none());
+        let end = RunEnd::new(WorkResult::Succeeded, Duration::ZERO);
+        let finished = attempt.finish(&self.client, runner, &end, &NoLease).await;
+        assert!(finished.marked.unwrap() && finished.warning.is_none());
         true
     }
 }

@@ -1,0 +1,75 @@
+//! What the schedulers of one client share. A client may have thousands of them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::{BootTime, LockName, Marker};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio_util::sync::CancellationToken;
+
+use crate::client::shared_read::SharedRead;
+use crate::config::period::{Period, Zone};
+
+const TURNS: usize = 16;
+
+/// A schedule of a program. It counts until it is stopped or dropped.
+#[derive(Debug)]
+pub(crate) struct ActiveSchedule {
+    pub(crate) period: Period,
+    pub(crate) zone: Zone,
+    pub(crate) stop: CancellationToken,
+}
+
+#[derive(Debug)]
+pub(crate) struct Schedulers {
+    turns: Semaphore,
+    /// The latest read of the requests to run a job.
+    pub(crate) requests: SharedRead<Arc<[Marker]>>,
+    /// By the job's name.
+    active: Mutex<BTreeMap<LockName, Vec<Weak<ActiveSchedule>>>>,
+    clock_checked_at: Mutex<Option<BootTime>>,
+}
+
+impl Default for Schedulers {
+    fn default() -> Self {
+        Self {
+            turns: Semaphore::new(TURNS),
+            requests: SharedRead::default(),
+            active: Mutex::default(),
+            clock_checked_at: Mutex::default(),
+        }
+    }
+}
+
+impl Schedulers {
+    /// Waits for a turn to use the store, because thousands of jobs may fire together.
+    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.turns.acquire().await.ok()
+    }
+
+    pub(crate) fn add(&self, job: &LockName, schedule: &Arc<ActiveSchedule>) {
+        let mut active = self.active.lock().ignore_poison();
+        let schedules = active.entry(job.clone()).or_default();
+        schedules.retain(|schedule| schedule.strong_count() > 0);
+        schedules.push(Arc::downgrade(schedule));
+    }
+
+    /// Returns the schedules that a job has now.
+    pub(crate) fn of_job(&self, job: &LockName) -> Vec<Arc<ActiveSchedule>> {
+        let active = self.active.lock().ignore_poison();
+        let schedules = active.get(job).into_iter().flatten().filter_map(Weak::upgrade);
+        schedules.filter(|schedule| !schedule.stop.is_cancelled()).collect()
+    }
+
+    /// Returns `true` to one caller per `interval`, who then compares the host's clock with the store's.
+    pub(crate) fn claim_clock_check(&self, now: BootTime, interval: Duration) -> bool {
+        let mut checked_at = self.clock_checked_at.lock().ignore_poison();
+        let is_due = checked_at.is_none_or(|at| now.since(at) >= interval);
+        if is_due {
+            *checked_at = Some(now);
+        }
+        is_due
+    }
+}

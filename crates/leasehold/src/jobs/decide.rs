@@ -1,0 +1,15 @@
+//! The rules of a job, as functions that do no I/O and change nothing.
+//!
+//! | module | question |
+//! |---|---|
+//! | [`next`] | Does a run claim its lock, wait, or skip? A caller, a standby and a scheduler all ask this. |
+//! | [`settle`] | What does the ending of a run write, and how is it recorded? |
+//! | [`limits`] | How many attempts may follow, and when? |
+//! | [`observations`] | What does a run know that no store does? |
+//! | [`overdue`] | When is a job's work missing? |
+
+pub(crate) mod limits;
+pub(crate) mod next;
+pub(crate) mod observations;
+pub(crate) mod overdue;
+pub(crate) mod settle;

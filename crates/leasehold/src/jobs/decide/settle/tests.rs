@@ -1,0 +1,103 @@
+//! Each row has how a run ends, and what that writes and records.
+
+use super::*;
+use crate::config::LockSettings;
+use crate::jobs::outcome::WorkResult::{
+    Abandoned, AtMost, Failed, Killed, Stopped, StoppedForLoss, Succeeded,
+};
+use crate::jobs::policy::Rules;
+use crate::jobs::settings::JobOptions;
+
+const TOOK: Duration = Duration::from_secs(3);
+
+fn settings(rules: Rules, options: JobOptions) -> JobSettings {
+    let options = JobOptions { once: "daily".parse().ok(), ..options };
+    JobSettings::resolve(options, &LockSettings::default(), rules).unwrap()
+}
+
+fn run(work: WorkResult, loss: Option<LostReason>) -> RunEnd {
+    RunEnd { lease: loss.map_or(Ok(()), |reason| Err(Lost::new(reason))), ..RunEnd::new(work, TOOK) }
+}
+
+/// Returns the attempt's ending, the change of the marker and the outcome.
+fn describe(run: &RunEnd, settings: &JobSettings) -> String {
+    let Settlement { end, marker, .. } = settle(run, settings);
+    let outcome = outcome(run, run.lease.as_ref().err(), marker == MarkerChange::Write, settings);
+    format!("{end:?} {marker:?} {}", outcome.map_or_else(|| "-".to_owned(), |outcome| outcome.to_string()))
+}
+
+#[test]
+fn every_front_end_stores_the_same_ending() {
+    for (work, loss, expected) in [
+        (Succeeded, None, "Succeeded Write ok"),
+        (Failed, None, "Failed Keep failed"),
+        (Stopped, None, "Stopped Keep failed"),
+        (AtMost, None, "Failed Keep at_most"),
+        (Killed, None, "Lost Keep failed"),
+        (Abandoned, None, "Lost Keep -"),
+        (StoppedForLoss, None, "Lost Keep lost"),
+        (StoppedForLoss, Some(LostReason::Broken), "Broken Keep lost"),
+        (Succeeded, Some(LostReason::Expired), "Lost Keep lost"),
+        (Succeeded, Some(LostReason::Broken), "Broken Keep lost"),
+        (Succeeded, Some(LostReason::HeldTooLong), "Failed Keep at_most"),
+    ] {
+        for rules in [Rules::All, Rules::Once, Rules::Command, Rules::HttpJob] {
+            let found = describe(&run(work, loss), &settings(rules, JobOptions::default()));
+            assert_eq!(found, expected, "{work:?} {loss:?} {rules:?}");
+        }
+    }
+}
+
+#[test]
+fn each_released_difference_stays() {
+    let plain = JobOptions::default;
+    let releases =
+        || JobOptions { once_after: Some(OnceAfter::Start), on_fail: Some(OnFail::Release), ..plain() };
+    let expired = Some(LostReason::Expired);
+    for (rules, options, work, loss, expected) in [
+        (Rules::Idempotent, plain(), Succeeded, expired, "Lost Write ok"),
+        (Rules::All, plain(), Failed, expired, "Lost Keep lost"),
+        (Rules::Command, plain(), Failed, expired, "Lost Keep failed"),
+        (Rules::All, releases(), Succeeded, expired, "Lost Withdraw lost"),
+        (Rules::Command, releases(), Succeeded, expired, "Lost Keep lost"),
+        (Rules::Command, releases(), Succeeded, None, "Succeeded Keep ok"),
+        (Rules::Command, releases(), Failed, None, "Failed Withdraw failed"),
+        (Rules::Command, releases(), Killed, None, "Lost Keep failed"),
+    ] {
+        let found = describe(&run(work, loss), &settings(rules, options));
+        assert_eq!(found, expected, "{rules:?} {work:?} {loss:?}");
+    }
+}
+
+#[test]
+fn work_that_never_began_leaves_no_marker_and_no_cooldown() {
+    let options =
+        JobOptions { once_after: Some(OnceAfter::Start), at_least: Some(10 * TOOK), ..JobOptions::default() };
+    let settings = settings(Rules::Command, options);
+    for (work, expected) in [(Failed, "Failed Withdraw not_started"), (Stopped, "Stopped Withdraw -")] {
+        let run = RunEnd { took: None, ..run(work, None) };
+        assert_eq!(describe(&run, &settings), expected);
+        assert_eq!(settle(&run, &settings).cooldown, Some(Duration::ZERO));
+    }
+    assert_eq!(settle(&run(Failed, None), &settings).cooldown, Some(9 * TOOK));
+}
+
+#[test]
+fn a_loss_that_the_release_finds_is_recorded_as_the_marker_has_it() {
+    let settings = settings(Rules::Command, JobOptions::default());
+    let at_release = |reason| loss_at_release(&Lost::new(reason).into(), &settings);
+    assert!(at_release(LostReason::Expired).is_none());
+    let lost = at_release(LostReason::Broken);
+    assert_eq!(outcome(&run(Succeeded, None), lost.as_ref(), true, &settings), Some(Outcome::Ok));
+    assert_eq!(outcome(&run(Succeeded, None), lost.as_ref(), false, &settings), Some(Outcome::Lost));
+}
+
+#[test]
+fn a_success_is_marked_for_as_long_as_it_would_stand_by() {
+    let with_standby =
+        |time| settings(Rules::All, JobOptions { standby: Some(time), ..JobOptions::default() });
+    for (usual, standby, expected) in [(30, 7200, 7200), (30, 10, 30), (30, 0, 30), (0, 7200, 0)] {
+        let time = marker_retry_time(Duration::from_secs(usual), &with_standby(Duration::from_secs(standby)));
+        assert_eq!(time.as_secs(), expected, "{usual} {standby}");
+    }
+}

@@ -1,0 +1,23 @@
+//! Every read and write of a job's markers, attempts and records, and their formats.
+//!
+//! [`read`] collects what a decision needs. The other modules each have one kind of stored fact.
+
+pub(crate) mod attempts;
+pub(crate) mod days;
+pub(crate) mod definition;
+pub(crate) mod entry;
+pub(crate) mod key;
+pub(crate) mod listing;
+pub(crate) mod lock;
+pub(crate) mod marker;
+pub mod pauses;
+pub(crate) mod read;
+pub(crate) mod record;
+pub mod replace;
+pub(crate) mod requests;
+pub mod result;
+pub(crate) mod retry;
+pub(crate) mod schedules;
+pub(crate) mod search;
+pub(crate) mod statement;
+pub(crate) mod target;

@@ -1,0 +1,167 @@
+//! What the list of jobs expects of a job, and which runs under its name count for that.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::OnceAfter;
+use crate::config::period::{Period, Zone, timestamp};
+use crate::history::{is_dated, millis};
+use crate::jobs::outcome::Warning;
+use crate::jobs::settings::{JobSettings, OnceSettings};
+use crate::markers::{OnceSpec, PeriodSlot, Relation};
+
+/// The wall-clock time at which two periods are compared. Any would do, and this one is in 2026.
+pub(crate) const COMPARED_AT: u64 = 1_780_000_000_000_000;
+const HALF_A_YEAR: u64 = 182 * 86_400_000_000;
+
+/// What a job is expected to do.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and stored")]
+pub(crate) struct Definition {
+    pub(crate) period: Option<String>,
+    pub(crate) tz: Option<String>,
+    pub(crate) tolerance_ms: u64,
+    /// Zero if a change of the period has dropped the limit, which recent history records may still have.
+    pub(crate) overdue_ms: Option<u64>,
+    pub(crate) ignores_pauses: bool,
+    /// Whether a reader of the list inferred it, from the configuration or from older versions' records.
+    pub(crate) is_inferred: bool,
+    /// Whether a scheduler has this period.
+    pub(crate) is_scheduled: bool,
+    /// Whether every run of the period is recorded with its slot, so that other runs can be told from them.
+    pub(crate) records_slots: bool,
+    /// The zone that the same cron expression had just before, if its clocks differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) other_tz: Option<String>,
+}
+
+/// What a run is to the job that the list has under its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counts {
+    /// It is that job, or replaces it.
+    Fully,
+    /// The same scheduler has both. Its failure shows until it succeeds, and its success clears nothing else.
+    AsSibling,
+    /// It only shares the lock, as a run by hand does. It changes nothing in the list.
+    Not,
+}
+
+impl Definition {
+    pub(crate) fn of(settings: &JobSettings) -> Self {
+        let once = settings.once.as_ref().filter(|once| !once.spec.is_constant());
+        Self {
+            is_scheduled: settings.has_scheduler(),
+            records_slots: settings.records_slots,
+            ..Self::new(once, settings.overdue, !settings.respects_pauses)
+        }
+    }
+
+    pub(crate) fn new(once: Option<&OnceSettings>, overdue: Option<Duration>, ignores_pauses: bool) -> Self {
+        Self {
+            period: once.map(|once| once.spec.period().to_string()),
+            tz: once.map(|once| once.zone.to_string()),
+            tolerance_ms: once.map_or(0, |once| millis(once.tolerance)),
+            overdue_ms: overdue.map(millis),
+            ignores_pauses,
+            ..Self::default()
+        }
+    }
+
+    /// Returns its period and zone.
+    pub(crate) fn schedule(&self) -> Option<OnceSettings> {
+        Some(OnceSettings {
+            spec: self.period.as_ref()?.parse().ok()?,
+            // This host may not know the zone.
+            zone: self.tz.as_ref()?.parse().unwrap_or_default(),
+            after: OnceAfter::Success,
+            keep: None,
+            tolerance: Duration::from_millis(self.tolerance_ms),
+            old_zone: None,
+        })
+    }
+
+    /// Returns whether only runs with its period count for it.
+    pub(crate) fn ignores_other_runs(&self) -> bool {
+        self.records_slots && self.period.is_some()
+    }
+
+    /// Returns what a run with these settings is to this job. Only a scheduler replaces a scheduler's period.
+    pub(crate) fn counts(&self, run: &JobSettings) -> Counts {
+        let Some(listed) = self.period.as_ref().filter(|_| self.ignores_other_runs()) else {
+            return Counts::Fully;
+        };
+        let own = Self::of(run);
+        let has_limit = |job: &Self| job.overdue_ms.is_some_and(|limit| limit > 0);
+        let spells_out_slot = |once: &OnceSettings| is_dated(&once.spec.period().to_string());
+        let counts = match own.period {
+            // Of two siblings, the list has one with a limit, because it watches only that one.
+            Some(_) if run.siblings.contains(listed) && (has_limit(self) || !has_limit(&own)) => {
+                return Counts::AsSibling;
+            }
+            _ if own.is_scheduled => true,
+            Some(_) => !self.is_scheduled || own.has_slots_of(self),
+            None => run.policy.is_always_listed || run.once.as_ref().is_some_and(spells_out_slot),
+        };
+        if counts { Counts::Fully } else { Counts::Not }
+    }
+
+    /// Keeps what a run does not state, so that starting a job in another way does not silence its alert. The limit
+    /// of another period no longer applies.
+    pub(crate) fn over(mut self, old: &Self) -> Self {
+        if self.period.is_none() {
+            self.period = old.period.clone();
+            self.tz = old.tz.clone();
+            self.tolerance_ms = old.tolerance_ms;
+        }
+        let keeps_period = self.keeps_period_of(old);
+        self.overdue_ms = self.overdue_ms.or(if keeps_period { old.overdue_ms } else { Some(0) });
+        self.is_scheduled |= old.is_scheduled && keeps_period;
+        self.other_tz = old.tz.clone().filter(|_| !old.is_inferred && self.fires_apart_from(old));
+        self
+    }
+
+    /// Returns the warning for a definition that has just changed the zone of a cron expression.
+    pub(crate) fn zone_warning(self) -> Option<Warning> {
+        Some(Warning::TwoZones { own: self.tz?, other: self.other_tz? })
+    }
+
+    /// Returns whether storing this would tell the list nothing new.
+    pub(crate) fn repeats(&self, old: &Self) -> bool {
+        *self == Self { other_tz: None, ..old.clone() }
+    }
+
+    /// Returns whether both have the same firings, however they are spelt, or the old one has no period.
+    pub(crate) fn keeps_period_of(&self, old: &Self) -> bool {
+        let slot = |job: &Self| {
+            let spec: OnceSpec = job.period.as_ref()?.parse().ok()?;
+            Some(spec.slot(COMPARED_AT, &Zone::default()))
+        };
+        self.period == old.period || old.period.is_none() || are_same(slot(self), slot(old))
+    }
+
+    /// Returns whether a run of one marks the other as done. The zones of a calendar period share their slots.
+    fn has_slots_of(&self, other: &Self) -> bool {
+        let slot = |job: &Self| Some(job.schedule()?.slot(COMPARED_AT));
+        let is_calendar = self.schedule().is_some_and(|once| once.spec.period().is_calendar());
+        (self.period == other.period && (self.tz == other.tz || is_calendar))
+            || are_same(slot(self), slot(other))
+    }
+
+    /// Returns whether both have the same cron expression, in zones whose clocks differ in summer or in winter.
+    fn fires_apart_from(&self, other: &Self) -> bool {
+        if self.period != other.period || self.tz == other.tz {
+            return false;
+        }
+        let Some((own, theirs)) = self.schedule().zip(other.schedule()) else { return false };
+        let offsets = |zone: &Zone| {
+            [COMPARED_AT, COMPARED_AT + HALF_A_YEAR].map(|time| zone.rules.to_offset(timestamp(time)))
+        };
+        matches!(own.spec.period(), Period::Cron(_)) && offsets(&own.zone) != offsets(&theirs.zone)
+    }
+}
+
+fn are_same(one: Option<PeriodSlot>, other: Option<PeriodSlot>) -> bool {
+    one.zip(other).is_some_and(|(one, other)| one.relation_to(&other.work()) == Relation::Same)
+}

@@ -1,0 +1,138 @@
+//! Writes and withdraws the marker that says that a slot is done.
+
+use std::sync::{Mutex, MutexGuard};
+
+use futures_util::future::BoxFuture;
+use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::{Error, Ledger, LockName, Marker, Result};
+
+use super::retry::{Patience, is_full};
+use crate::client::Leasehold;
+use crate::client::ledger::AsyncLedger;
+use crate::jobs::outcome::Warning;
+use crate::markers::{self, PeriodSlot, SlotMarker, Written};
+
+/// What one run knows of its own marker.
+#[derive(Debug, Default)]
+pub(crate) struct OwnMarker(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The marker, from when the store may have it until it is withdrawn.
+    marker: Option<SlotMarker>,
+    progress: Progress,
+}
+
+/// How far the last write has got.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Progress {
+    #[default]
+    Unwritten,
+    /// It has begun and not returned. It goes on if its future is dropped.
+    Writing,
+    Failed,
+    /// The store has this marker, or another run's for the same slot.
+    Written,
+}
+
+impl OwnMarker {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().ignore_poison()
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.state().progress
+    }
+
+    pub(crate) fn may_be_stored(&self) -> bool {
+        self.state().marker.is_some()
+    }
+
+    /// Takes on a marker that another process has written for this run.
+    pub(crate) fn adopt(&self, marker: Option<SlotMarker>) {
+        self.state().marker = marker;
+    }
+
+    /// Writes the marker. After an error, it tries again only if `may_retry`.
+    pub(crate) async fn write(
+        &self,
+        marker: SlotMarker,
+        patience: Patience<'_>,
+        may_retry: impl Fn(&Error) -> bool,
+    ) -> Result<Option<Warning>> {
+        *self.state() = State { marker: Some(marker.clone()), progress: Progress::Writing };
+        let mut retries = patience.retries();
+        let write =
+            markers::write(patience.client, &marker, |error| retries.allow(error) && may_retry(error));
+        let written = patience.within(Box::pin(write)).await;
+        let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
+        let mut state = self.state();
+        state.progress = if written.is_ok() { Progress::Written } else { Progress::Failed };
+        match written {
+            Ok(Written::Made) => Ok(None),
+            Ok(Written::WithoutAlias(error)) => Ok(Some(Warning::WithoutAlias(error))),
+            Ok(Written::Already(existing)) => {
+                state.marker = None;
+                Ok(Some(Warning::RanTwice(existing)))
+            }
+            Err(error) => {
+                state.marker.take_if(|_| !retries.was_unknown && !error.outcome_unknown());
+                Err(error)
+            }
+        }
+    }
+
+    /// Removes the marker, if the store may have it.
+    pub(crate) async fn withdraw(&self, patience: Patience<'_>) -> Option<Warning> {
+        let marker = self.state().marker.take()?;
+        let mut retries = patience.retries();
+        let withdraw = markers::withdraw(patience.client, &marker, |error| retries.allow(error));
+        let withdrawn = patience.within(Box::pin(withdraw)).await;
+        let mut state = self.state();
+        match withdrawn.unwrap_or_else(|limit| Err(retries.timed_out(limit))) {
+            Ok(false) if state.progress == Progress::Writing => {
+                Some(Warning::MayStayDone("the write was interrupted".to_owned()))
+            }
+            Ok(_) => {
+                state.progress = Progress::Unwritten;
+                None
+            }
+            Err(error) => Some(Warning::MayStayDone(error.to_string())),
+        }
+    }
+}
+
+/// Reads the markers under a name that may say that the slot is done.
+pub(crate) async fn read(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<Vec<Marker>> {
+    markers::list_for(client, &name.within(client.namespace())?, slot).await
+}
+
+/// Removes every marker of a slot, and returns whether it was done.
+pub(crate) async fn remove(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
+    markers::forget(client, &name.within(client.namespace())?, slot).await
+}
+
+/// Returns a warning if the store may evict a marker before it expires.
+pub(crate) async fn eviction_warning(client: &Leasehold) -> Option<String> {
+    markers::eviction_warning(client, "marker").await
+}
+
+/// Fails if the store has no room for this marker. The job would otherwise run at every attempt.
+pub(crate) async fn make_room(client: &Leasehold, marker: SlotMarker) -> Result<()> {
+    client.read_ledger(MakeRoom(marker.into_markers())).await?
+}
+
+/// A full store is its result, so that only an outage is waited out.
+#[derive(Clone)]
+struct MakeRoom(Vec<Marker>);
+
+impl AsyncLedger<Result<()>> for MakeRoom {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Result<()>>> {
+        Box::pin(async move {
+            match ledger.make_room_for(&self.0).await {
+                Err(error) if !is_full(&error) => Err(error),
+                result => Ok(result),
+            }
+        })
+    }
+}

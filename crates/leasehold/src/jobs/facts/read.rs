@@ -1,0 +1,134 @@
+//! Reads, in one round trip, all that decides whether a run may start.
+
+use futures_util::future::{join3, try_join4};
+use leasehold_core::{LockName, Marker, MarkerKind, Result, Token};
+
+use super::attempts::{Series, SkippedFiring, StoredAttempt};
+use super::lock::LockState;
+use super::statement::RunningWork;
+use super::target::Target;
+use super::{marker, pauses, schedules};
+use crate::client::Leasehold;
+use crate::jobs::settings::JobSettings;
+use crate::lease::break_marker;
+use crate::markers::{self, PeriodSlot, Relation};
+
+/// What the store has about one slot of a job.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Facts {
+    pub(crate) lock: LockState,
+    /// One of its locks that is paused, and the pause that ends last.
+    pub(crate) pause: Option<(LockName, Marker)>,
+    /// The marker that says that the slot is done.
+    pub(crate) marker: Option<Marker>,
+    /// Whether the next slot has begun, by this host's clock.
+    pub(crate) is_slot_over: bool,
+    /// Whether a later slot has begun to run.
+    pub(crate) is_superseded: bool,
+    /// The attempts at this slot and at others.
+    pub(crate) attempts: Vec<StoredAttempt>,
+    pub(crate) skips: Vec<SkippedFiring>,
+    /// The tokens of the leases that operators have broken.
+    pub(crate) broken: Vec<u64>,
+    /// What the holder of the lock is doing, if it has said so.
+    pub(crate) holders_work: Option<Relation>,
+    /// The token of the newest run that has said what it does, or 0.
+    pub(crate) newest_run: u64,
+    /// Whether the schedule that was asked about was in force at the firing.
+    pub(crate) was_scheduled: bool,
+}
+
+/// What to read besides the marker.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Scope<'a> {
+    pub(crate) pauses: bool,
+    /// The attempts, the breaks and what other runs have said.
+    pub(crate) other_runs: bool,
+    /// A schedule, and the wall-clock time of one of its firings.
+    pub(crate) firing: Option<(&'a str, u64)>,
+}
+
+impl Facts {
+    /// The `lock` was read first. If it was free, these reads see the ending of its last holder.
+    pub(crate) async fn read(
+        client: &Leasehold,
+        target: &Target,
+        settings: &JobSettings,
+        lock: LockState,
+        scope: Scope<'_>,
+    ) -> Result<Self> {
+        let markers = async {
+            let Some(slot) = &target.slot else { return Ok(Vec::new()) };
+            marker::read(client, &target.marker_name, slot).await
+        };
+        let other_runs = async {
+            let Some(slot) = target.slot.as_ref().filter(|_| scope.other_runs) else {
+                return Ok(Self::default());
+            };
+            Box::pin(Self::of_other_runs(client, target, slot, &lock, scope)).await
+        };
+        let (pauses, markers, facts) = join3(read_pauses(client, target, scope), markers, other_runs).await;
+        let pauses = pauses?;
+        let markers = markers?;
+        let mut facts = facts?;
+        facts.pause = target
+            .names()
+            .find_map(|name| Some((name.clone(), pauses::longest(&pauses, name.as_str())?.clone())));
+        if let Some((slot, once)) = target.slot.as_ref().zip(settings.once.as_ref()) {
+            let now = client.clock().wall_micros();
+            // The start marker of the run's own lease does not count: its request is being repeated.
+            let own = if let LockState::Own(token) = lock { Token::new(token) } else { None };
+            let own = own.filter(|_| target.nested_lock.is_none());
+            facts.marker = slot.find(&markers, now).filter(|it| !markers::is_start_of(it, own)).cloned();
+            facts.is_slot_over = once.slot(now).key() != slot.key();
+            facts.is_superseded |= scope.other_runs && slot.has_later_marker(&markers, now);
+        }
+        Ok(Self { lock, ..facts })
+    }
+
+    async fn of_other_runs(
+        client: &Leasehold,
+        target: &Target,
+        slot: &PeriodSlot,
+        lock: &LockState,
+        scope: Scope<'_>,
+    ) -> Result<Self> {
+        let was_scheduled = async {
+            let Some((schedule, at)) = scope.firing else { return Ok(false) };
+            schedules::was_in_force(client, &target.name, schedule, at).await
+        };
+        let ((attempts, skips), breaks, running, was_scheduled) = try_join4(
+            Series::of(client, &target.name, slot)?.read(),
+            markers::list(client, MarkerKind::Once, &break_marker::name(client, &target.name)?),
+            RunningWork::read(client, &target.full_lock(client)?),
+            was_scheduled,
+        )
+        .await?;
+        let now = client.clock().wall_micros();
+        let mut others = attempts.iter().map(|it| &it.text.work).chain(running.iter().map(|it| &it.work));
+        let holders_work = lock.holder().and_then(|holder| {
+            let attempt = attempts.iter().find(|attempt| attempt.text.token == holder.token.get());
+            let stated = RunningWork::of_holder(&running, holder).map(|run| slot.relation_to(&run.work));
+            attempt.map(|attempt| attempt.relation).or(stated)
+        });
+        Ok(Self {
+            is_superseded: others.any(|work| slot.is_superseded_by(work, now)),
+            broken: breaks.iter().filter_map(|marker| marker.key.parse().ok()).collect(),
+            newest_run: running.iter().map(|run| run.token).max().unwrap_or(0),
+            holders_work,
+            attempts,
+            skips,
+            was_scheduled,
+            ..Self::default()
+        })
+    }
+}
+
+async fn read_pauses(client: &Leasehold, target: &Target, scope: Scope<'_>) -> Result<Vec<Marker>> {
+    match (scope.pauses, &target.slot) {
+        (false, _) => Ok(Vec::new()),
+        (true, None) => pauses::read(client).await,
+        // A slot needs the ledger, so its absence is the error to report.
+        (true, Some(_)) => markers::list(client, MarkerKind::Pause, &pauses::name(client)?).await,
+    }
+}

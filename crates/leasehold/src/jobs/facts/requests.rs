@@ -1,0 +1,71 @@
+//! The requests that a scheduler run a firing again. They are markers under one name per namespace, `lh:requests`, so a
+//! client reads one list however many jobs it schedules. A request names a job and a slot, and never a command.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use leasehold_core::{BootTime, LockName, MAX_DURATION, Marker, MarkerKind, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::client::Leasehold;
+use crate::history::digest;
+use crate::markers::{self, PeriodSlot, Put, Relation, Remove, Work};
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Text {
+    v: u8,
+    job: String,
+    work: Work,
+}
+
+/// Identifies a request. It starts with a hash of the job's name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RequestId(String);
+
+fn name(client: &Leasehold) -> Result<LockName> {
+    Ok(LockName::parse("lh:requests")?.within(client.namespace())?)
+}
+
+/// Asks the job's schedulers to run the slot, if it is that of their latest firing.
+pub(crate) async fn add(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<()> {
+    let text = Text { v: 1, job: job.to_string(), work: slot.work() };
+    let marker = Marker {
+        kind: MarkerKind::Once,
+        name: name(client)?,
+        key: format!("{}-{:016x}", digest(job.as_str()), fastrand::u64(..)),
+        by: client.owner().id(),
+        text: serde_json::json!(text).to_string(),
+        lasting: slot.keep().min(MAX_DURATION),
+        age: Duration::ZERO,
+    };
+    client.with_ledger(Put(marker)).await.map(drop)
+}
+
+/// Returns the requests for a job and the `slot`, from a read that began after `since`. A failed read finds none.
+pub(crate) async fn find(
+    client: &Leasehold,
+    job: &LockName,
+    slot: impl Fn() -> PeriodSlot,
+    since: BootTime,
+) -> Vec<RequestId> {
+    let read = || async {
+        let Ok(name) = name(client) else { return Arc::default() };
+        markers::list(client, MarkerKind::Once, &name).await.map(Arc::from).unwrap_or_default()
+    };
+    let all = client.client.schedulers.requests.get(client.clock(), since, read).await;
+    let prefix = digest(job.as_str());
+    let is_for_slot =
+        |text: Text| text.job == job.as_str() && slot().relation_to(&text.work) == Relation::Same;
+    let is_wanted = |marker: &&Marker| {
+        marker.key.starts_with(&prefix) && serde_json::from_str(&marker.text).is_ok_and(is_for_slot)
+    };
+    all.iter().filter(is_wanted).map(|marker| RequestId(marker.key.clone())).collect()
+}
+
+/// Removes a request in the background. It expires by itself if this fails.
+pub(crate) fn remove(client: &Leasehold, RequestId(key): RequestId) {
+    if let Ok(name) = name(client) {
+        drop(client.with_ledger(Remove(name, key)).now_or_never());
+    }
+}

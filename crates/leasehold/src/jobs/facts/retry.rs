@@ -1,0 +1,97 @@
+//! Repeats a change to a marker for a limited time.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use leasehold_core::{BootTime, Error, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
+
+use crate::client::Leasehold;
+use crate::config::exact;
+use crate::markers::{self, Put};
+
+/// Is told of each failed request that is repeated.
+pub(crate) type RetryListener = dyn Fn(&Error) + Send + Sync;
+
+/// For how long failed requests are repeated.
+#[derive(Clone, Copy)]
+pub(crate) struct Patience<'a> {
+    pub(crate) client: &'a Leasehold,
+    /// With zero, each request is sent once and has only its own timeout.
+    pub(crate) time: Duration,
+    pub(crate) on_retry: &'a RetryListener,
+}
+
+/// The failed requests of one change.
+pub(crate) struct Retries<'a> {
+    patience: Patience<'a>,
+    until: BootTime,
+    last_error: Option<String>,
+    /// Whether one of them may have taken effect.
+    pub(crate) was_unknown: bool,
+}
+
+impl<'a> Patience<'a> {
+    pub(crate) fn retries(self) -> Retries<'a> {
+        let until = self.client.clock().now().after(self.time);
+        Retries { patience: self, until, last_error: None, was_unknown: false }
+    }
+
+    /// Runs `change`, or returns the limit that it exceeded. However short the time, the first request gets the client's
+    /// whole timeout.
+    pub(crate) async fn within<T>(self, change: impl Future<Output = T>) -> Result<T, Duration> {
+        if self.time.is_zero() {
+            return Ok(change.await);
+        }
+        let client = &self.client.client;
+        let limit = self.time.max(client.shared.timeout);
+        match select(pin!(change), pin!(client.sleep(limit))).await {
+            Either::Left((done, _)) => Ok(done),
+            Either::Right((Ok(()), _)) => Err(limit),
+            // The client is closed, which the change reports.
+            Either::Right((Err(_), change)) => Ok(change.await),
+        }
+    }
+
+    /// Stores a marker. It tries again only while `may_retry`.
+    pub(crate) async fn put(self, marker: Marker, may_retry: impl Fn() -> bool) -> Result<MarkerOutcome> {
+        let mut retries = self.retries();
+        let mut retry = |error: &Error| retries.allow(error) && may_retry();
+        let put = self.within(Box::pin(markers::persist(self.client, Put(marker), &mut retry))).await;
+        put.unwrap_or_else(|limit| Err(retries.timed_out(limit)))
+    }
+}
+
+impl Retries<'_> {
+    /// Notes a failure, and returns whether there is time for another request.
+    pub(crate) fn allow(&mut self, error: &Error) -> bool {
+        (self.patience.on_retry)(error);
+        self.was_unknown |= error.outcome_unknown();
+        self.last_error =
+            Some(if let Error::Store(error) = error { error.message.clone() } else { error.to_string() });
+        self.patience.client.clock().now() < self.until
+    }
+
+    pub(crate) fn timed_out(&self, limit: Duration) -> Error {
+        let reason = self.last_error.as_deref().unwrap_or("no response");
+        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.patience.client.store());
+        error.with_message(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
+    }
+}
+
+pub(crate) fn is_full(error: &Error) -> bool {
+    matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Full)
+}
+
+/// Returns whether an error may pass. Others may mean that the user has an older version's permissions.
+pub(crate) fn may_pass(error: &Error) -> bool {
+    error.is_retryable() || error.outcome_unknown()
+}
+
+/// Treats what a user with an older version's permissions may not read as empty.
+pub(crate) fn unless_denied<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => Ok(T::default()),
+        read => read,
+    }
+}

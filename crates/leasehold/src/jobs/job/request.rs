@@ -1,0 +1,172 @@
+//! Turns a [`Job`] and the configuration into the request of one run.
+
+use std::ops::ControlFlow;
+
+use leasehold_core::{Code, ConfigError, LockMode, LockName, Result};
+use tokio_util::sync::CancellationToken;
+
+use super::handle::{Enclosing, Job};
+use crate::config::LockSettings;
+use crate::config::period::{Zone, timestamp};
+use crate::history::digest;
+use crate::jobs::outcome::Skip;
+use crate::jobs::policy::{ConfigKeys, FirstTry};
+use crate::jobs::run::attempt::Attempt;
+use crate::jobs::run::begin::begin;
+use crate::jobs::run::job_run::JobRun;
+use crate::jobs::settings::{JobOptions, JobSettings, lock_mode};
+use crate::lease::outer::{self, OuterLease};
+use crate::primitives::mutex::Lock;
+
+impl Job {
+    /// Resolves the settings, and fixes the period.
+    pub(crate) fn attempt(&self, file: &LockSettings) -> Result<Attempt> {
+        let (name, also, settings) = self.resolve(self.options.clone()?, file)?;
+        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()))
+    }
+
+    /// Returns its name, its other locks and its settings.
+    pub(crate) fn resolve(
+        &self,
+        options: JobOptions,
+        file: &LockSettings,
+    ) -> Result<(LockName, Vec<LockName>, JobSettings)> {
+        let mut settings = JobSettings::resolve(options, file, self.rules)?;
+        settings.check()?;
+        if self.is_bound {
+            settings.policy.first_try = FirstTry::WithoutStandby;
+        }
+        let name = LockName::parse(&self.name)?;
+        let also =
+            file.also.iter().filter(|_| settings.policy.keys == ConfigKeys::All).flat_map(|also| &also.value);
+        let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
+        also.retain(|other| *other != name);
+        Ok((name, also, settings))
+    }
+
+    /// Returns the job's zone if that is only its default, and its current period would end at another time in `zone`.
+    pub(crate) fn default_zone_unlike(&self, zone: &Zone) -> Option<Zone> {
+        let file = self.file();
+        let attempt = self.attempt(&file).ok()?;
+        let once = attempt.settings().once.as_ref()?;
+        let is_default = file.tz.is_none() && self.options.as_ref().is_ok_and(|options| options.tz.is_none());
+        let now = timestamp(self.client.clock().wall_micros());
+        let end = |zone| once.spec.period().next_start(now, zone);
+        (is_default && end(zone) != end(&once.zone)).then(|| once.zone.clone())
+    }
+
+    /// Returns the job's own lock.
+    pub(crate) fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
+        let settings = attempt.settings();
+        let mut lock = self.lock.clone();
+        if settings.policy.keys == ConfigKeys::All {
+            let mode = lock_mode(file)?;
+            let needs_exclusion =
+                settings.once.is_some() || !settings.at_least.is_zero() || attempt.names().count() > 1;
+            if mode.value != LockMode::EXCLUSIVE && needs_exclusion {
+                let message =
+                    format!("{} cannot be used with a period, a key, at_least or also", mode.origin);
+                return Err(ConfigError::new(message)
+                    .code(Code::VALUE)
+                    .help("give the job its own lock")
+                    .into());
+            }
+            // A stream of readers would starve a waiting writer.
+            lock = if mode.value == LockMode::SHARED { lock.fair() } else { lock }.with_mode(Ok(mode.value));
+        }
+        Ok(settings.apply_to(lock, &self.client))
+    }
+
+    /// Takes the job's locks, or returns why it must not run.
+    pub(crate) async fn begin(&self) -> Result<ControlFlow<Skip, JobRun>> {
+        let file = self.file();
+        self.begin_as(self.attempt(&file)?, &file).await
+    }
+
+    /// Like [`begin`](Self::begin), for a run that was resolved with this `file`.
+    pub(crate) async fn begin_as(
+        &self,
+        mut attempt: Attempt,
+        file: &LockSettings,
+    ) -> Result<ControlFlow<Skip, JobRun>> {
+        let mut lock = self.primary_lock(&attempt, file)?;
+        let once = attempt.settings().once.as_ref();
+        if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {
+            tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
+        }
+        if let Some(warning) = once.and_then(|once| once.spec.template_warning()) {
+            tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
+        }
+        let mut borrowed = None;
+        if let Some(outer) = self.find_outer().await? {
+            (attempt, lock) = self.within(&outer, attempt)?;
+            borrowed = Some(outer.borrow(&self.client).await?);
+        }
+        begin(&self.client, attempt, (&lock, borrowed), self.stopper()).await
+    }
+
+    /// Stands by for the attempt that follows a run of this caller. Returns `None` if that run's outcome stands: no attempt
+    /// is left, or this caller has neither got one nor seen another run succeed.
+    pub(crate) async fn begin_after(&self, previous: &Attempt) -> Option<ControlFlow<Skip, JobRun>> {
+        let attempt = previous.next_attempt()?;
+        let begun = async {
+            begin(&self.client, attempt, (&self.primary_lock(previous, &self.file())?, None), self.stopper())
+                .await
+        };
+        match begun.await {
+            Ok(begun @ (ControlFlow::Continue(_) | ControlFlow::Break(Skip::Done { .. }))) => Some(begun),
+            Ok(ControlFlow::Break(_)) => None,
+            Err(error) => {
+                tracing::warn!(target: "leasehold::job", name = %self.name, %error, "the job cannot be retried");
+                None
+            }
+        }
+    }
+
+    /// Returns a token for one run, which the job's handle cancels too.
+    fn stopper(&self) -> CancellationToken {
+        self.stop.as_ref().map_or_else(CancellationToken::new, |handle| handle.0.child_token())
+    }
+
+    /// Returns the lease that an enclosing run has on the job's lock.
+    async fn find_outer(&self) -> Result<Option<OuterLease>> {
+        let Some(Enclosing { token, slot, work }) = self.enclosing.as_deref() else {
+            return outer::find(&self.client.client, self.lock.full_name()?).await;
+        };
+        let mut found = OuterLease::with_token(&self.client, &self.name, *token).await?;
+        if let Some(outer) = &mut found {
+            outer.slot.clone_from(slot);
+            outer.work.clone_from(work);
+        }
+        Ok(found)
+    }
+
+    /// Adapts a run to an ancestor's lease. A lock of their own lets that run's jobs take turns.
+    fn within(&self, outer: &OuterLease, attempt: Attempt) -> Result<(Attempt, Lock)> {
+        if let Some(other) = attempt.names().nth(1) {
+            return Err(
+                outer.refuse(&format!("this job also needs {other}, and both must be acquired together"))
+            );
+        }
+        let name = LockName::parse(&format!("lh:nested:{}-{}", digest(&self.name), outer.token))?;
+        let lock = Lock::new(self.client.client.clone(), name.within(self.client.namespace())).for_job();
+        let lock = attempt.settings().at_most.into_iter().fold(lock, Lock::max_hold);
+        // The run has read the same rules, but cannot know this option.
+        if self.options.as_ref().is_ok_and(|options| options.at_least.is_some_and(|time| !time.is_zero())) {
+            tracing::warn!(
+                target: "leasehold::job",
+                "{}, so the job's at_least has no effect; give that run --at-least instead",
+                outer.describe()
+            );
+        }
+        let has_recovery = |options: &JobOptions| options.standby.is_some() || options.retries.is_some();
+        if self.options.as_ref().is_ok_and(has_recovery) && !outer.stores_attempts() {
+            tracing::warn!(
+                target: "leasehold::job",
+                "{}, so the job's standby and retries have no effect; give that run --standby and --retries instead",
+                outer.describe()
+            );
+        }
+        Ok((attempt.within_outer_run(outer, name), lock))
+    }
+}

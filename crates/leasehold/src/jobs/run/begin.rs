@@ -1,0 +1,185 @@
+//! Begins a run under this library's leases: takes its locks, or finds why it must be skipped.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold_core::{BootTime, Busy, Error, Result};
+use tokio_util::sync::CancellationToken;
+
+use super::attempt::{Attempt, Runner};
+use super::job_run::JobRun;
+use super::leases::{self, Unused};
+use super::running::{Running, marker_error, warn, write_record};
+use crate::client::Leasehold;
+use crate::config::Wait;
+use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
+use crate::jobs::facts::marker::Progress;
+use crate::jobs::facts::pauses;
+use crate::jobs::outcome::{GiveUp, Refusal, Remembered, Skip};
+use crate::lease::acquire::revalidate;
+use crate::lease::{Lease, outer};
+use crate::markers;
+use crate::primitives::mutex::Lock;
+
+/// Why a run did not start.
+enum Stop {
+    Refused(Refusal),
+    Busy(Box<Busy>),
+    TimedOut(Box<Busy>),
+}
+
+/// Watches, claims and confirms. `borrowed` is the lease of an enclosing run, and `stop` limits the writes of the ending.
+pub(crate) async fn begin(
+    client: &Leasehold,
+    attempt: Attempt,
+    (lock, borrowed): (&Lock, Option<Lease>),
+    stop: CancellationToken,
+) -> Result<ControlFlow<Skip, JobRun>> {
+    let clock = client.clock();
+    let requested = clock.now();
+    let attempt = Arc::new(attempt);
+    let begun = Box::pin(outlast_others(client, &attempt, lock, borrowed.as_ref(), requested)).await?;
+    let waited = clock.now().since(requested);
+    let _run = client.client.runs.clone();
+    Ok(match begun {
+        ControlFlow::Break(stop) => ControlFlow::Break(Box::pin(skip(client, &attempt, stop, waited)).await),
+        ControlFlow::Continue(leases) => {
+            let leases: Vec<_> = borrowed.into_iter().chain(leases).collect();
+            let token = leases[0].token();
+            let started = (clock.now(), clock.wall_micros());
+            let running = Running { client: client.clone(), attempt, token, waited, started, stop, _run };
+            ControlFlow::Continue(JobRun::new(running, leases))
+        }
+    })
+}
+
+/// Starts the run. A job with a standby tries for as long as that lasts.
+async fn outlast_others(
+    client: &Leasehold,
+    attempt: &Arc<Attempt>,
+    lock: &Lock,
+    borrowed: Option<&Lease>,
+    requested: BootTime,
+) -> Result<ControlFlow<Stop, Vec<Lease>>> {
+    let ttl = lock.options(true)?.ttl;
+    // Without a wait or a slot, one check under the lock is enough.
+    let is_checked = attempt.settings().wait.is_some() || attempt.slot().is_some();
+    loop {
+        if is_checked && let Some(refusal) = attempt.stand_by(client, ttl, requested).await? {
+            return Ok(ControlFlow::Break(Stop::Refused(refusal)));
+        }
+        let stop = match start(client, attempt, lock, borrowed).await {
+            Ok(ControlFlow::Continue(leases)) => return Ok(ControlFlow::Continue(leases)),
+            Ok(ControlFlow::Break(Stop::Refused(Refusal::Postponed))) => continue,
+            Ok(ControlFlow::Break(stop)) => stop,
+            Err(error) if attempt.stays_after(client, &error) => continue,
+            Err(Error::Busy(busy)) => {
+                let refusal = if is_checked { None } else { attempt.check(client).await.ok().flatten() };
+                refusal.map_or(Stop::Busy(busy), Stop::Refused)
+            }
+            Err(Error::TimedOut { busy, .. }) => Stop::TimedOut(busy),
+            Err(error) => return Err(error),
+        };
+        if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
+            && let Some(holder) = busy.holder.as_ref().filter(|it| outer::has_started_this(it, client))
+        {
+            return Err(outer::unreachable_run_error(&busy.name, holder));
+        }
+        return Ok(ControlFlow::Break(stop));
+    }
+}
+
+async fn start(
+    client: &Leasehold,
+    attempt: &Arc<Attempt>,
+    lock: &Lock,
+    borrowed: Option<&Lease>,
+) -> Result<ControlFlow<Stop, Vec<Lease>>> {
+    let wait = attempt.settings().wait;
+    let started = client.clock().now();
+    let mut was_lost = false;
+    loop {
+        let left = wait.map(|wait| match wait {
+            Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
+            Wait::Forever => wait,
+        });
+        let leases = attempt.while_waiting(client, leases::acquire(client, attempt, lock, left)).await?;
+        let mut unused = Unused { leases, attempt, client };
+        let all: Vec<_> = borrowed.into_iter().chain(&unused.leases).collect();
+        let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
+        let is_held = || all.iter().all(|lease| lease.check().is_ok());
+        let result = match attempt.start(client, runner, is_held).await {
+            Ok(None) => match revalidate(&all).await {
+                Ok(()) => return Ok(ControlFlow::Continue(std::mem::take(&mut unused.leases))),
+                // A second loss is no accident: `max_hold` may be too short, or renewals fail.
+                Err(lost) => std::mem::replace(&mut was_lost, true).then(|| Err(lost.into())),
+            },
+            Ok(Some(refusal)) => Some(Ok(ControlFlow::Break(Stop::Refused(refusal)))),
+            Err(error) if attempt.marker.progress() == Progress::Failed => {
+                let lost = all.iter().find_map(|lease| lease.check().err());
+                Some(Err(marker_error(client, attempt, error, lost)))
+            }
+            Err(error) => Some(Err(error)),
+        };
+        warn(attempt.name(), attempt.withdraw(client, client.client.shared.timeout).await);
+        if !matches!(result, Some(Err(_))) {
+            unused.release().await;
+        }
+        if let Some(result) = result {
+            return result;
+        }
+    }
+}
+
+/// Records a skip, and describes it.
+async fn skip(client: &Leasehold, attempt: &Attempt, stop: Stop, waited: Duration) -> Skip {
+    let now = client.clock().wall_micros();
+    if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
+        && let Some(warning) = attempt.busy_warning(client, busy).await
+    {
+        tracing::warn!(target: "leasehold::job", "skipped, {busy}: {warning}");
+    }
+    let blocked = |busy: Box<Busy>, text: RecordText| {
+        let holder = busy.holder.as_ref().filter(|_| attempt.names().count() == 1);
+        let held_by = holder.map(|holder| SeenRun::of(holder, now));
+        let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
+        (if is_cooldown { Skip::Cooldown(busy) } else { Skip::Held(busy) }, RecordText { held_by, ..text })
+    };
+    let (skip, text) = match stop {
+        Stop::Busy(busy) => blocked(busy, RecordText::skipped(SkipReason::Busy)),
+        Stop::TimedOut(busy) => blocked(busy, RecordText::ended(Outcome::TimedOut)),
+        Stop::Refused(refusal) => {
+            let text = RecordText::skipped(refusal.reason());
+            (describe(attempt, refusal, now), text)
+        }
+    };
+    let text = RecordText { waited_ms: Some(millis(waited)), ..text };
+    write_record(attempt.name(), attempt.record(client, client.owner(), text)).await;
+    skip
+}
+
+/// Describes a refusal, and warns if it leaves the work undone or was probably not intended.
+fn describe(attempt: &Attempt, refusal: Refusal, now: u64) -> Skip {
+    let gave_up = |why: GiveUp| {
+        if attempt.warns_of(why) {
+            let slot = attempt.slot().map_or("", |slot| slot.key());
+            tracing::warn!(target: "leasehold::job", "skipped, {} is not done for {slot}: {why}", attempt.name());
+        }
+        Skip::GaveUp { why: why.to_string() }
+    };
+    match refusal {
+        Refusal::Paused { pause, .. } => {
+            Skip::Paused { by: pauses::paused_by(&pause), note: pauses::note(&pause), left: pause.lasting }
+        }
+        Refusal::Postponed => gave_up(GiveUp::OutOfTime),
+        Refusal::GaveUp(why) => gave_up(why),
+        Refusal::Done(marker) => {
+            if let Some((warning, remedy)) = attempt.skip_warning(&marker, now) {
+                tracing::warn!(target: "leasehold::job", name = %attempt.name(), "{warning}; {remedy}");
+            }
+            let remembered = markers::remembered(&marker).map(Remembered);
+            Skip::Done { by: marker.by, age: marker.age, remembered }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The one way in which a run ends, for the library, the command, its guard and the service.
+
+use std::time::Duration;
+
+use futures_util::future::{OptionFuture, join, join3};
+use leasehold_core::{Error, Lost, Result};
+
+use super::attempt::{Attempt, Runner};
+use super::record::PendingRecord;
+use crate::client::Leasehold;
+use crate::history::{Outcome, RecordText, millis};
+use crate::jobs::decide::settle::{self, MarkerChange, Settlement};
+use crate::jobs::facts::attempts::AttemptText;
+use crate::jobs::facts::marker::Progress;
+use crate::jobs::facts::result::Stored;
+use crate::jobs::facts::retry::{Patience, is_full};
+use crate::jobs::outcome::{AttemptEnd, RunEnd, Warning};
+use crate::jobs::policy::IfUnmarked;
+
+/// What the record of a success says if its release has found the lease gone.
+const LOST_AT_THE_END: &str = "its lease was lost as it ended";
+
+/// The lease of a run, as its front end holds it.
+pub trait HeldLease {
+    /// Releases it, with a cooldown and its note. Without one, the lock's own applies.
+    fn release(&self, cooldown: Option<(Duration, String)>) -> impl Future<Output = Result<()>>;
+
+    /// Gives it up without waiting for the store.
+    fn abandon(&self) {}
+
+    /// Returns whether the run has been told to stop. It then retries its marker for no longer than any other write.
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
+    /// Awaits the requests of one step. Returns `None` if the front end has stopped waiting for them.
+    fn supervise<T>(
+        &self,
+        _step: Step,
+        requests: impl Future<Output = T>,
+    ) -> impl Future<Output = Option<T>> {
+        async { Some(requests.await) }
+    }
+}
+
+/// A step of [`Attempt::finish`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// It marks the slot as done.
+    Mark,
+    /// It stores the ending of an attempt that has not succeeded, or withdraws a start marker.
+    StoreFailure,
+    /// It does the same after the lease was lost, so the store may be down.
+    StoreLoss,
+    /// It releases the lease.
+    Release,
+}
+
+/// What [`Attempt::finish`] has done.
+#[derive(Debug)]
+#[must_use = "its record has yet to be written"]
+pub struct Finished {
+    /// Whether it has written the marker of a success, or why it could not.
+    pub marked: Result<bool>,
+    /// What went wrong before the release.
+    pub warning: Option<Warning>,
+    /// The cooldown that it has asked for.
+    pub cooldown: Duration,
+    /// The result of the release. `None` if nobody has waited for that.
+    pub released: Option<Result<()>>,
+    /// How the lease was lost before the work ended, if it was.
+    pub lost: Option<Lost>,
+    /// The record. The front end chooses when to wait for it.
+    pub record: PendingRecord,
+}
+
+impl Attempt {
+    /// Stores how the run has ended, releases its lease, and prepares its record.
+    ///
+    /// The lease may run out while the marker of a success is retried: a late marker still stops the next run. If this is
+    /// cancelled, call it again with the same `end`.
+    pub async fn finish(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        end: &RunEnd,
+        lease: &impl HeldLease,
+    ) -> Finished {
+        let settlement = self.settle(client, end);
+        let (marked, warning) = self.store(client, runner, end, settlement, lease).await;
+        let if_unmarked = marked.is_err().then_some(self.settings.policy.if_unmarked);
+        let cooldown = settlement.cooldown.unwrap_or_default();
+        let released = match if_unmarked {
+            Some(IfUnmarked::Keep) => {
+                let record = PendingRecord::default();
+                return Finished { marked, warning, cooldown, released: None, lost: None, record };
+            }
+            Some(IfUnmarked::ReleaseInBackground) => None,
+            Some(IfUnmarked::Release) | None if settlement.is_expiring => None,
+            Some(IfUnmarked::Release) | None => {
+                let note = if end.cooldown.is_some() { String::new() } else { self.settings.cooldown_note() };
+                let release = lease.release(settlement.cooldown.map(|cooldown| (cooldown, note)));
+                let read_ahead = async { self.read_for_record(client) };
+                let requests = join3(release, read_ahead, self.remove_work_marker(client));
+                lease.supervise(Step::Release, Box::pin(requests)).await.map(|(released, (), ())| released)
+            }
+        };
+        lease.abandon();
+        let at_release = released.as_ref().and_then(|released| released.as_ref().err());
+        let at_release = at_release.and_then(|error| settle::loss_at_release(error, &self.settings));
+        let lost = end.lease.clone().err().or(at_release);
+        let is_marked = marked.as_ref().is_ok_and(|is_marked| *is_marked);
+        let record = self.record_end(client, runner, end, (lost.as_ref(), is_marked));
+        Finished { marked, warning, cooldown, released, lost, record }
+    }
+
+    /// Decides what the ending writes, and notes it, so that the next attempt can follow before it is stored.
+    pub(super) fn settle(&self, client: &Leasehold, end: &RunEnd) -> Settlement {
+        let settlement = settle::settle(end, &self.settings);
+        self.note_end(client, settlement.end);
+        settlement
+    }
+
+    pub(super) fn note_end(&self, client: &Leasehold, end: AttemptEnd) {
+        self.state().ended.get_or_insert((end, client.clock().now()));
+    }
+
+    /// Returns whether another run could misjudge this one if its lease were released now.
+    pub(super) fn has_unfinished_writes(&self) -> bool {
+        let state = self.state();
+        let is_end_open = matches!(state.end_progress, Progress::Unwritten | Progress::Writing);
+        (state.own.is_some() && is_end_open) || self.marker.progress() == Progress::Writing
+    }
+
+    /// Stores the ending that was noted, if the job stores attempts.
+    pub(super) async fn store_end(&self, patience: Patience<'_>) -> Option<Warning> {
+        self.store_end_while(patience, &|| true).await
+    }
+
+    async fn store_end_while(
+        &self,
+        patience: Patience<'_>,
+        may_retry: &impl Fn() -> bool,
+    ) -> Option<Warning> {
+        let text = {
+            let mut state = self.state();
+            let own = state.own.clone().filter(|_| state.end_progress != Progress::Written)?;
+            state.end_progress = Progress::Writing;
+            AttemptText { end: state.ended.map(|(end, _)| end), ..own }
+        };
+        let put = Box::pin(async {
+            let Some((series, lasting)) = self.series(patience.client)? else { return Ok(()) };
+            series.put(&text, lasting, patience, may_retry).await.map(drop)
+        });
+        let stored: Result<()> = put.await;
+        self.state().end_progress = if stored.is_ok() { Progress::Written } else { Progress::Failed };
+        stored.err().map(Warning::EndNotStored)
+    }
+
+    /// Makes the writes that must come before the release.
+    async fn store(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        end: &RunEnd,
+        settlement: Settlement,
+        lease: &impl HeldLease,
+    ) -> (Result<bool>, Option<Warning>) {
+        if settlement.marker == MarkerChange::Write {
+            let mark = self.mark_done(client, runner, end.remembered.clone(), || lease.is_stopping());
+            return match lease.supervise(Step::Mark, Box::pin(mark)).await {
+                None => (Ok(false), None),
+                Some(Ok(warning)) => (Ok(true), warning),
+                Some(Err(error)) => (Err(error), None),
+            };
+        }
+        let withdraws = settlement.marker == MarkerChange::Withdraw && self.has_marker();
+        if !withdraws && self.state().own.is_none() {
+            return (Ok(false), None);
+        }
+        let patience = self.patience(client, runner.retry_for);
+        let withdraw = OptionFuture::from(withdraws.then(|| self.marker.withdraw(patience)));
+        let step =
+            if settlement.is_expiring || end.lease.is_err() { Step::StoreLoss } else { Step::StoreFailure };
+        let stored = lease.supervise(step, Box::pin(join(withdraw, self.store_end(patience)))).await;
+        let (warning, unstored) = stored.unwrap_or_default();
+        // A standby finds that an attempt without an ending has vanished, which has the same effect as a loss.
+        (Ok(false), warning.flatten().or(unstored.filter(|_| settlement.end != AttemptEnd::Lost)))
+    }
+
+    /// Writes the marker of a success together with the ending of its attempt.
+    async fn mark_done(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        remembered: Option<String>,
+        is_stopping: impl Fn() -> bool,
+    ) -> Result<Option<Warning>> {
+        let usual_end = client.clock().now().after(runner.retry_for);
+        let may_retry = || client.clock().now() < usual_end || !is_stopping();
+        let patience = self.patience(client, settle::marker_retry_time(runner.retry_for, &self.settings));
+        let marker = self.write_with_result(patience, runner, remembered, &may_retry);
+        // Once the marker says that the slot is done, the ending of the attempt may be missing.
+        let is_needed = || may_retry() && self.marker.progress() == Progress::Writing;
+        let may_retry_end = || is_needed() || client.clock().now() < usual_end;
+        join(marker, self.store_end_while(patience, &may_retry_end)).await.0
+    }
+
+    /// Writes the marker, and leaves out a result for which the store has no room.
+    async fn write_with_result(
+        &self,
+        patience: Patience<'_>,
+        runner: Runner<'_>,
+        mut remembered: Option<String>,
+        may_retry: &impl Fn() -> bool,
+    ) -> Result<Option<Warning>> {
+        let mut refusal = None;
+        while self.marker.progress() != Progress::Written
+            && let Some(marker) = self.slot_marker(patience.client, runner, remembered.clone())?
+        {
+            let has_result = remembered.is_some();
+            let retries = |error: &Error| may_retry() && !(has_result && is_full(error));
+            match (self.marker.write(marker, patience, retries).await, remembered) {
+                (Err(error), Some(text)) if is_full(&error) => {
+                    remembered = Stored::shortened(&text);
+                    refusal = Some(Warning::WithoutResult(error));
+                }
+                (written, _) => return Ok(written?.or(refusal)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Prepares the record of a run that has ended. It is empty if the run has had its record.
+    pub(super) fn record_end(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        end: &RunEnd,
+        (lost, is_marked): (Option<&Lost>, bool),
+    ) -> PendingRecord {
+        let is_first = !std::mem::replace(&mut self.state().is_recorded, true);
+        let Some(outcome) = settle::outcome(end, lost, is_marked, &self.settings).filter(|_| is_first) else {
+            return PendingRecord::default();
+        };
+        let error = match outcome {
+            Outcome::Ok => lost.map(|_| LOST_AT_THE_END.to_owned()),
+            Outcome::Lost => None,
+            _ if lost.is_some() && outcome == Outcome::AtMost => None,
+            _ => end.details.error.clone(),
+        };
+        let text = RecordText {
+            outcome: Some(outcome),
+            token: Some(runner.token.get()),
+            ms: end.took.map(millis).or(end.details.ms),
+            error,
+            ..end.details.clone()
+        };
+        self.record(client, runner.owner, text)
+    }
+}

@@ -1,0 +1,190 @@
+//! A run under this library's leases, from the start of its work.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt as _;
+use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::{Code, ConfigError, Lost, Result, Token};
+use serde::Serialize;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::attempt::Attempt;
+use super::running::{Running, Unfinished};
+use crate::history::RecordText;
+use crate::jobs::outcome::Ending;
+use crate::lease::Lease;
+use crate::primitives::run::first_lost;
+
+/// Maximum size of a remembered result, in bytes. Larger results belong in a database.
+const MAX_REMEMBERED_BYTES: usize = 64 << 10;
+
+/// The context that a [`Job`](crate::Job) or a [`Once`](crate::Once) passes to its work.
+pub struct JobRun {
+    /// It is dropped first, so that nothing takes the release for a loss.
+    working: DropGuard,
+    attempt: Arc<Attempt>,
+    notes: Mutex<Notes>,
+    /// The job's own lease comes first.
+    leases: Vec<Lease>,
+    unfinished: Box<Unfinished>,
+}
+
+/// What the work has left for the marker and the record.
+#[derive(Debug, Clone, Default)]
+struct Notes {
+    remembered: Option<String>,
+    failure_reason: Option<String>,
+}
+
+impl JobRun {
+    pub(super) fn new(running: Running, leases: Vec<Lease>) -> Self {
+        let attempt = running.attempt.clone();
+        let working = CancellationToken::new();
+        running.watch_limit(&leases, &working);
+        let unfinished = Box::new(Unfinished::new(running));
+        Self { working: working.drop_guard(), attempt, notes: Mutex::default(), leases, unfinished }
+    }
+
+    /// Returns the steps of this run, from which the next attempt follows once it is finished.
+    pub(crate) fn steps(&self) -> Arc<Attempt> {
+        self.attempt.clone()
+    }
+
+    /// Returns what this run says about its work, to a job inside it.
+    pub(crate) fn stated_work(&self) -> Option<serde_json::Value> {
+        self.attempt.running_work(self.token()).map(|work| serde_json::json!(work))
+    }
+
+    /// Returns the token whose cancellation limits the writes of its ending to one TTL.
+    pub(crate) fn stopper(&self) -> CancellationToken {
+        self.unfinished.stopper()
+    }
+
+    /// Returns a future that runs `then` from the loss of a lease until the work ends.
+    pub(crate) fn while_overrunning<F: Future<Output = ()>>(
+        &self,
+        then: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let leases: Vec<_> = self.leases.iter().map(Lease::view).collect();
+        self.working
+            .token()
+            .clone()
+            .run_until_cancelled_owned(async move {
+                first_lost(&Vec::from_iter(&leases)).await;
+                then.await;
+            })
+            .map(drop)
+    }
+
+    /// Returns the number of this run among the attempts at its period or key, on all hosts. It starts at 1, and is always
+    /// 1 for a job without a [standby](crate::Job::standby) or [retries](crate::Job::retries).
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.attempt.number()
+    }
+
+    /// Returns when the run's period began, if the job has one. Use it instead of the current time to name the work, because
+    /// a takeover or a retry may start after the period has ended.
+    #[must_use]
+    pub fn period_start(&self) -> Option<SystemTime> {
+        Some(SystemTime::UNIX_EPOCH + Duration::from_micros(self.attempt.slot()?.start_micros()?))
+    }
+
+    /// Returns the lease that prevents concurrent runs.
+    pub fn lease(&self) -> &Lease {
+        &self.leases[0]
+    }
+
+    pub(crate) fn leases(&self) -> Vec<&Lease> {
+        self.leases.iter().collect()
+    }
+
+    /// Returns the fencing token. Send it with every write.
+    #[must_use]
+    pub fn token(&self) -> Token {
+        self.lease().token()
+    }
+
+    /// Returns the fencing token if the lease is still valid. Call it before each critical step.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Lease::check`].
+    pub fn check(&self) -> Result<Token, Lost> {
+        self.leases.iter().try_for_each(|lease| lease.check().map(drop)).map(|()| self.token())
+    }
+
+    fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.notes.lock().ignore_poison()
+    }
+
+    /// Sets the reason that is recorded if the job fails, instead of the error's type. Only its first line is kept, up to
+    /// 200 bytes. Anyone with read access to the store can read it.
+    pub fn set_failure_reason(&self, reason: impl AsRef<str>) {
+        self.notes().failure_reason = Some(RecordText::short_error(reason.as_ref()));
+    }
+
+    /// Stores a text, such as a receipt, for callers that later find the job done. A second call replaces it.
+    /// Anyone with read access to the store can read the text.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the text is longer than 64 KiB.
+    pub fn remember_text(&self, text: impl Into<String>) -> Result<()> {
+        let text = text.into();
+        if text.len() > MAX_REMEMBERED_BYTES {
+            let message = format!(
+                "the result is too large to remember: {} bytes, the limit is {MAX_REMEMBERED_BYTES}",
+                text.len()
+            );
+            let help = "store it elsewhere and remember its location";
+            return Err(ConfigError::new(message).code(Code::VALUE).help(help).into());
+        }
+        self.notes().remembered = Some(text);
+        Ok(())
+    }
+
+    /// Like [`remember_text`](Self::remember_text), but stores a value as JSON. Read it with
+    /// [`Remembered::value`](crate::Remembered::value).
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the value cannot be serialized, or its JSON is longer than 64 KiB.
+    pub fn remember_value(&self, value: &impl Serialize) -> Result<()> {
+        let invalid = |error| {
+            ConfigError::new(format!("cannot serialize the value to remember: {error}")).code(Code::VALUE)
+        };
+        self.remember_text(serde_json::to_string(value).map_err(invalid)?)
+    }
+
+    /// Replaces the text to store with the marker, whatever its size.
+    pub(crate) fn set_remembered(&self, remembered: Option<String>) {
+        self.notes().remembered = remembered;
+    }
+
+    /// Writes or withdraws the marker, releases the leases and records the run. Fails if a lease was lost, or if a
+    /// success could not be marked. `only_one` and ShedLock also fail as the release does.
+    pub(crate) async fn finish(mut self, mut ending: Ending) -> Result<()> {
+        let lease = self.check().map(drop);
+        let Notes { remembered, failure_reason } = self.notes().clone();
+        ending.failure = ending.failure.map(|failure| failure_reason.unwrap_or(failure));
+        self.working.token().cancel();
+        self.unfinished.hold(std::mem::take(&mut self.leases));
+        self.unfinished.finish(&ending, lease, remembered).await
+    }
+}
+
+impl Drop for JobRun {
+    fn drop(&mut self) {
+        self.working.token().cancel();
+        self.unfinished.hold(std::mem::take(&mut self.leases));
+    }
+}
+
+impl fmt::Debug for JobRun {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobRun").field("lease", self.lease()).finish_non_exhaustive()
+    }
+}

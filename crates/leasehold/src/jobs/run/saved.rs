@@ -1,0 +1,190 @@
+//! A run that another process finishes. The HTTP service keeps it in the lease's handle.
+
+use std::time::Duration;
+
+use leasehold_core::{LockName, Owner, Result, Token};
+use serde::{Deserialize, Serialize};
+
+use super::attempt::{Attempt, Runner};
+use super::start::owner_of;
+use crate::client::Leasehold;
+use crate::config::{LockSettings, OnFail, OnceAfter};
+use crate::history::{micros, millis};
+use crate::jobs::decide::settle;
+use crate::jobs::facts::attempts::Count;
+use crate::jobs::facts::lock::LockState;
+use crate::jobs::facts::statement::WorkMarker;
+use crate::jobs::policy::Rules;
+use crate::jobs::settings::{JobOptions, JobSettings};
+use crate::markers::OnceSpec;
+
+/// What finishing a run needs. Older versions read the first four keys, and ignore the others.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedAttempt {
+    once: Option<String>,
+    is_key: bool,
+    tz: Option<String>,
+    /// The wall-clock time that determines the slot, in microseconds.
+    at: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_tz: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tolerance_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at_least_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at_most_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overdue_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_fail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    no_history: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retries: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_delay_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<Count>,
+}
+
+impl SavedAttempt {
+    /// Returns the time limit of the run.
+    #[must_use]
+    pub fn at_most(&self) -> Option<Duration> {
+        self.at_most_ms.map(Duration::from_millis)
+    }
+
+    /// Returns whether its release must say if the work succeeded.
+    #[must_use]
+    pub fn needs_outcome(&self) -> bool {
+        self.once.is_some() || self.overdue_ms.is_some()
+    }
+
+    /// Rebuilds the run, with its other locks. `file` supplies the overdue limit if the run has none.
+    pub fn restore(
+        &self,
+        name: &LockName,
+        also: Vec<LockName>,
+        file: &LockSettings,
+        rules: Rules,
+    ) -> Result<Attempt> {
+        let duration = |ms: Option<u64>| ms.map(Duration::from_millis);
+        let once =
+            self.once.as_deref().map(|text| if self.is_key { OnceSpec::key(text) } else { text.parse() });
+        let once = once.transpose()?;
+        // An older version's handle names a zone only if its request did.
+        let default_zone = once.as_ref().map(|spec| spec.period().default_zone());
+        let options = JobOptions {
+            once,
+            tz: self.tz.as_deref().map(str::parse).transpose()?.or(default_zone),
+            once_after: Some(self.after.as_deref().map_or(Ok(OnceAfter::Success), str::parse)?),
+            once_keep: duration(self.keep_ms),
+            once_tolerance: duration(self.tolerance_ms),
+            at_least: duration(self.at_least_ms),
+            at_most: duration(self.at_most_ms),
+            overdue: duration(self.overdue_ms),
+            on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
+            wait: None,
+            respect_pauses: None,
+            no_history: self.no_history,
+            standby: duration(self.standby_ms),
+            retries: self.retries,
+            retry_delay: duration(self.retry_delay_ms),
+            excludes_standby: None,
+            is_listed: false,
+        };
+        let mut settings = JobSettings::resolve(options, file, rules)?;
+        if let Some(once) = &mut settings.once {
+            once.old_zone = self.old_tz.as_deref().map(str::parse).transpose()?;
+        }
+        let requested_at = self.at.saturating_sub(duration(self.tolerance_ms).map_or(0, micros));
+        Ok(Attempt::new(name.clone(), also, settings, requested_at))
+    }
+
+    /// Tells the restored run who holds it, so that it knows what its start has stored.
+    pub fn resume(&self, attempt: &Attempt, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
+        if attempt.settings.marks_after(OnceAfter::Start) {
+            attempt.marker.adopt(attempt.slot_marker(client, runner, None)?);
+        }
+        if let Some(count) = self.count {
+            attempt.adopt(runner, count);
+        }
+        if attempt.states_work() && attempt.listed_as().is_none() {
+            let marker = WorkMarker::new(attempt.target.full_lock(client)?, runner.token.get());
+            attempt.state().work_marker = Some(marker);
+        }
+        Ok(())
+    }
+}
+
+impl Attempt {
+    /// Saves the run.
+    pub fn save(&self) -> SavedAttempt {
+        let JobSettings {
+            once,
+            at_least,
+            at_most,
+            overdue,
+            on_fail,
+            wait: _,
+            recovery,
+            respects_pauses: _,
+            recording: _,
+            writes_history,
+            policy: _,
+            records_slots: _,
+            siblings: _,
+        } = &self.settings;
+        let once = once.as_ref();
+        let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);
+        SavedAttempt {
+            once: once.map(|once| once.spec.text()),
+            is_key: once.is_some_and(|once| once.spec.is_literal()),
+            tz: once.map(|once| once.zone.to_string()),
+            at: self.requested_at.saturating_add(once.map_or(0, |once| micros(once.tolerance))),
+            old_tz: once.and_then(|once| once.old_zone.as_ref()).map(ToString::to_string),
+            after: self.settings.marks_after(OnceAfter::Start).then(|| OnceAfter::Start.to_string()),
+            keep_ms: once.and_then(|once| once.keep).map(millis),
+            tolerance_ms: once.and_then(|once| unless_zero(once.tolerance)),
+            at_least_ms: unless_zero(*at_least),
+            at_most_ms: at_most.map(millis),
+            overdue_ms: overdue.map(millis),
+            on_fail: (*on_fail != OnFail::Hold).then(|| on_fail.to_string()),
+            no_history: (!writes_history).then_some(true),
+            standby_ms: recovery.map(|recovery| millis(recovery.standby)),
+            retries: recovery.map(|recovery| recovery.retries),
+            retry_delay_ms: recovery.map(|recovery| millis(recovery.retry_delay)),
+            count: self.count(),
+        }
+    }
+
+    /// Returns the holder and the age of the attempt with this token, if its success may still be marked although its lease
+    /// is gone. That is so if the job has a standby, and nobody has taken over.
+    pub async fn find_unclaimed(
+        &self,
+        client: &Leasehold,
+        token: Token,
+    ) -> Result<Option<(Owner, Duration)>> {
+        if self.settings.standby().is_none() {
+            return Ok(None);
+        }
+        let facts = self.read(client, LockState::read(client, &self.target).await?).await?;
+        let attempt = settle::unclaimed_attempt(&facts, token.get(), &self.settings);
+        Ok(attempt.map(|attempt| (owner_of(&attempt.text.holder), attempt.marker.age)))
+    }
+
+    /// Returns the run as it was `age` ago, if that was in another slot. A repeated request gets an earlier grant.
+    pub fn backdated(&self, age: Duration) -> Option<Self> {
+        let at = self.requested_at.saturating_sub(micros(age));
+        let earlier = Self::new(self.name().clone(), self.target.also.clone(), self.settings.clone(), at);
+        (earlier.slot()?.key() != self.slot()?.key()).then_some(earlier)
+    }
+}

@@ -1,0 +1,77 @@
+//! Tells the store about a schedule, and warns of a host whose zone or clock differs from the others'.
+
+use std::time::Duration;
+
+use leasehold_core::Result;
+
+use super::job::ScheduledJob;
+use super::reporter::Reporter;
+use crate::client::Leasehold;
+use crate::config::exact;
+use crate::jobs::facts::entry::{self, Names};
+use crate::jobs::facts::retry::may_pass;
+use crate::jobs::facts::schedules::{self, ClockOffset};
+use crate::jobs::settings::{JobSettings, Recording};
+
+/// A store that has lost its data learns the schedule again within this time.
+pub(super) const REGISTER_EVERY: Duration = Duration::from_secs(3600);
+/// The largest difference from the store's clock that passes without a warning.
+const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
+
+/// Stores the marker of the job's schedule. Also adds the job to the list with the scheduler's `settings`, so that it is
+/// overdue even if it never runs.
+pub(super) async fn register(
+    client: &Leasehold,
+    job: &ScheduledJob,
+    settings: &JobSettings,
+    reporter: &Reporter,
+) -> Result<()> {
+    let _turn = client.client.schedulers.turn().await;
+    let two_periods = job.firings.as_period().period().keep();
+    schedules::register(client, &job.name, job.firings.to_string(), two_periods).await?;
+    match add_to_list(client, job, settings, reporter).await {
+        Err(error) if may_pass(&error) => return Err(error),
+        // A user with an older version's permissions. Readers of the list find the job in the history.
+        Ok(()) | Err(_) => {}
+    }
+    if client.client.schedulers.claim_clock_check(client.clock().now(), REGISTER_EVERY) {
+        check_clock(client, reporter).await;
+    }
+    Ok(())
+}
+
+async fn add_to_list(
+    client: &Leasehold,
+    job: &ScheduledJob,
+    settings: &JobSettings,
+    reporter: &Reporter,
+) -> Result<()> {
+    if settings.recording != Recording::List {
+        return Ok(());
+    }
+    let known = entry::try_read(client, &job.name).await?;
+    let Some(definition) = known.new_definition(settings) else { return Ok(()) };
+    let facts = Vec::from_iter(known.definition_change(settings, Duration::ZERO));
+    let name = Names::new(client, &job.name)?;
+    entry::Write { name, by: client.owner().id(), known, facts }.send(client).await?;
+    if let Some(warning) = definition.zone_warning() {
+        reporter.warn(warning);
+    }
+    Ok(())
+}
+
+/// The scheduler runs its jobs anyway, because the store's clock may be the wrong one.
+async fn check_clock(client: &Leasehold, reporter: &Reporter) {
+    let (offset, direction) = match schedules::clock_offset(client).await {
+        Some(ClockOffset::Ahead(offset)) => (offset, "ahead of"),
+        Some(ClockOffset::Behind(offset)) => (offset, "behind"),
+        None => return,
+    };
+    if offset > MAX_CLOCK_OFFSET {
+        let offset = exact(Duration::from_secs(offset.as_secs()));
+        reporter.warn(format_args!(
+            "fires by this host's clock, which is {offset} {direction} the store's; hosts with different clocks \
+             repeat or skip firings, so synchronize them with NTP"
+        ));
+    }
+}

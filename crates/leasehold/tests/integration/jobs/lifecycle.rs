@@ -1,0 +1,170 @@
+//! Work is neither repeated nor lost through an outage, a time limit or a broken host.
+
+use std::cell::RefCell;
+use std::future::pending;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use leasehold::bindings::job::{Description, Options};
+use leasehold::history::RecordText;
+use leasehold::jobs::{Ending, Rules};
+use leasehold::sim::Sim;
+use leasehold::{Error, Job, JobRun, RecordId, StopHandle};
+
+use super::{HOUR, MINUTE, label, name, succeed};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn report(sim: &Sim, host: &str) -> Job {
+    sim.host(host).job("report").period("daily")
+}
+
+/// Returns the outcome of each run in the history.
+pub(super) async fn runs(sim: &Sim) -> Vec<String> {
+    let store = sim.faults(&sim.host("reader")).store().clone();
+    let records = store.ledger().unwrap().records(Some(&name("report")), RecordId(0), 1000).await.unwrap();
+    let runs = records.iter().filter(|(_, record)| record.kind == leasehold::RecordKind::Run);
+    runs.map(|(_, record)| RecordText::of(record).outcome.unwrap().to_string()).collect()
+}
+
+async fn outage(sim: &Sim, hosts: &[&str], time: Duration) {
+    hosts.iter().for_each(|host| sim.cut_off(&sim.host(host)));
+    sim.sleep(time).await;
+    hosts.iter().for_each(|host| sim.faults(&sim.host(host)).heal());
+}
+
+#[tokio::test]
+async fn a_success_during_a_long_outage_is_not_repeated() {
+    let sim = Sim::new();
+    let host = async |host| {
+        let work = async |_: &JobRun| {
+            sim.sleep(MINUTE).await;
+            Ok::<(), ()>(())
+        };
+        label(&report(&sim, host).standby(2 * HOUR).run(work).await.unwrap())
+    };
+    let store = async {
+        sim.sleep(MINUTE - SECOND).await;
+        outage(&sim, &["a", "b"], 10 * MINUTE).await;
+    };
+    let (mut outcomes, ()) = sim.until(join(join_all(["a", "b"].map(host)), store)).await;
+    outcomes.sort_unstable();
+    assert_eq!(outcomes, ["done", "ran"]);
+    sim.advance(MINUTE).await;
+    assert_eq!(runs(&sim).await, ["ok"]);
+}
+
+#[tokio::test]
+async fn only_a_standby_that_is_not_stopped_retries_its_marker_beyond_one_ttl() {
+    for (standby, is_stopped, expected) in
+        [(Duration::ZERO, false, 30..60), (HOUR, true, 30..60), (HOUR, false, 3600..3630)]
+    {
+        let sim = Sim::new();
+        let stop = StopHandle::new();
+        let began = sim.clock().now();
+        let work = async |_: &JobRun| {
+            sim.cut_off(&sim.host("a"));
+            if is_stopped {
+                stop.stop();
+            }
+            Ok::<(), ()>(())
+        };
+        let error =
+            sim.until(report(&sim, "a").standby(standby).stopped_by(&stop).run(work)).await.unwrap_err();
+        assert!(error.to_string().contains("could not be marked as done"), "{error}");
+        let took = sim.clock().now().since(began).as_secs();
+        assert!(expected.contains(&took), "{standby:?} {is_stopped}: {took}");
+    }
+}
+
+#[tokio::test]
+async fn work_that_cannot_be_interrupted_has_failed_at_its_limit() {
+    let sim = Sim::new();
+    let host = async |host| {
+        let options = Options {
+            period: Some("daily".to_owned()),
+            standby: Some(HOUR),
+            at_most: Some(5 * SECOND),
+            ..Options::default()
+        };
+        let job = Description::new("report".to_owned(), Rules::All, options).unwrap();
+        let ControlFlow::Continue(run) = job.begin(&sim.host(host)).await.unwrap() else { return "skipped" };
+        sim.sleep(10 * MINUTE).await;
+        assert_eq!(runs(&sim).await, ["at_most"]);
+        assert!(matches!(run.finish(Ending::default()).await, Err(Error::Lost(_))));
+        "ran"
+    };
+    let mut outcomes = sim.until(join_all(["a", "b", "c"].map(host))).await;
+    outcomes.sort_unstable();
+    assert_eq!(outcomes, ["ran", "skipped", "skipped"]);
+    sim.advance(MINUTE).await;
+    assert_eq!(runs(&sim).await, ["at_most"]);
+}
+
+#[tokio::test]
+async fn a_broken_host_leaves_the_retry_to_a_healthy_one_and_retries_alone() {
+    for (hosts, expected) in [(&["broken", "b"][..], &["broken", "b"][..]), (&["broken"], &["broken"; 3])] {
+        let sim = Sim::new();
+        let starts = RefCell::new(Vec::new());
+        let host = async |host: &'static str| {
+            sim.sleep(if host == "broken" { Duration::ZERO } else { SECOND }).await;
+            let work = async |_: &JobRun| {
+                starts.borrow_mut().push(host);
+                sim.sleep(MINUTE).await;
+                if host == "broken" { Err(()) } else { Ok(()) }
+            };
+            drop(
+                report(&sim, host).standby(2 * HOUR).retries(2).retry_delay(SECOND).run_retrying(work).await,
+            );
+        };
+        sim.until(join_all(hosts.iter().copied().map(host))).await;
+        assert_eq!(*starts.borrow(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_retry_without_a_standby_waits_out_its_cooldown_and_an_outage() {
+    for (at_least, down) in [(8 * SECOND, Duration::ZERO), (Duration::ZERO, 40 * SECOND)] {
+        let sim = Sim::new();
+        let job = report(&sim, "a").retries(2).retry_delay(2 * SECOND).at_least(at_least);
+        let work = async |run: &JobRun| if run.attempt() < 3 { Err(()) } else { Ok(()) };
+        let store = async {
+            sim.sleep(SECOND).await;
+            outage(&sim, &["a"], down).await;
+        };
+        let (outcome, ()) = sim.until(join(job.run_retrying(work), store)).await;
+        assert_eq!(label(&outcome.unwrap()), "ran", "{at_least:?} {down:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_lease_that_is_broken_as_the_work_ends_is_recorded_as_it_is_marked() {
+    let sim = Sim::new();
+    let work = async |run: &JobRun| {
+        sim.host("ops").break_lease("report", run.token()).await.unwrap().unwrap();
+        Ok::<(), ()>(())
+    };
+    assert!(matches!(sim.until(report(&sim, "a").run(work)).await, Err(Error::Lost(_))));
+    assert_eq!(runs(&sim).await, ["ok"]);
+    assert_eq!(sim.until(succeed(&report(&sim, "b"))).await, "done");
+}
+
+#[tokio::test]
+async fn a_run_that_is_dropped_while_it_marks_its_success_stays_a_success() {
+    let sim = Sim::new();
+    sim.delay(SECOND);
+    let has_ended = tokio::sync::Notify::new();
+    let job = report(&sim, "a").standby(HOUR);
+    let dropped = async {
+        tokio::select! {
+            biased;
+            () = has_ended.notified() => {}
+            _ = async { (job.run(async |_| Ok::<(), ()>(has_ended.notify_one())).await, pending::<()>().await) } => {}
+        }
+    };
+    sim.until(dropped).await;
+    assert_eq!(sim.until(succeed(&report(&sim, "b").standby(HOUR))).await, "done");
+    sim.advance(MINUTE).await;
+    assert_eq!(runs(&sim).await, ["ok"]);
+}
