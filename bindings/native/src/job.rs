@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value, check_period};
 use leasehold::bindings::schedule;
 use leasehold::jobs::{Ending, Rules};
-use leasehold::{Lost, LostReason, Result, Skip};
+use leasehold::{Lost, LostReason, Result, Skip, StopHandle};
 
 use crate::handles::Table;
 use crate::lease::Owner;
@@ -17,6 +17,24 @@ use crate::{call, client, convert, lease};
 
 /// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
 static RETRYABLE: Table<Previous> = Table::new();
+/// The stop handles of the runs that are being finished, by the handles of their leases.
+static STOPPERS: Table<StopHandle> = Table::new();
+
+/// Lets [`hurry_end`] reach a run until this is dropped.
+struct Stoppable(Handle);
+
+impl Stoppable {
+    fn new(lease: Handle, run: &Run) -> Self {
+        STOPPERS.insert(lease, run.stopper());
+        Self(lease)
+    }
+}
+
+impl Drop for Stoppable {
+    fn drop(&mut self) {
+        STOPPERS.remove(self.0);
+    }
+}
 
 /// The next value of a request. The binding has checked its type and range.
 struct NextValue<'a, 'bytes>(&'a mut Request<'bytes>);
@@ -150,13 +168,23 @@ pub fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let ending =
         Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: request.flag() };
     let previous = (!ending.is_stopped).then(|| run.previous());
+    let stoppable = Stoppable::new(lease, &run);
     call::start(async move {
         let finished = run.finish(ending).await;
+        drop(stoppable);
         if let Some(previous) = previous.filter(Previous::has_next) {
             RETRYABLE.insert(lease, previous);
         }
         finished.map(|()| Reply::done())
     })
+}
+
+/// Makes the call of [`end`] give up the marker of a success after one TTL. It does nothing before or after that call.
+pub fn hurry_end(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    if let Some(stopper) = STOPPERS.remove(lease) {
+        stopper.stop();
+    }
+    Ok(Reply::done())
 }
 
 /// Replies with the job's zone, as a list of at most one, if it ignores the runtime's zone to some effect.
