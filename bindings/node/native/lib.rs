@@ -41,6 +41,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("beginJobAfter", job::begin_after),
     ("setFailureReason", job::set_failure_reason),
     ("endJob", job::end),
+    ("hurryJobEnd", job::hurry_end),
     ("forgetJob", job::forget),
     ("newSchedule", schedule::new),
     ("nextRun", schedule::next_run),

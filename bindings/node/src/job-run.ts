@@ -1,5 +1,6 @@
 // One run of a job, from its grant to its record.
 
+import { onAbort } from "./abort";
 import { Grant } from "./grant";
 import * as input from "./input";
 import type { Work } from "./input";
@@ -70,7 +71,18 @@ export class BegunRun {
     } catch (error) {
       throw await this.grant.fail(error, "endJob", ending(nameOf(error), this.#signal?.aborted ?? false));
     }
-    await this.grant.end("endJob", ending(undefined, false));
+    await this.#succeed();
     return value;
+  }
+
+  /** While the store is down, this lasts for the job's standby time. An abort cuts that to one TTL. */
+  async #succeed(): Promise<void> {
+    const ended = this.grant.end("endJob", ending(undefined, false));
+    const stopListening = this.#signal && onAbort(this.#signal, () => invoke("hurryJobEnd", this.grant.handle));
+    try {
+      await ended;
+    } finally {
+      stopListening?.();
+    }
   }
 }

@@ -29,6 +29,7 @@ export type Operation =
   | "beginJobAfter"
   | "setFailureReason"
   | "endJob"
+  | "hurryJobEnd"
   | "forgetJob"
   | "newSchedule"
   | "nextRun"

@@ -5,10 +5,11 @@ import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
+import { createConnection, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { pipeline } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -53,6 +54,26 @@ export async function failingServer(t) {
   t.after(() => server.close());
   await once(server, "listening");
   return `127.0.0.1:${server.address().port}`;
+}
+
+/** Returns a URL that reaches a store until `cut` is called. */
+export async function relayTo(t, store) {
+  const url = new URL(store);
+  const target = { host: url.hostname, port: Number(url.port) };
+  const sockets = [];
+  const server = createServer((client) => {
+    const upstream = createConnection(target);
+    sockets.push(client, upstream);
+    pipeline(client, upstream, client, () => {});
+  }).listen(0, "127.0.0.1");
+  const cut = () => {
+    server.close();
+    sockets.forEach((socket) => socket.destroy());
+  };
+  t.after(cut);
+  await once(server, "listening");
+  url.port = server.address().port;
+  return { url: url.href, cut };
 }
 
 /** Waits until a condition returns something truthy, and returns that. */

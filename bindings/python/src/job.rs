@@ -215,10 +215,11 @@ impl JobRun {
     }
 
     /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid. A caller that `is_stopped` makes
-    /// no further attempt, even if the run counts as lost or as too long.
+    /// no further attempt, even if the run counts as lost or as too long, and tries its marker for one TTL at most.
     fn end(&self, py: Python<'_>, failure: Option<String>, is_stopped: bool) -> Call {
         if is_stopped {
             drop(self.previous.take(py));
+            drop(self.run.read(py, |run| run.stopper().stop()));
         }
         let run = self.run.take(py).and_then(|run| run.ok_or(Lost::new(LostReason::Released)));
         Call::new(async move { run?.finish(Ending { failure, cooldown: None, is_stopped }).await })

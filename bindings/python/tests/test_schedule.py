@@ -1,6 +1,7 @@
 """`Job.schedule`: the ways in which its loop goes on and ends, and a Python scheduler beside `leasehold cron`."""
 
 import asyncio
+import contextlib
 import datetime
 import os
 import signal
@@ -131,6 +132,28 @@ def test_an_asyncio_loop_outlasts_an_exception_and_ends(url, other, caplog, how)
     assert steps == ["started"] * 2 + ["finished"] * ("cancel" not in how)
     assert "ValueError: no paper" in caplog.text
     assert is_free(other, "a")
+
+
+def test_an_asyncio_loop_waits_for_work_that_swallows_its_cancellation(url, caplog):
+    steps = []
+
+    async def main():
+        stop = asyncio.Event()
+
+        async def work():
+            steps.append("started")
+            if len(steps) > 1:
+                return stop.set()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            caplog.clear()
+            await asyncio.to_thread(until, lambda: "cannot start its firing" in caplog.text)
+            steps.append("returned")
+
+        await leasehold.aio.Client(url).job("a", period=EACH_SECOND, at_most=SHORT).schedule(work, stop=stop)
+
+    asyncio.run(main())
+    assert steps == ["started", "returned", "started"]
 
 
 def test_an_event_ends_an_idle_asyncio_loop(url):

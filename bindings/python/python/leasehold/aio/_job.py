@@ -111,7 +111,9 @@ class Runner(Generic[_S]):
             with _jobs.ending(method, run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
                 await wait(end)
             raise
-        with _jobs.ending(method, run, watcher.stop(None)) as end:
+        watcher.stop(None)
+        # The function may have swallowed a cancellation.
+        with _jobs.ending(method, run, None, is_cancelled=_cancellations() > earlier_cancellations) as end:
             await wait(end)
         return Ran(value)
 
