@@ -248,7 +248,12 @@ impl Plan {
             for after in [rng.i64(-MAX_SKEW..MINUTE), rng.i64(MINUTE..PERIOD - MINUTE)] {
                 let only = rng.bool().then(|| rng.usize(..self.skews.len()));
                 let hosts = (0..self.skews.len()).filter(|host| only.is_none_or(|only| only == *host));
-                restarts.extend(hosts.map(|host| Restart { at: period.at + after, host }));
+                // A scheduler knows only from its own looks who has blocked it, so it must see the break.
+                let hides_break = matches!(period.incident, Incident::Blocker { until, is_broken: true }
+                    if (until - 2 * SECOND..until + self.ttl / 2).contains(&after));
+                if !hides_break {
+                    restarts.extend(hosts.map(|host| Restart { at: period.at + after, host }));
+                }
             }
         }
         restarts

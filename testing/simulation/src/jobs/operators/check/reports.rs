@@ -73,15 +73,19 @@ pub(super) fn check_listing(
         return Ok(());
     }
     let success = journal.runs.iter().rfind(|run| run.ending == Ending::Succeeded && run.to < at);
+    // A runner that was cut off records its success after that of its repeat.
+    let recorded_by = |last: &Run| {
+        let outages = journal.outages.iter().filter(|outage| outage.from <= last.to);
+        outages.map(|outage| outage.to).fold(last.to, i64::max) + RECORD_DELAY
+    };
     let is_listed = match (success, listing.succeeded_at) {
-        (Some(run), Some(time)) => (run.from..recorded_by(journal, run)).contains(&time),
+        (Some(run), Some(time)) => (run.from..recorded_by(run)).contains(&time),
         (success, time) => success.is_none() && time.is_none(),
     };
     // The limit counts from the last success, or from when the job was first known.
     let known = journal.processes.first().map_or(at, |process| process.from);
     let first_firing = rounds.first().map_or(at, |round| round.from + MAX_SKEW);
-    let (earliest, latest) =
-        success.map_or((known, first_firing), |run| (run.from, recorded_by(journal, run)));
+    let (earliest, latest) = success.map_or((known, first_firing), |run| (run.from, recorded_by(run)));
     let is_excused = journal.pauses.iter().any(|pause| earliest < pause.end && pause.start < at);
     if !is_listed {
         Err("its last success is not that of the runs")
@@ -94,11 +98,6 @@ pub(super) fn check_listing(
     } else {
         Ok(())
     }
-}
-
-fn recorded_by(journal: &Journal, run: &Run) -> i64 {
-    let outages = journal.outages.iter().filter(|outage| outage.hits(run.process, run.to, run.to));
-    outages.map(|outage| outage.to).fold(run.to, i64::max) + RECORD_DELAY
 }
 
 /// Returns whether the last run before `time` has failed for good, or `None` if another attempt may follow it.

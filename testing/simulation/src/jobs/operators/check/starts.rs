@@ -12,7 +12,7 @@ enum Next {
     Nothing(&'static str),
     /// The work may be repeated, but need not be.
     Repeat,
-    /// An attempt is due on some host from the first time, and on all from the second.
+    /// An attempt is due on some host from the first time, and from the second on all that have seen the firing.
     Due(i64, i64),
 }
 
@@ -27,7 +27,8 @@ pub(super) fn check(round: &Round<'_>) -> Result<(), &'static str> {
                 return Err("it has started before it was due");
             }
             (Next::Due(_, due), _) => {
-                let deadline = deadline(round, due);
+                let slowest = round.plan.skews.iter().copied().min().unwrap_or_default();
+                let deadline = deadline(round, due.max(round.from - slowest));
                 if run.is_none_or(|run| run.from > deadline) && has_standby(round, earlier, deadline) {
                     return Err("an attempt was due, but nobody started it in time");
                 }
@@ -67,7 +68,7 @@ fn first(round: &Round<'_>) -> Next {
         Incident::Blocker { until, .. } if (1..until).contains(&round.plan.standby) => {
             Next::Nothing("it has started after its standby was over")
         }
-        _ => Next::Due(round.from - MAX_SKEW, round.from + MAX_SKEW),
+        _ => Next::Due(round.from - MAX_SKEW, round.from),
     }
 }
 
