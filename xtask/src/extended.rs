@@ -49,7 +49,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
     let tools = Tools::provide(root, target);
     if parts.contains(&"old-and-new") {
-        releases::COMMITS.iter().try_for_each(|commit| releases::build(&workspace, commit))?;
+        let case = args.case.as_deref().unwrap_or_default();
+        let named = releases::COMMITS.into_iter().find(|commit| case.contains(commit));
+        for commit in named.map_or(releases::COMMITS.to_vec(), |commit| vec![commit]) {
+            releases::build(&workspace, commit)?;
+        }
         shell::run(shell::cargo(&format!("build {SELECTION} --bin compat-client")).current_dir(root))?;
     }
     let mut test = shell::cargo(&format!("test {SELECTION}"));

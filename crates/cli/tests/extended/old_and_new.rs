@@ -3,6 +3,7 @@
 mod export;
 mod http;
 mod library;
+mod scheduler;
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -55,8 +56,12 @@ fn cases(backend: &Backend) -> Vec<Case> {
         | Store::MariaDb
         | Store::MySql => Version::V0_1_0,
     };
+    // A selection that names a release needs no other to be built.
+    let selection = crate::runner::selection();
+    let named = Version::RELEASES.into_iter().find(|release| selection.contains(release.name()));
+    let oldest = oldest.max(named.unwrap_or(oldest));
     // Later versions have to accept the tables of the oldest. 0.1.0 cannot create them on MySQL 9.6.
-    let creator = if store == Store::MySql { Version::V0_1_1 } else { oldest };
+    let creator = if store == Store::MySql { oldest.max(Version::V0_1_1) } else { oldest };
     // On SQLite, each case creates its own file.
     if store != Store::Sqlite {
         creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
@@ -78,6 +83,9 @@ fn cases(backend: &Backend) -> Vec<Case> {
         }
         cases.extend(in_turn(store, release, Version::Current));
         cases.extend(in_turn(store, Version::Current, release));
+        if release >= Version::V0_1_3 {
+            cases.extend(scheduler::cases(store, release));
+        }
     }
     cases
 }

@@ -40,8 +40,13 @@ fn capture_panics() {
 }
 
 /// `LEASEHOLD_TEST_CASE` selects the cases whose label contains it.
+pub(crate) fn selection() -> String {
+    std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default()
+}
+
+/// Runs the selected cases.
 pub(crate) fn run(backend: &Backend, concurrency: usize, mut cases: Vec<Case>) {
-    let filter = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
+    let filter = selection();
     cases.retain(|case| case.label.contains(&filter));
     let total = cases.len();
     let queue = Mutex::new(cases.into_iter().enumerate());

@@ -24,7 +24,8 @@ pub(crate) struct Sandbox {
     pub(crate) proxies: Vec<Proxy>,
     /// The store's URL through the proxies. Commands use it by default.
     pub(crate) url: String,
-    direct_url: String,
+    /// The same without the proxies.
+    pub(crate) direct_url: String,
     client: OnceCell<Leasehold>,
     /// Each command that was started, and its exit code once it is known.
     commands: RefCell<Vec<String>>,
@@ -41,6 +42,10 @@ pub(crate) struct Running<'a> {
 impl Running<'_> {
     pub(crate) fn stdout(&self) -> String {
         self.sandbox.read(&format!("{}.out", self.index))
+    }
+
+    pub(crate) fn stderr(&self) -> String {
+        self.sandbox.read(&format!("{}.err", self.index))
     }
 
     pub(crate) fn wait(self) -> Finished {
