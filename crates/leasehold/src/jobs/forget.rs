@@ -45,12 +45,11 @@ async fn forget_slot(
     slot: &PeriodSlot,
     is_scheduled: bool,
 ) -> Result<Forgotten> {
-    // The firing may have run under the schedule from before an edit.
-    let slot = &slot.clone().of_any_task();
-    let history = SlotHistory::read(client, job, slot).await?;
-    let had_attempts = history.has_attempts;
-    let was_done = marker::remove(client, job, slot).await?;
-    history.remove(client).await?;
+    let mut forgotten = remove(client, job, slot).await?;
+    if is_scheduled && !forgotten.was_done && !forgotten.had_attempts {
+        // The firing may have run under the schedule from before an edit.
+        forgotten = remove(client, job, &slot.clone().of_any_task()).await?;
+    }
     if is_scheduled {
         // Last, so that a scheduler that reads it finds the slot untouched.
         requests::add(client, job, slot).await.map_err(|error| match error {
@@ -58,7 +57,15 @@ async fn forget_slot(
             error => error,
         })?;
     }
-    Ok(Forgotten { was_done, had_attempts, is_requested: is_scheduled })
+    Ok(Forgotten { is_requested: is_scheduled, ..forgotten })
+}
+
+async fn remove(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<Forgotten> {
+    let history = SlotHistory::read(client, job, slot).await?;
+    let had_attempts = history.has_attempts;
+    let was_done = marker::remove(client, job, slot).await?;
+    history.remove(client).await?;
+    Ok(Forgotten { was_done, had_attempts, is_requested: false })
 }
 
 /// Returns the period and the zone that the list of jobs has for a name, and whether a scheduler has them.

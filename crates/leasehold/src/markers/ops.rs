@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::{Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
 use super::persist::persist;
-use super::slot::{PeriodSlot, SlotMarker, beside_key, is_alias, is_old, is_start_of, token_of};
+use super::slot::{PeriodSlot, SlotMarker, beside_key, is_start_of, token_of};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 
@@ -48,8 +48,7 @@ pub(crate) async fn write(
         }
     }
     let Some(alias) = alias else { return Ok(Written::Made) };
-    // A current marker under the alias's key is left alone, since it also makes older versions skip the job.
-    Ok(match put(client, alias, |marker| is_alias(marker) || is_old(marker), &mut retry).await {
+    Ok(match put(client, alias, |marker| slot.may_replace_with_alias(marker), &mut retry).await {
         Ok(_) => Written::Made,
         Err(error) => Written::WithoutAlias(error),
     })

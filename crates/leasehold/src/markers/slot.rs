@@ -101,7 +101,7 @@ fn slot_key(marker: &Marker) -> &str {
 }
 
 /// Whether an older version wrote the marker.
-pub(super) fn is_old(marker: &Marker) -> bool {
+fn is_old(marker: &Marker) -> bool {
     fields(marker)["kind"].is_null()
 }
 
@@ -320,6 +320,14 @@ impl PeriodSlot {
         (key != self.key).then_some(key)
     }
 
+    /// Returns whether a new alias may take the key of this marker. A current marker under that key is left alone, since it
+    /// also makes older versions skip the job.
+    pub(super) fn may_replace_with_alias(&self, marker: &Marker) -> bool {
+        let is_earlier_alias =
+            self.spec.weekday_advice().is_some() && fields(marker)["period"] == self.period().to_string();
+        is_alias(marker) || is_old(marker) || is_earlier_alias
+    }
+
     /// Whether the marker would make an older version skip this slot.
     pub(super) fn blocks_old_versions(&self, marker: &Marker) -> bool {
         if is_alias(marker) && fields(marker)["slot"] == self.key.as_str() {
@@ -356,7 +364,10 @@ impl PeriodSlot {
             if key.split_whitespace().count() != 6 {
                 text["kind"] = ALIAS.into();
             }
-            text["slot"] = self.key.as_str().into();
+            // Version 0.1.3 ignores a marker with a slot, and takes numbered weekdays for a key.
+            if self.spec.weekday_advice().is_none() {
+                text["slot"] = self.key.as_str().into();
+            }
             Marker { key, text: text.to_string(), ..marker.clone() }
         });
         SlotMarker { marker, alias, slot: self.clone() }

@@ -77,7 +77,7 @@ impl OnceSpec {
         !self.is_constant() && self.weekday_advice().is_none()
     }
 
-    fn weekday_advice(&self) -> Option<&'static str> {
+    pub(super) fn weekday_advice(&self) -> Option<&'static str> {
         cron::weekday_advice(self.old_key.as_ref()?)
     }
 

@@ -78,13 +78,13 @@ impl Children {
         turn.await.ok()
     }
 
-    /// Starts the line's `run`, and returns a future for its exit code.
+    /// Starts the line's `run`, and returns its pid and a future for its exit code.
     pub(super) fn start(
         &self,
         entry: &Entry,
         firing: &Firing,
         turn: Turn,
-    ) -> io::Result<oneshot::Receiver<u8>> {
+    ) -> io::Result<(u32, oneshot::Receiver<u8>)> {
         let verbosity = if self.printer.level < 0 { "-q" } else { "-v" };
         let flags = vec![verbosity; self.printer.level.unsigned_abs().into()];
         let mut process = entry.command.process(&self.program, &flags)?;
@@ -97,8 +97,9 @@ impl Children {
         let pid = ffi::pid_of(&child).ok_or(io::ErrorKind::NotFound)?;
         let title = format!("{}: the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
         let (sender, exited) = oneshot::channel();
+        let id = child.id();
         self.running.borrow_mut().insert(pid, Running { child, title, _turn: turn, exit_code: sender });
-        Ok(exited)
+        Ok((id, exited))
     }
 
     /// Collects the processes that have exited, and as process 1 also the orphans of others.

@@ -186,11 +186,11 @@ impl Line {
                 },
             };
             match self.children.start(&self.entry, &firing, turn) {
-                Ok(exited) if firing.has_standby() => {
-                    if let Ok(code @ 1..) = exited.await {
-                        scheduler.note_failure(format!("could not start: exit {code}"));
-                    }
-                }
+                Ok((pid, exited)) if firing.has_standby() => match exited.await {
+                    Ok(exit::OK) => scheduler.note_clean_exit(pid),
+                    Ok(code) => scheduler.note_failure(format!("could not start: exit {code}")),
+                    Err(_) => {}
+                },
                 Ok(_) => {}
                 Err(error) => {
                     printer.warn(format_args!("{}: cannot start its run: {error}", job.name));

@@ -18,6 +18,8 @@ struct RunLease<'a> {
     /// `None` once it has ended.
     lease: RefCell<Option<Leases>>,
     has_started: bool,
+    /// Whether a termination signal has come before the command ended.
+    is_signalled: bool,
     signals: Mutex<&'a mut Signals>,
 }
 
@@ -33,9 +35,15 @@ impl Run<'_> {
         // The shared timeout counts from here, so the retries of a marker use it up.
         self.cleanup_deadline();
         let has_started = end.took.is_some();
+        let is_signalled = signals.termination_signal().is_some();
         let lease = if has_started { lease } else { lease.map(Leases::unused) };
-        let lease =
-            RunLease { run: self, lease: RefCell::new(lease), has_started, signals: Mutex::new(signals) };
+        let lease = RunLease {
+            run: self,
+            lease: RefCell::new(lease),
+            has_started,
+            is_signalled,
+            signals: Mutex::new(signals),
+        };
         Box::pin(self.bookkeeper.finish(client, token, end, &lease)).await
     }
 }
@@ -59,6 +67,10 @@ impl HeldLease for RunLease<'_> {
 
     fn abandon(&self) {
         drop(self.lease.take());
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_signalled
     }
 
     async fn supervise<T>(&self, step: Step, requests: impl Future<Output = T>) -> Option<T> {

@@ -152,7 +152,7 @@ impl Run<'_> {
                 return;
             }
             None => "the store did not respond".to_owned(),
-            Some(Err(Error::Lost(_))) => "it expired while the marker was being updated".to_owned(),
+            Some(Err(Error::Lost(_))) => "it expired first".to_owned(),
             Some(Err(error)) => error.to_string(),
         };
         let name = &self.plan.name;

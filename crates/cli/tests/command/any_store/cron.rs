@@ -1,6 +1,8 @@
 //! `leasehold cron`: each firing succeeds once, through kills, restarts and reloads.
 #![cfg_attr(xtask, with(redlock))]
 
+mod operators;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::thread::sleep;

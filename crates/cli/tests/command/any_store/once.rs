@@ -157,7 +157,10 @@ fn marker_ends_by_forget_or_expiry() {
     assert!(output.stdout.starts_with("forgot"), "{output:?}");
     let output = env.run(&["forget", "demo", "--once", &slot]);
     assert!(output.stdout.contains("nothing to forget") && output.code == Some(0), "{output:?}");
+    // The list of jobs has the period, unless the name is no job.
     let output = env.run(&["forget", "demo"]);
+    assert!(output.stdout.contains(&format!("for {slot}; there was nothing to forget")), "{output:?}");
+    let output = env.run(&["forget", "other"]);
     assert_eq!(output.exit_code(), 64, "{output:?}");
 
     let short = ["--once", "k", "--once-keep", "200ms"];

@@ -248,3 +248,16 @@ fn invalid_combinations_are_refused_as_flags_and_ignored_as_rules() {
     }
     assert_eq!(attempts(&env), [1, 1, 1, 1]);
 }
+
+#[test]
+fn a_standby_with_no_attempt_left_exits_with_0_and_warns_only_under_busy_fail() {
+    let env = Fixture::any_store();
+    let run = |flags: &[&str]| {
+        env.run(&[&["run", "report", "--once", "daily", "--standby", "1h"], flags, &["--", "false"]].concat())
+    };
+    assert_eq!(run(&[]).exit_code(), 1);
+    let silent = run(&[]);
+    assert_eq!((silent.exit_code(), silent.stderr.as_str()), (0, ""));
+    let warned = run(&["--busy", "fail"]);
+    assert!(warned.exit_code() == 0 && warned.stderr.contains("no retry is left"), "{warned:?}");
+}

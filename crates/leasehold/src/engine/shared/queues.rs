@@ -250,6 +250,11 @@ impl LocalQueues {
         waiters.iter().for_each(|waiter| waiter.reply.fail(error.clone()));
     }
 
+    /// Returns whether the client has begun to close.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lock().rejection.is_some()
+    }
+
     /// Returns the error for an acquire after [`close`](Self::close).
     pub(crate) fn rejection(&self) -> Error {
         self.lock().rejection.clone().unwrap_or_else(errors::client_closed)

@@ -173,7 +173,7 @@ impl<'a> Situation<'a> {
         if self.settings.policy.role != Role::Scheduler {
             return None;
         }
-        if self.facts.skips.iter().any(|skip| self.obeys(skip)) {
+        if self.has_succeeded_unmarked() || self.facts.skips.iter().any(|skip| self.obeys(skip)) {
             return Some(PASS);
         }
         let late = self.observations.late_start?;
@@ -183,12 +183,23 @@ impl<'a> Situation<'a> {
         if late.by <= GRACE || self.latest.is_some() || self.observations.is_requested {
             return None;
         }
-        // Without attempts, only the marker shows that the firing has run.
-        let may_have_run = self.settings.recovery.is_none() && self.observations.marker.lifetime <= late.by;
+        // The marker may have expired. A success may also seem older than the firing, if clocks differ.
+        let may_have_run = match self.settings.recovery {
+            Some(_) => newest_attempt(self.facts).is_some(),
+            None => self.observations.marker.lifetime <= late.by,
+        };
         if may_have_run || !self.facts.was_scheduled {
             return Some(PASS);
         }
         (late.by > late.catch_up).then_some(Next::Pass { is_missed: true })
+    }
+
+    /// Returns whether the newest attempt is the scheduler's own, which has succeeded but could store nothing.
+    fn has_succeeded_unmarked(&self) -> bool {
+        let own = self.latest.as_ref().zip(self.observations.exited_well.as_ref());
+        own.is_some_and(|(latest, process)| {
+            latest.text.end.is_none() && latest.text.holder.starts_with(process)
+        })
     }
 
     /// Returns whether a scheduler leaves a firing alone that it, or another, has skipped.
@@ -209,7 +220,9 @@ impl<'a> Situation<'a> {
 
     /// A pause skips a run. For a scheduler, it only delays work that has begun or that an operator has asked for.
     fn with_pause(&self, next: Next) -> Next {
-        let Some((name, pause)) = self.facts.pause.clone() else { return next };
+        let Some((name, pause)) = self.facts.pause.clone().filter(|_| self.repeated().is_none()) else {
+            return next;
+        };
         let is_done = matches!(next, Next::Skip(Refusal::Done(_)));
         let skip = Next::Skip(Refusal::Paused { name, pause, is_done });
         if self.settings.policy.role != Role::Scheduler {
@@ -240,14 +253,12 @@ impl<'a> Situation<'a> {
                 Next::Claim(Count::FIRST)
             };
         };
-        if let Some(latest) =
-            self.latest.as_ref().filter(|latest| self.own_token() == Some(latest.text.token))
-        {
-            // The request that has started this attempt is being repeated.
+        if let Some(latest) = self.repeated() {
             return Next::Claim(latest.text.count);
         }
         let is_exempt = self.is_exempt();
-        if self.facts.is_superseded && !(is_exempt && self.observations.looks <= 1) {
+        let is_first_look = self.observations.looks <= 1 && self.observations.late_marker_until.is_none();
+        if self.facts.is_superseded && !(is_exempt && is_first_look) {
             return give_up(GiveUp::Superseded);
         }
         if self.is_being_done() {
@@ -273,6 +284,11 @@ impl<'a> Situation<'a> {
             Ok(delay) if latest.age < delay => self.wait_until_due(self.now.after(delay - latest.age)),
             Ok(delay) => self.when_free(claim, Some(self.now.before(latest.age - delay))),
         }
+    }
+
+    /// Returns the run's own attempt, if the request that has started it is being repeated.
+    fn repeated(&self) -> Option<&Latest> {
+        self.latest.as_ref().filter(|latest| self.own_token() == Some(latest.text.token))
     }
 
     fn own_token(&self) -> Option<u64> {

@@ -32,6 +32,8 @@ pub(crate) struct Observations {
     pub(crate) has_failed: bool,
     /// The host by which the caller's attempts are known, if it does not remember them itself.
     pub(crate) host: Option<String>,
+    /// The start of the id of the scheduler's last try, `host/pid/`, if that process has reported no failure.
+    pub(crate) exited_well: Option<String>,
     pub(crate) marker: MarkerReads,
     /// The number of times that it has read the lock.
     pub(crate) looks: u32,

@@ -45,6 +45,8 @@ pub(crate) struct Assignment {
     pub(crate) siblings: Vec<String>,
     /// When it next starts the job if this slot has no attempt left.
     pub(crate) next_start: Option<String>,
+    /// When its next firing is, in wall-clock microseconds.
+    pub(crate) next_at: Option<u64>,
 }
 
 /// One run of a job, from its request to its record.
@@ -58,6 +60,8 @@ pub struct Attempt {
     /// The schedule to ask the store about, for a scheduler that was not up at the firing.
     pub(super) schedule: Option<String>,
     next_start: Option<String>,
+    /// When its scheduler's next firing is, in wall-clock microseconds.
+    pub(super) next_firing_at: Option<u64>,
     pub(super) on_retry: Box<RetryListener>,
     pub(super) marker: OwnMarker,
     state: Mutex<State>,
@@ -116,6 +120,7 @@ impl Attempt {
             enclosed: None,
             schedule: None,
             next_start: None,
+            next_firing_at: None,
             on_retry: Box::new(|error| tracing::debug!(target: "leasehold::job", %error, "retrying")),
             marker: OwnMarker::default(),
             state: Mutex::new(state),
@@ -140,11 +145,12 @@ impl Attempt {
     }
 
     /// Makes this a run of a scheduler, or its standby.
-    pub(crate) fn assigned(mut self, Assignment { role, slot, siblings, next_start }: Assignment) -> Self {
+    pub(crate) fn assigned(mut self, assignment: Assignment) -> Self {
+        let Assignment { role, slot, siblings, next_start, next_at } = assignment;
         self.settings.policy.role = role;
         self.settings.siblings = siblings;
         self.target.slot = self.target.slot.map(|own| slot.into_iter().fold(own, PeriodSlot::fixed_as));
-        Self { next_start, ..self }
+        Self { next_start, next_firing_at: next_at, ..self }
     }
 
     /// Leaves pauses, records, standby and retries to an enclosing run. If that has the same period, in any zone, it alone

@@ -197,6 +197,7 @@ impl Attempt {
         is_stopping: impl Fn() -> bool,
     ) -> Result<Option<Warning>> {
         let usual_end = client.clock().now().after(runner.retry_for);
+        let is_stopping = || is_stopping() || client.client.shared.queues.is_closed();
         let may_retry = || client.clock().now() < usual_end || !is_stopping();
         let patience = self.patience(client, settle::marker_retry_time(runner.retry_for, &self.settings));
         let marker = self.write_with_result(patience, runner, remembered, &may_retry);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture, join};
-use leasehold_core::{Owner, RecordKind, Result};
+use leasehold_core::{MAX_DURATION, Owner, RecordKind, Result};
 
 use super::attempt::Attempt;
 use crate::client::Leasehold;
@@ -20,6 +20,9 @@ use crate::jobs::facts::record::{NewRecord, ReadPast, Recorded};
 use crate::jobs::outcome::{AttemptEnd, Overdue, Warning};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::Recording;
+
+/// How long after the next firing a skip is kept at most, for a scheduler whose clock is behind.
+const SKIP_MARGIN: Duration = Duration::from_secs(600);
 
 /// A record that has yet to be written. The default has nothing to write.
 #[derive(Default)]
@@ -82,8 +85,13 @@ impl Attempt {
         reason: SkipReason,
     ) -> BoxFuture<'static, Result<()>> {
         let after = self.observations(|it| (it.newest_token, it.has_newest_ended));
-        let put =
-            self.series(client).map(|it| it.map(|(series, lasting)| series.put_skip(reason, after, lasting)));
+        // Only the latest firing is asked about, and one slot may have thousands.
+        let lasting = self.next_firing_at.map(|next_at| {
+            let interval = Duration::from_micros(next_at.saturating_sub(self.requested_at));
+            let left = Duration::from_micros(next_at.saturating_sub(client.clock().wall_micros()));
+            (left + interval.min(SKIP_MARGIN)).min(MAX_DURATION)
+        });
+        let put = self.series(client).map(|series| Some(series?.0.put_skip(reason, after, lasting?)));
         Box::pin(async move { OptionFuture::from(put?).await.unwrap_or(Ok(())) })
     }
 

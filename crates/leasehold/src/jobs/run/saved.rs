@@ -53,6 +53,9 @@ pub struct SavedAttempt {
     retry_delay_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<Count>,
+    /// Set if a job in the list has said what it does in a marker of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    work_marker: Option<bool>,
 }
 
 impl SavedAttempt {
@@ -117,7 +120,7 @@ impl SavedAttempt {
         if let Some(count) = self.count {
             attempt.adopt(runner, count);
         }
-        if attempt.states_work() && attempt.listed_as().is_none() {
+        if attempt.states_work() && (attempt.listed_as().is_none() || self.work_marker.is_some()) {
             let marker = WorkMarker::new(attempt.target.full_lock(client)?, runner.token.get());
             attempt.state().work_marker = Some(marker);
         }
@@ -145,6 +148,7 @@ impl Attempt {
         } = &self.settings;
         let once = once.as_ref();
         let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);
+        let has_work_marker = self.listed_as().is_some() && self.state().work_marker.is_some();
         SavedAttempt {
             once: once.map(|once| once.spec.text()),
             is_key: once.is_some_and(|once| once.spec.is_literal()),
@@ -163,6 +167,7 @@ impl Attempt {
             retries: recovery.map(|recovery| recovery.retries),
             retry_delay_ms: recovery.map(|recovery| millis(recovery.retry_delay)),
             count: self.count(),
+            work_marker: has_work_marker.then_some(true),
         }
     }
 

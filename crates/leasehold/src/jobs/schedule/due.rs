@@ -60,7 +60,7 @@ impl Due {
         let began = clock.wall_micros().saturating_sub(micros(clock.now().since(open.since)));
         let until_next = Duration::from_micros(window.end.saturating_sub(began));
         let time = job.standby().map(|limit| limit.min(until_next).max(MIN_WAIT));
-        let assignment = assignment(client, (job, once), window.start);
+        let assignment = assignment(client, (job, once), window.clone());
         let reporter = reporter.clone();
         let mut standby = Attempt::new(job.name.clone(), job.also.clone(), settings(job, time), window.start)
             .assigned(assignment.clone())
@@ -106,13 +106,19 @@ pub(super) fn listed_settings(
     settings
 }
 
-fn assignment(client: &Leasehold, (job, once): (&ScheduledJob, &OnceSettings), at: u64) -> Assignment {
+fn assignment(
+    client: &Leasehold,
+    (job, once): (&ScheduledJob, &OnceSettings),
+    window: Range<u64>,
+) -> Assignment {
+    let at = window.start;
     let siblings = job.all_siblings(client, once);
     Assignment {
         role: Role::Scheduler,
         slot: Some(job.slot(once, at, &siblings)),
         siblings: siblings.iter().map(|(period, _)| period.to_string()).collect(),
         next_start: job.next_slot_firing(once, at).map(|time| job.firings.describe(time)),
+        next_at: Some(window.end),
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Firing {
     siblings: Vec<String>,
     #[serde(default)]
     next_start: Option<String>,
+    #[serde(default)]
+    next_at: Option<u64>,
 }
 
 impl Firing {
@@ -39,7 +41,7 @@ impl Firing {
         standby: Duration,
         assignment: Assignment,
     ) -> Self {
-        let Assignment { role: _, slot, siblings, next_start } = assignment;
+        let Assignment { role: _, slot, siblings, next_start, next_at } = assignment;
         Self {
             at_micros,
             once: once.spec.text(),
@@ -50,6 +52,7 @@ impl Firing {
             slot,
             siblings,
             next_start,
+            next_at,
         }
     }
 
@@ -85,8 +88,8 @@ impl Firing {
     /// Makes a run that was restored the run of this firing again.
     #[must_use]
     pub fn assign(&self, attempt: Attempt) -> Attempt {
-        let Self { is_last, slot, siblings, next_start, .. } = self.clone();
+        let Self { is_last, slot, siblings, next_start, next_at, .. } = self.clone();
         let role = if self.has_standby() { Role::Try { is_last } } else { Role::OnlyTry };
-        attempt.assigned(Assignment { role, slot, siblings, next_start })
+        attempt.assigned(Assignment { role, slot, siblings, next_start, next_at })
     }
 }

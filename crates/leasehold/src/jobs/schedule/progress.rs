@@ -24,7 +24,7 @@ struct Position {
     last: Option<u64>,
     /// That firing, while it is still due.
     open: Option<OpenFiring>,
-    /// The requests for that firing that were taken up.
+    /// The requests that were taken up last. A read may still show them after their removal.
     requests: Vec<RequestId>,
 }
 
@@ -73,19 +73,17 @@ impl Progress {
         let open = OpenFiring { late, requests: Vec::new(), since: now, has_failed: false };
         position.last = Some(at);
         position.open = Some(open.clone());
-        position.requests.clear();
         position.counts_from = counts_from.max(at);
         Some((open, last.filter(|_| is_in_grace).map(|last| last.max(counts_from))))
     }
 
     /// Makes the last firing due again, if one of these requests for it is new.
-    pub(super) fn reopen(&self, mut requests: Vec<RequestId>, now: BootTime) -> bool {
+    pub(super) fn reopen(&self, requests: Vec<RequestId>, now: BootTime) -> bool {
         let mut position = self.position();
-        requests.retain(|request| !position.requests.contains(request));
-        if requests.is_empty() {
+        if requests.iter().all(|request| position.requests.contains(request)) {
             return false;
         }
-        position.requests.extend(requests.iter().cloned());
+        position.requests.clone_from(&requests);
         position.open =
             Some(OpenFiring { late: Some(Duration::ZERO), requests, since: now, has_failed: false });
         true

@@ -123,8 +123,18 @@ impl Scheduler {
         // The firing has been found to count.
         due.open.late = None;
         let has_time = self.client.clock().wall_micros() < due.next_at;
-        if has_time && due.tries.failed_starts < FAILED_STARTS_TO_RECORD {
+        // The last try may have failed only because its lock is busy.
+        if has_time && !due.firing.is_last && due.tries.failed_starts < FAILED_STARTS_TO_RECORD {
             self.restart_standby();
+        }
+    }
+
+    /// Notes that the process of the last try has exited with 0. If it has left an attempt without an ending, its work has
+    /// succeeded, and the scheduler never repeats it.
+    pub fn note_clean_exit(&mut self, pid: u32) {
+        let process = format!("{}/{pid}/", self.client.owner().host);
+        if let Some(due) = &self.due {
+            due.standby.observations(|observations| observations.exited_well = Some(process));
         }
     }
 
@@ -174,8 +184,7 @@ impl Scheduler {
 
     fn close(&mut self) {
         self.progress.close();
-        // Other schedulers have had the whole standby to find the requests.
-        let Some(due) = self.due.take().filter(|due| due.firing.has_standby()) else { return };
+        let Some(due) = self.due.take() else { return };
         due.open.requests.into_iter().for_each(|request| requests::remove(&self.client, request));
     }
 

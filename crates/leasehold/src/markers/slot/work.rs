@@ -14,7 +14,7 @@ const DAY: i64 = 24 * HOUR;
 /// The steps at which two schedules are compared, and the range of each. From a common firing, they reach every second
 /// of its minute, every minute of its hour, every hour of its day, and every day of the next year.
 const PROBES: [(i64, std::ops::RangeInclusive<i64>); 4] =
-    [(DAY, 1..=370), (HOUR, -24..=24), (MINUTE, -60..=60), (SECOND, -60..=60)];
+    [(HOUR, -24..=24), (DAY, 1..=370), (MINUTE, -60..=60), (SECOND, -60..=60)];
 
 /// The work of a run: one slot of a period, or a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

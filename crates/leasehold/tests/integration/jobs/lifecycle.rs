@@ -6,13 +6,16 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use leasehold::bindings::close_when_idle;
 use leasehold::bindings::job::{Description, Options};
 use leasehold::history::RecordText;
 use leasehold::jobs::{Ending, Rules};
-use leasehold::sim::Sim;
-use leasehold::{Error, Job, JobRun, RecordId, StopHandle};
+use leasehold::sim::{FaultStore, Sim};
+use leasehold::{Error, Job, JobRun, Leasehold, RecordId, RecordKind, StopHandle};
+use tokio::time::sleep;
 
 use super::{HOUR, MINUTE, label, name, succeed};
+use crate::support::ledger::{another_client, client_with_ledger_faults};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -20,62 +23,81 @@ fn report(sim: &Sim, host: &str) -> Job {
     sim.host(host).job("report").period("daily")
 }
 
+async fn runs(sim: &Sim) -> Vec<String> {
+    runs_in(&sim.faults(&sim.host("reader"))).await
+}
+
 /// Returns the outcome of each run in the history.
-pub(super) async fn runs(sim: &Sim) -> Vec<String> {
-    let store = sim.faults(&sim.host("reader")).store().clone();
-    let records = store.ledger().unwrap().records(Some(&name("report")), RecordId(0), 1000).await.unwrap();
-    let runs = records.iter().filter(|(_, record)| record.kind == leasehold::RecordKind::Run);
+async fn runs_in(store: &FaultStore) -> Vec<String> {
+    let ledger = store.store().ledger().unwrap();
+    let records = ledger.records(Some(&name("report")), RecordId(0), 1000).await.unwrap();
+    let runs = records.iter().filter(|(_, record)| record.kind == RecordKind::Run);
     runs.map(|(_, record)| RecordText::of(record).outcome.unwrap().to_string()).collect()
 }
 
-async fn outage(sim: &Sim, hosts: &[&str], time: Duration) {
-    hosts.iter().for_each(|host| sim.cut_off(&sim.host(host)));
-    sim.sleep(time).await;
-    hosts.iter().for_each(|host| sim.faults(&sim.host(host)).heal());
-}
-
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn a_success_during_a_long_outage_is_not_repeated() {
-    let sim = Sim::new();
-    let host = async |host| {
+    let (store, first) = client_with_ledger_faults();
+    let host = async |client: Leasehold| {
         let work = async |_: &JobRun| {
-            sim.sleep(MINUTE).await;
+            sleep(MINUTE).await;
             Ok::<(), ()>(())
         };
-        label(&report(&sim, host).standby(2 * HOUR).run(work).await.unwrap())
+        label(&client.job("report").period("daily").standby(2 * HOUR).run(work).await.unwrap())
     };
-    let store = async {
-        sim.sleep(MINUTE - SECOND).await;
-        outage(&sim, &["a", "b"], 10 * MINUTE).await;
+    let outage = async {
+        sleep(MINUTE - SECOND).await;
+        store.cut();
+        sleep(10 * MINUTE).await;
+        store.heal();
     };
-    let (mut outcomes, ()) = sim.until(join(join_all(["a", "b"].map(host)), store)).await;
+    let clients = [first.clone(), another_client(store.clone())];
+    let (mut outcomes, ()) = join(join_all(clients.map(host)), outage).await;
     outcomes.sort_unstable();
     assert_eq!(outcomes, ["done", "ran"]);
-    sim.advance(MINUTE).await;
-    assert_eq!(runs(&sim).await, ["ok"]);
+    sleep(MINUTE).await;
+    assert_eq!(runs_in(&store).await, ["ok"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn only_a_standby_that_is_not_stopped_retries_its_marker_beyond_one_ttl() {
     for (standby, is_stopped, expected) in
         [(Duration::ZERO, false, 30..60), (HOUR, true, 30..60), (HOUR, false, 3600..3630)]
     {
-        let sim = Sim::new();
+        let (store, client) = client_with_ledger_faults();
         let stop = StopHandle::new();
-        let began = sim.clock().now();
+        let began = client.clock().now();
         let work = async |_: &JobRun| {
-            sim.cut_off(&sim.host("a"));
+            store.cut();
             if is_stopped {
                 stop.stop();
             }
             Ok::<(), ()>(())
         };
-        let error =
-            sim.until(report(&sim, "a").standby(standby).stopped_by(&stop).run(work)).await.unwrap_err();
+        let job = client.job("report").period("daily").standby(standby).stopped_by(&stop);
+        let error = job.run(work).await.unwrap_err();
         assert!(error.to_string().contains("could not be marked as done"), "{error}");
-        let took = sim.clock().now().since(began).as_secs();
+        let took = client.clock().now().since(began).as_secs();
         assert!(expected.contains(&took), "{standby:?} {is_stopped}: {took}");
     }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn closing_the_client_ends_the_retries_of_a_marker_after_one_ttl() {
+    let (store, client) = client_with_ledger_faults();
+    let began = client.clock().now();
+    let job = client.job("report").period("daily").standby(HOUR);
+    let run = async {
+        let work = async |_: &JobRun| Ok::<(), ()>(store.cut());
+        assert!(job.run(work).await.is_err());
+        client.clock().now().since(began)
+    };
+    let close = async {
+        sleep(SECOND).await;
+        drop(close_when_idle(&client).await);
+    };
+    let (took, ()) = join(run, close).await;
+    assert!((30 * SECOND..45 * SECOND).contains(&took), "{took:?}");
 }
 
 #[tokio::test]
@@ -131,7 +153,9 @@ async fn a_retry_without_a_standby_waits_out_its_cooldown_and_an_outage() {
         let work = async |run: &JobRun| if run.attempt() < 3 { Err(()) } else { Ok(()) };
         let store = async {
             sim.sleep(SECOND).await;
-            outage(&sim, &["a"], down).await;
+            sim.cut_off(&sim.host("a"));
+            sim.sleep(down).await;
+            sim.faults(&sim.host("a")).heal();
         };
         let (outcome, ()) = sim.until(join(job.run_retrying(work), store)).await;
         assert_eq!(label(&outcome.unwrap()), "ran", "{at_least:?} {down:?}");

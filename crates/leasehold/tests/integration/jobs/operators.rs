@@ -150,3 +150,16 @@ async fn a_scheduler_retries_a_run_that_has_outlasted_its_standby() {
     };
     assert_eq!(fleet.run(&jobs, HOUR, slow_failure).await, [(60, 1), (60, 2)]);
 }
+
+#[tokio::test]
+async fn the_skips_of_a_long_pause_do_not_pile_up() {
+    let fleet = Fleet::new().await;
+    fleet.pause(DAY).await;
+    let job = fleet.sim.host("a").job("report").period("* * * * *");
+    assert_eq!(fleet.succeed(job, HOUR).await, []);
+    let store = fleet.sim.faults(&fleet.sim.host("ops")).store().clone();
+    // The name has the hash of "report".
+    let skips =
+        store.ledger().unwrap().marks(MarkerKind::Once, &name("lh:attempts:adae49645df2840b")).await.unwrap();
+    assert!((1..=3).contains(&skips.len()), "{skips:?}");
+}

@@ -14,7 +14,12 @@ use super::{display_inner, paused};
 /// Creates a client in paused time, and a store whose faults for [`Op::Ledger`] take effect.
 pub(crate) fn client_with_ledger_faults() -> (Arc<FaultStore>, Leasehold) {
     let store = paused::fault_store();
-    (store.clone(), paused::builder().store(Arc::new(LedgerFaults(store))))
+    (store.clone(), another_client(store))
+}
+
+/// Creates a further client of such a store.
+pub(crate) fn another_client(store: Arc<FaultStore>) -> Leasehold {
+    paused::builder().store(Arc::new(LedgerFaults(store)))
 }
 
 #[derive(Debug)]

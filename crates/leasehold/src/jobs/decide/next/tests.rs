@@ -216,12 +216,16 @@ fn a_standby_follows_the_last_attempt() {
         ("its marker has expired", standby().attempt(1, Some(Succeeded), HOUR), "claim 1"),
         ("a later period has run", standby().superseded(), "Superseded"),
         ("its request is repeated", standby().attempt(2, None, 1).lock(LockState::Own(2)), "claim 2"),
+        ("even in a pause", standby().attempt(2, None, 1).lock(LockState::Own(2)).paused(), "claim 2"),
         ("an enclosing run holds it", standby().paused().lock(LockState::Enclosing), "claim 1"),
     ]);
 }
 
 #[test]
 fn a_run_without_an_ending_is_given_time_and_is_judged_by_its_limit() {
+    let exited = |process: &str| {
+        scheduler().attempt(1, None, 50).with(|case| case.observations.exited_well = Some(process.to_owned()))
+    };
     let at_limit = |case: &mut Case| case.facts.attempts[1].text.reaches_limit = true;
     check([
         ("an outage has just ended", standby().attempt(1, None, 50).in_outage(), "wait 30"),
@@ -230,6 +234,8 @@ fn a_run_without_an_ending_is_given_time_and_is_judged_by_its_limit() {
             standby().attempt(1, None, 50).in_outage().after(30),
             "close 1 as Vanished",
         ),
+        ("it was the scheduler's own success", exited("web-1/7/"), "pass"),
+        ("another try has exited", exited("web-1/8/"), "close 1 as Vanished"),
         ("the ending is known", standby().attempt(1, Some(Stopped), 0).in_outage(), "claim 2"),
         ("the holder stored no attempt", standby().held(5, None).after(1).in_outage(), "wait 30"),
         ("that holder was broken", standby().held(5, None).after(1).broken(5), "BlockerBroken"),
@@ -286,6 +292,8 @@ fn earlier_attempts_bind_a_first_try_as_each_front_end_was_released() {
             case(Rules::All, HOUR).after(1).attempt(2, Some(Failed), 0),
             "NoRetryLeft",
         ),
+        ("a library in a later period", case(Rules::All, HOUR).superseded(), "claim 1"),
+        ("that has waited out an outage", case(Rules::All, HOUR).superseded().in_outage(), "Superseded"),
         ("the command", spent(Rules::Command, 0), "claim 3"),
         ("the command with a standby", spent(Rules::Command, HOUR), "NoRetryLeft"),
         ("the service", spent(Rules::HttpJob, 0), "NoRetryLeft"),
@@ -326,6 +334,7 @@ fn a_starting_scheduler_does_what_a_running_one_would() {
         ("too late, but begun", starting(7 * HOUR).attempt(1, Some(Stopped), 9), "claim 2"),
         ("too late, but asked for", starting(7 * HOUR).requested(), "claim 1"),
         ("a later period has run", starting(61).superseded(), "pass"),
+        ("a fast clock has run it", starting(HOUR).attempt(1, Some(Succeeded), 2), "pass"),
         ("its marker may have expired", starting(HOUR).with(marks_at_start).with(short_marker), "pass"),
         ("a pause has skipped it", starting(HOUR).skipped(SkipReason::Paused, 0, false), "pass"),
         ("a running one agrees", scheduler().skipped(SkipReason::Paused, 0, false), "pass"),
