@@ -1,6 +1,7 @@
 """Standby and retries in an acquire."""
 
-from api import SHORT, acquire, expect, history, path, post, problem, refused, release, start_waiting
+from api import SHORT, acquire, expect, history, path, post, problem, refused, release, start_waiting, status
+from support import until
 
 DAILY = {"once": "0 0 29 2 *", "standby": "10m"}
 
@@ -33,7 +34,8 @@ def test_a_standby_takes_no_place_in_the_queue_and_ends_as_done(serve):
 
 def test_a_client_retries_by_repeating_its_acquire(serve):
     server = serve()
-    fields = {**DAILY, "retries": 1, "retry_delay": "100ms"}
+    # A client that has failed leaves the retry to others for half a TTL.
+    fields = {**DAILY, "ttl": SHORT, "retries": 1, "retry_delay": "100ms"}
     for attempt in (1, 2):
         lease = acquire(server, "a", **fields)
         assert lease["attempt"] == attempt
@@ -41,8 +43,23 @@ def test_a_client_retries_by_repeating_its_acquire(serve):
     assert not refused(server, "a", "gave_up", **fields)["retryable"]
     found = job(server, "a")
     assert (found["failed"], found["retrying"], found["last_start"]["attempt"]) == (True, False, 2)
-    # A request without a standby always tries.
+    # A request without a standby or retries always tries.
     acquire(server, "a", once=DAILY["once"])
+
+
+def test_a_late_success_counts_only_with_a_standby_that_has_not_taken_over(serve):
+    server = serve()
+    jobs = {"unclaimed": DAILY, "taken": DAILY, "without": {"once": DAILY["once"]}}
+    leases = {name: acquire(server, name, ttl=SHORT, **fields) for name, fields in jobs.items()}
+    until(lambda: all(status(server, name)["state"] == "free" for name in jobs))
+    successor = acquire(server, "taken", **DAILY)
+    hints = {name: problem(release(server, lease, {"succeeded": True}), 410)["hint"] for name, lease in leases.items()}
+    assert [name for name, hint in hints.items() if "marked as done" in (hint or "")] == ["unclaimed"]
+    refused(server, "unclaimed", "done", **DAILY)
+    assert [run["outcome"] for run in history(server, "unclaimed")] == ["ok"]
+    expect(release(server, successor, {"succeeded": False}), 204)
+    refused(server, "taken", "gave_up", **DAILY)
+    acquire(server, "without", **jobs["without"])
 
 
 def test_a_refusal_says_if_the_holder_does_other_work(serve):

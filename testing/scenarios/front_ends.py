@@ -7,9 +7,13 @@ Each library has a driver, which takes `KIND NAME OPTION=VALUE...` and reads its
    instead, it prints the fields of its `Attempt` and reads again. A retry repeats this step.
 3. It prints `released`, `busy`, `skipped`, `paused`, `done`, `gave_up`, or an error's code followed by `cooldown` or
    the reason for a loss.
+
+The kind `schedule` repeats step 2 for each run, and exits after SIGTERM. It takes step 3 only if it cannot begin.
 """
 
 import json
+import shlex
+import time
 import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -19,15 +23,16 @@ from typing import Any, Literal, NamedTuple, Protocol, TypedDict
 
 import api
 from programs import EXECUTABLE, Program
-from support import Server, until
+from support import Response, Server, until
 
 CLI, HTTP, JAVA, NODE = ("cli",), ("http",), ("java",), ("node",)
 WITH_OLDER_FORMS = ("rust", "python", "java")
 """The libraries that have calls of their own for `once` and `only_one`, from before `client.job`."""
 LIBRARIES = WITH_OLDER_FORMS + NODE
-FRONT_ENDS = CLI + LIBRARIES + HTTP
+SCHEDULERS = CLI + LIBRARIES
+FRONT_ENDS = SCHEDULERS + HTTP
 
-Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
+Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open", "schedule"]
 """`lock` waits, by default forever. `try` is a plain try. The jobs are skipped while the lock is held:
 
 | kind | libraries | HTTP |
@@ -38,6 +43,8 @@ Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open"]
 
 Node.js has one call for each purpose: `once` and `only_one` are `client.job` with and without a period, and `try` is a
 wait of 0.
+
+`schedule` is a `Scheduler`, whose period is its cron expression.
 """
 
 Ending = Literal["succeed", "fail", "await_loss"]
@@ -51,11 +58,15 @@ class Options(TypedDict, total=False):
     """Times are in milliseconds. With `url`, a library gets its store and timeout as arguments.
 
     With `connected`, a library has logged in before the call starts.
+
+    With `repeating`, an HTTP client repeats its acquire after a failure, and any request after a 503.
+    The other front ends do that by themselves.
     """
 
     wait: int
     ttl: int
     at_least: int
+    at_most: int
     overdue: int
     slots: int
     shared: bool
@@ -65,9 +76,11 @@ class Options(TypedDict, total=False):
     standby: int
     retries: int
     retry_delay: int
+    catch_up: int
     url: str
     timeout: int
     connected: bool
+    repeating: bool
 
 
 @dataclass(frozen=True)
@@ -79,8 +92,8 @@ class Request:
     def fields(self) -> dict[str, object]:
         """Returns the options as the CLI and HTTP write them."""
         names = {"period": "once", "key": "once_key", "url": "store"}
-        times = ("wait", "ttl", "at_least", "overdue", "standby", "retry_delay", "timeout")
-        options = {key: value for key, value in self.options.items() if key != "connected"}
+        times = ("wait", "ttl", "at_least", "at_most", "overdue", "standby", "retry_delay", "catch_up", "timeout")
+        options = {key: value for key, value in self.options.items() if key not in ("connected", "repeating")}
         return {names.get(key, key): f"{value}ms" if key in times else value for key, value in options.items()}
 
 
@@ -105,11 +118,14 @@ class Call(Protocol):
     def attempt(self) -> Attempt:
         """Asks the user code of a job with a period about its run."""
 
+    def renew(self) -> None:
+        """Renews the lease once, unless the front end does that by itself."""
+
     def crash(self) -> None:
         """Ends the caller as the failure of its host would."""
 
     def messages(self) -> str:
-        """Returns what the front end has written to standard error."""
+        """Returns what the front end has written to standard error, and the hints that an HTTP client has got."""
 
 
 _WORDS = {
@@ -137,10 +153,49 @@ def describe_error(code: str, message: str) -> str:
     return "cooldown" if code == "LH0011" and "cooldown" in message else describe(code)
 
 
-class LibraryCall:
+def _launch_driver(request: Request, launch: Launch, driver: Sequence[str]) -> Program:
+    options = [f"{key}={value}" for key, value in request.options.items()]
+    return launch([*driver, request.kind, request.name, *options])
+
+
+def _flags(fields: dict[str, object]) -> list[str]:
+    return [f"--{key.replace('_', '-')}" + ("" if value is True else f"={value}") for key, value in fields.items()]
+
+
+_USER_CODE = """
+    if [ "$LEASE_TOKEN" ]; then echo held; else echo unprotected; fi >> "$EVENTS"
+    read ending
+    if [ "$ending" = describe ]; then
+        echo "$LEASE_ATTEMPT $(date -d "$LEASE_PERIOD_START" +%s)" >> "$EVENTS"
+        read ending
+    fi
+    [ "$ending" = await_loss ] && read never
+    [ "$ending" = succeed ]
+"""
+
+
+class _InProgram:
+    """What is the same for all user code that runs in a program."""
+
+    _program: Program
+
+    def attempt(self) -> Attempt:
+        self._program.send("describe")
+        return Attempt(*map(int, self._program.receive().split()))
+
+    def renew(self) -> None:
+        """The program does that by itself."""
+
+    def crash(self) -> None:
+        self._program.crash()
+
+    def messages(self) -> str:
+        return self._program.stderr()
+
+
+class LibraryCall(_InProgram):
     def __init__(self, request: Request, launch: Launch, driver: Sequence[str]) -> None:
-        options = [f"{key}={value}" for key, value in request.options.items()]
-        self._program = launch([*driver, request.kind, request.name, *options])
+        self._program = _launch_driver(request, launch, driver)
         self._program.expect("ready")
 
     def start(self) -> None:
@@ -153,30 +208,10 @@ class LibraryCall:
         self._program.send(ending)
         return self.outcome()
 
-    def attempt(self) -> Attempt:
-        self._program.send("describe")
-        return Attempt(*map(int, self._program.receive().split()))
 
-    def crash(self) -> None:
-        self._program.crash()
-
-    def messages(self) -> str:
-        return self._program.stderr()
-
-
-class CliCall:
+class CliCall(_InProgram):
     """`leasehold try` for a plain try, and otherwise `leasehold run`."""
 
-    _USER_CODE = """
-        if [ "$LEASE_TOKEN" ]; then echo held; else echo unprotected; fi >> "$EVENTS"
-        read ending
-        if [ "$ending" = describe ]; then
-            echo "$LEASE_ATTEMPT $(date -d "$LEASE_PERIOD_START" +%s)" >> "$EVENTS"
-            read ending
-        fi
-        [ "$ending" = await_loss ] && read never
-        [ "$ending" = succeed ]
-    """
     _SCRIPT = 'lease=$("$0" try --print=sh "$@") && eval "$lease" && echo held && read ending && "$0" release'
 
     def __init__(self, request: Request, launch: Launch, directory: Path) -> None:
@@ -189,12 +224,11 @@ class CliCall:
             fields["busy"] = "fail"
         if kind == "fail_open":
             fields["store_down"] = "run"
-        flags = [f"--{key.replace('_', '-')}" + ("" if value is True else f"={value}") for key, value in fields.items()]
         if kind == "try":
             command = ["sh", "-c", self._SCRIPT, EXECUTABLE]
         else:
-            command = [EXECUTABLE, "run", f"--report={self._report}", "-c", self._USER_CODE]
-        self._program = self._launch([*command, "--json", *flags, self._request.name])
+            command = [EXECUTABLE, "run", f"--report={self._report}", "-c", _USER_CODE]
+        self._program = self._launch([*command, "--json", *_flags(fields), self._request.name])
 
     def outcome(self) -> str:
         event = self._program.receive()
@@ -203,16 +237,6 @@ class CliCall:
     def end(self, ending: Ending = "succeed") -> str:
         self._program.send(ending)
         return self.outcome()
-
-    def attempt(self) -> Attempt:
-        self._program.send("describe")
-        return Attempt(*map(int, self._program.receive().split()))
-
-    def crash(self) -> None:
-        self._program.crash()
-
-    def messages(self) -> str:
-        return self._program.stderr()
 
     def _result(self) -> str:
         lines = self.messages().splitlines() + (self._report.read_text().splitlines() if self._report.exists() else [])
@@ -227,11 +251,67 @@ class CliCall:
         return {0: "released", 1: "released", 75: "busy"}.get(code, f"exit code {code}")
 
 
+class Scheduler(_InProgram):
+    """A library's `schedule`, or `leasehold cron`. It starts at once, and reports only the starts of its runs."""
+
+    def __init__(self, program: Program) -> None:
+        self._program = program
+
+    @classmethod
+    def of_library(cls, request: Request, launch: Launch, driver: Sequence[str]) -> "Scheduler":
+        program = _launch_driver(request, launch, driver)
+        program.expect("ready")
+        program.send("start")
+        return cls(program)
+
+    @classmethod
+    def of_cli(cls, request: Request, launch: Launch, directory: Path) -> "Scheduler":
+        # Schedulers share a firing only if their command is the same.
+        script, crontab = directory / "work.sh", directory / f"{uuid.uuid4()}.crontab"
+        if not script.exists():
+            script.write_text(f'exec < "$ENDINGS"{_USER_CODE}')
+        fields = request.fields()
+        schedule, catch_up = fields.pop("once"), fields.pop("catch_up")
+        command = shlex.join([EXECUTABLE, "run", *_flags(fields), request.name, "--", "sh", str(script)])
+        crontab.write_text(f"{schedule} {command}\n")
+        # A run does not inherit its scheduler's input.
+        with_input = ["sh", "-c", 'ENDINGS=/proc/$$/fd/0 exec "$@"', "sh"]
+        return cls(launch([*with_input, EXECUTABLE, "cron", f"--catch-up={catch_up}", str(crontab)]))
+
+    def outcome(self) -> str:
+        """Waits until user code runs or the scheduler ends."""
+        event = self._program.receive()
+        return "invalid" if event == "exited" and self._program.process.returncode == 78 else describe(event)
+
+    def await_run(self) -> Attempt:
+        self._program.expect("held")
+        return self.attempt()
+
+    def end(self, ending: Ending = "succeed") -> None:
+        """Tells the user code to end, without waiting for it."""
+        self._program.send(ending)
+
+    def stop(self) -> str:
+        """Sends SIGTERM. Returns `exited`, or `held` if a further run has begun."""
+        self._program.process.terminate()
+        return self.outcome()
+
+    def stop_when_idle(self) -> str:
+        """Like `stop`, after the time in which a run that is due would begin."""
+        time.sleep(3)
+        return self._program.poll() or self.stop()
+
+
 class HttpCall:
     def __init__(self, request: Request, serve: Callable[..., Server]) -> None:
         self._request, self._fields = request, request.fields()
         flags = [f"--{key}={self._fields.pop(key)}" for key in ("store", "timeout") if key in self._fields]
         self._server = serve(*flags)
+        self._hints = ""
+        self._is_repeating = request.options.get("repeating", False)
+        if request.kind == "job":
+            # Otherwise all clients are one host, whose failure delays each of them.
+            self._fields["holder"] = uuid.uuid4().hex
 
     def start(self) -> None:
         by_kind: dict[Kind, dict[str, object]] = {"lock": {"wait": "24h"}, "job": {"job": True}}
@@ -239,7 +319,7 @@ class HttpCall:
         self._call = self._server.send("POST", api.path(self._request.name), defaults | self._fields)
 
     def outcome(self) -> str:
-        response = self._call.response()
+        response = until(self._response_to_acquire)
         self._grant = response.json
         return "held" if response.status == 201 else self._problem(response.json)
 
@@ -250,20 +330,36 @@ class HttpCall:
         # A job also releases after a loss, to say that it has stopped.
         if ending != "await_loss" or is_job:
             result = {"succeeded": True} if ending == "succeed" else {"succeeded": False, "error": FAILURE}
-            response = api.release(self._server, self._grant, result if is_job else None)
+            response = until(lambda: self._final(api.release(self._server, self._grant, result if is_job else None)))
+        if self._is_repeating and ending == "fail":
+            self.start()
+            return self.outcome()
         return "released" if response.status == 204 else self._problem(response.json)
 
     def attempt(self) -> Attempt:
         start = datetime.fromisoformat(self._grant["period_start"].replace("Z", "+00:00"))
         return Attempt(self._grant["attempt"], int(start.timestamp()))
 
+    def renew(self) -> None:
+        api.expect(api.renew(self._server, self._grant), 200)
+
     def crash(self) -> None:
         """The client neither renews nor releases."""
 
     def messages(self) -> str:
-        return str(self._server.stderr())
+        return str(self._server.stderr()) + self._hints
+
+    def _final(self, response: Response) -> Response | None:
+        """Returns `None` if the client repeats the request."""
+        return None if self._is_repeating and response.status == 503 else response
+
+    def _response_to_acquire(self) -> Response | None:
+        if not (response := self._final(self._call.response())):
+            self.start()
+        return response
 
     def _problem(self, problem: dict[str, Any]) -> str:
+        self._hints += f"{problem['hint']}\n" if problem["hint"] else ""
         if problem["reason"] in ("done", "paused", "gave_up"):
             return str(problem["reason"])
         if problem["reason"] and self._request.kind in ("job", "once", "only_one"):

@@ -4,11 +4,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from features import Feature, Store
+from front_ends import FRONT_ENDS
 from scene import Scene
 
 SECOND, MINUTE = 1000, 60_000
 # A period that does not end during a test.
 PERIOD = "365d"
+# A TTL or a limit that a row waits out, and that a stall of a busy machine does not reach.
+SHORT = 5 * SECOND
 
 Scenario = Callable[[Scene], object]
 
@@ -32,6 +35,7 @@ class Row:
     outcome: object
     differences: tuple[Differs, ...]
     needs: Feature | None
+    front_ends: tuple[str, ...]
 
     @property
     def is_job(self) -> bool:
@@ -49,11 +53,16 @@ class Table:
     def __init__(self) -> None:
         self.rows: dict[str, Row] = {}
 
-    def row(self, outcome: object, *differences: Differs, needs: Feature | None = None) -> Callable[[Scenario], None]:
-        """Returns a decorator that adds a scenario under its function's name, for stores with what it `needs`."""
+    def row(
+        self, outcome: object, *differences: Differs, needs: Feature | None = None, only: tuple[str, ...] = FRONT_ENDS
+    ) -> Callable[[Scenario], None]:
+        """Returns a decorator that adds a scenario under its function's name, for stores with what it `needs`.
+
+        `only` names the front ends that have the feature.
+        """
 
         def add(scenario: Scenario) -> None:
-            self.rows[scenario.__name__] = Row(scenario, outcome, differences, needs)
+            self.rows[scenario.__name__] = Row(scenario, outcome, differences, needs, only)
 
         return add
 

@@ -4,16 +4,17 @@ import contextlib
 import functools
 import json
 import signal
+import threading
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import redis
 from features import Store
-from front_ends import Call, CliCall, Ending, HttpCall, Kind, LibraryCall, Options, Request
+from front_ends import Call, CliCall, Ending, HttpCall, Kind, LibraryCall, Options, Request, Scheduler
 from programs import EXECUTABLE, Program
 from relay import Relay
 from support import TIMEOUT, Processes, until
@@ -38,6 +39,24 @@ def finish_together(calls: Sequence[Call], ending: Ending) -> list[tuple[list[in
         return list(pool.map(lambda call: finish(call, ending), calls))
 
 
+def soon() -> int:
+    """Returns a time for a firing, in seconds since the epoch. A scheduler that starts after it still runs it."""
+    return int(time.time()) + 2
+
+
+def daily_at(firing: int, weekdays: object = "*") -> str:
+    """Returns a cron expression in UTC that fires at this time, and not again during a test."""
+    at = time.gmtime(firing)
+    return f"{at.tm_sec} {at.tm_min} {at.tm_hour} * * {weekdays}"
+
+
+def watch_polling(relay: Relay) -> Callable[[], bool]:
+    """Returns a check of whether a client has kept sending requests since this call, as a standby does."""
+    times: list[float] = []
+    relay.before_request = lambda: times.append(time.monotonic())
+    return lambda: len(times) > 3 and times[-1] - times[0] > 0.5
+
+
 class Scene:
     """The front end reaches the store through `relay`. `other` and `redis` are clients that reach it directly.
 
@@ -56,11 +75,12 @@ class Scene:
     ) -> None:
         self._front_end, self._drivers, self._cleanup = front_end, drivers, cleanup
         self._store = store
-        self._started: list[Call] = []
+        self._started: list[Call | Scheduler] = []
         self._outer_run: list[str] = []
         self.directory = directory
         self.name = f"scenario-{uuid.uuid4().hex[:12]}"
         self._relay = cleanup.enter_context(Relay(store.url)) if is_relayed else None
+        self._standby_relays: list[Relay] = []
         self._processes = cleanup.enter_context(Processes(directory))
         self._serve = functools.cache(functools.partial(self._processes.serve, store=""))
         self.environment: dict[str, str] = self._processes.environment
@@ -115,11 +135,30 @@ class Scene:
         """Returns a job that has found the lock busy. A standby is in no queue, so only its requests show that."""
         relay = self._cleanup.enter_context(Relay(self._store.url))
         call = self.prepare("job", **options | {"url": relay.url, "timeout": TIMEOUT // 2 * 1000, "connected": True})
-        times: list[float] = []
-        relay.before_request = lambda: times.append(time.monotonic())
+        self._standby_relays.append(relay)
+        is_polling = watch_polling(relay)
         self.begin(call)
-        until(lambda: len(times) > 3 and times[-1] - times[0] > 0.5)
+        until(is_polling)
         return call
+
+    def schedule(self, expression: str, **options: Unpack[Options]) -> Scheduler:
+        """Starts a scheduler in UTC, which catches up for an hour. Beside HTTP clients, that is `leasehold cron`."""
+        self.environment["TZ"] = "UTC"
+        request = Request("schedule", self.name, options | {"period": expression, "catch_up": 3_600_000})
+        if self._front_end in self._drivers:
+            scheduler = Scheduler.of_library(request, self._launch, self._drivers[self._front_end])
+        else:
+            scheduler = Scheduler.of_cli(request, self._launch, self.directory)
+        self._started.append(scheduler)
+        return scheduler
+
+    def begin_outage(self, seconds: float) -> None:
+        """Cuts off the front end and its standbys from now on, for this long."""
+        for relay in (self.relay, *self._standby_relays):
+            relay.cut()
+            timer = threading.Timer(seconds, relay.resume)
+            timer.start()
+            self._cleanup.callback(timer.cancel)
 
     def enqueue(self, **options: Unpack[Options]) -> Call:
         """Returns a call that waits in the store's queue, or has found the lock busy if there is none."""
@@ -206,6 +245,10 @@ class Scene:
         """Returns the state in `leasehold jobs`, or `None` if the job is not in the list."""
         return next((str(job["state"]) for job in self.cli("jobs", self.name)), None)
 
+    def listed(self) -> dict[str, Any]:
+        """Waits until the job is in `leasehold jobs`, and returns its entry."""
+        return dict(until(lambda: self.cli("jobs", self.name))[0])
+
     def state(self) -> leasehold.Snapshot:
         return self.other.inspect(self.name)
 
@@ -225,6 +268,12 @@ class Scene:
     def messages(self) -> str:
         """Returns what the front end has written to standard error."""
         return "".join(call.messages() for call in self._started)
+
+    def says(self, text: str) -> bool:
+        """Returns whether the messages have this text within 3 s. Python logs on a thread of its own."""
+        deadline = time.monotonic() + 3
+        until(lambda: text in self.messages() or time.monotonic() > deadline)
+        return text in self.messages()
 
     def _launch_front_end(self, command: Sequence[str]) -> Program:
         return self._launch([*self._outer_run, *command])

@@ -3,9 +3,9 @@
 import signal
 import time
 
-from front_ends import CLI, FAILURE, HTTP, LIBRARIES, WITH_OLDER_FORMS, Kind
-from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, Differs, row
-from scene import Scene, finish, finish_together
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, SCHEDULERS, WITH_OLDER_FORMS, Kind, Options
+from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, SHORT, Differs, row
+from scene import Scene, daily_at, finish, finish_together, soon
 from support import until
 
 PLAIN = ("rust", *HTTP)
@@ -41,11 +41,20 @@ def a_standby_completes_a_killed_job_once(scene: Scene) -> object:
     Differs(HTTP, [([1], "released"), ([2], "released"), ([], "gave_up")], REPEATS_ITS_ACQUIRE),
 )
 def a_late_host_does_not_repeat_a_failed_job(scene: Scene) -> object:
-    """Each host fires after the one before it has ended."""
-    return [
-        finish(scene.start("job", period=PERIOD, standby=10 * MINUTE, retries=1, retry_delay=100), "fail")
-        for _ in range(3)
-    ]
+    """Each host fires after the one before it has ended. The first leaves its retry to others for half a TTL."""
+    options = Options(period=PERIOD, ttl=SHORT, standby=10 * MINUTE, retries=1, retry_delay=100)
+    return [finish(scene.start("job", **options), "fail") for _ in range(3)]
+
+
+@row(("gave_up", ["at_most"]))
+def a_standby_does_not_repeat_work_that_outlasts_at_most(scene: Scene) -> object:
+    """J2. Only the CLI can stop this work. The TTL covers the limit, so an HTTP client need not renew."""
+    options = Options(period=PERIOD, ttl=SHORT, at_most=SHORT, standby=10 * MINUTE)
+    standby = scene.prepare("job", **options)
+    runner = scene.enter("job", **options)
+    outcome = scene.begin(standby).outcome()
+    runner.end()
+    return outcome, until(scene.history)
 
 
 # Skips and periods.
@@ -147,6 +156,20 @@ def a_pause_skips_a_job(scene: Scene) -> object:
 def a_pause_skips_the_older_forms_of_a_job(scene: Scene) -> object:
     scene.pause()
     return scene.run("once", period=PERIOD), scene.run("only_one")
+
+
+@row(("exited", "exited", True), only=SCHEDULERS)
+def a_paused_firing_stays_skipped_until_it_is_forgotten(scene: Scene) -> object:
+    """J15 and J16. A scheduler reads the requests at its start."""
+    scene.pause()
+    firing = soon()
+    paused = scene.schedule(daily_at(firing))
+    until(lambda: scene.listed()["skips_since_ok"])
+    first = paused.stop()
+    scene.cli("resume", scene.name)
+    second = scene.schedule(daily_at(firing)).stop_when_idle()
+    scene.cli("forget", scene.name)
+    return first, second, scene.schedule(daily_at(firing)).await_run() == (1, firing)
 
 
 # History.

@@ -2,8 +2,8 @@
 
 import time
 
-from front_ends import HTTP, LIBRARIES, WITH_OLDER_FORMS, Ending, Kind
-from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, Differs, row
+from front_ends import HTTP, LIBRARIES, WITH_OLDER_FORMS, Ending, Kind, Options
+from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SHORT, Differs, row
 from scene import Scene, finish
 from support import until
 
@@ -163,7 +163,8 @@ def key_standby(scene: Scene) -> object:
 )
 def key_retries(scene: Scene) -> object:
     scene.configure("retries = 1")
-    return [finish(scene.start("job", period=PERIOD, standby=MINUTE, retry_delay=100), "fail")[0] for _ in range(2)]
+    options = Options(period=PERIOD, ttl=SHORT, standby=MINUTE, retry_delay=100)
+    return [finish(scene.start("job", **options), "fail")[0] for _ in range(2)]
 
 
 @row([[1], []], Differs(LIBRARIES, [[1], [2]], ALWAYS_TRIES))

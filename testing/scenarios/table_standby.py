@@ -3,26 +3,33 @@
 import calendar
 import time
 
-from front_ends import CLI, HTTP, Options
-from rows import MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, Differs, row
-from scene import Scene, finish, finish_together
+from front_ends import CLI, HTTP, NODE, SCHEDULERS, Options
+from rows import MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, Differs, row
+from scene import Scene, daily_at, finish_together, soon
 from support import until
 
+NAMES_WEEKDAYS = "Node.js reads the numbers as NestJS does, and stores the names."
 
-@row([1, 2, 3])
+
+@row([[1], [2], [3]])
 def a_failing_job_starts_as_often_as_its_retries_allow(scene: Scene) -> object:
-    """Three hosts fire together. Any of them may make a retry."""
+    """Three hosts fire together. One that has failed leaves the retry to the others."""
     options = Options(period=PERIOD, ttl=10 * MINUTE, standby=10 * MINUTE, retries=2, retry_delay=100)
     first = scene.start("job", **options)
     until(lambda: scene.state().holders)
     others = [scene.stand_by(**options) for _ in range(2)]
     results = finish_together([first, *others], "fail")
-    return sorted(number for numbers, _ in results for number in numbers)
+    return sorted(numbers for numbers, _ in results)
 
 
-@row(([1, 2], "released"), Differs(HTTP, ([1], "released"), REPEATS_ITS_ACQUIRE))
+@row((True, [2], "released"), Differs(HTTP, (True, [2], "gave_up"), REPEATS_ITS_ACQUIRE))
 def retries_need_no_standby(scene: Scene) -> object:
-    return finish(scene.start("job", period=PERIOD, retries=1, retry_delay=100), "fail")
+    """J18."""
+    call = scene.enter("job", period=PERIOD, retries=1, retry_delay=2 * SECOND, repeating=True)
+    failed_at = time.monotonic()
+    assert call.end("fail") == "held"
+    has_waited = time.monotonic() - failed_at > 1.9
+    return has_waited, [call.attempt().number], call.end("fail")
 
 
 @row(("released", "gave_up"))
@@ -57,6 +64,29 @@ def a_period_may_have_six_fields(scene: Scene) -> object:
     return number, period_start == calendar.timegm(start), call.end(), scene.run("job", period=period)
 
 
-@row(("invalid", True), Differs(CLI + HTTP, ("held", True), "They were released with such a text as a constant key."))
+@row(
+    ("invalid", True),
+    Differs(CLI + HTTP, ("held", True), "They were released with such a text, so they read it as `once_per` does."),
+    Differs(NODE, ("held", False), NAMES_WEEKDAYS),
+)
 def a_numeric_weekday_among_six_fields_suggests_its_name(scene: Scene) -> object:
-    return scene.run("job", period="0 0 2 * * 1"), until(lambda: "MON" in scene.messages())
+    return scene.run("job", period="0 0 2 * * 1"), scene.says("MON")
+
+
+@row(("invalid", True), Differs(NODE, ("held", False), NAMES_WEEKDAYS), only=SCHEDULERS)
+def a_schedule_refuses_a_numeric_weekday(scene: Scene) -> object:
+    """J10."""
+    firing = soon()
+    return scene.schedule(daily_at(firing, time.strftime("%w", time.gmtime(firing)))).outcome(), scene.says("MON")
+
+
+@row(([0, 0], True), Differs(NODE, ([0, 6], False), NAMES_WEEKDAYS))
+def once_per_begins_a_period_on_the_days_of_both_numberings(scene: Scene) -> object:
+    """J10. Gives a day its number in Spring, then in Quartz. Returns by how many days each period began before it."""
+    scene.configure('tz = "UTC"')
+    start = int(time.time()) - 7200
+    in_spring = int(time.strftime("%w", time.gmtime(start)))
+    for number in (in_spring, in_spring + 1):
+        scene.run("once", period=daily_at(start, number))
+    starts = [calendar.timegm(time.strptime(str(slot), "%Y-%m-%dT%H:%M:%SZ")) for slot in scene.history("slot")]
+    return [(start - each) / 86_400 for each in starts], scene.says("MON")

@@ -11,12 +11,11 @@ from pathlib import Path
 import pytest
 from concurrent_cases import selected_cases, start_cases
 from features import STORES
-from front_ends import FRONT_ENDS
 from programs import library_drivers
 from rows import TABLE
 from scene import Scene
 
-for module in ("table", "table_jobs", "table_standby", "table_keys"):
+for module in ("table_schedules", "table_lifecycle", "table", "table_jobs", "table_standby", "table_keys"):
     importlib.import_module(module)
 
 # The front ends through which the rows of jobs run on every store.
@@ -27,7 +26,7 @@ Results = dict[str, Future[tuple[object, str]]]
 
 def cases() -> Iterator[object]:
     for name, row in TABLE.rows.items():
-        for front_end, store in itertools.product(FRONT_ENDS, STORES.values()):
+        for front_end, store in itertools.product(row.front_ends, STORES.values()):
             if not row.applies_to(store):
                 continue
             if store.name == "redis" or (row.is_job and front_end in ON_EVERY_STORE):

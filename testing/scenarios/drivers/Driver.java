@@ -44,6 +44,11 @@ final class Driver {
         String kind = arguments[0];
         String name = arguments[1];
         try {
+            if (kind.equals("schedule")) {
+                // The JVM's exit closes it.
+                makeJob(client, name).schedule(Driver::jobCode).awaitEnd();
+                return;
+            }
             System.out.println(switch (kind) {
                 case "job" -> job(client, name);
                 case "once" -> once(client, name);
@@ -117,17 +122,22 @@ final class Driver {
         return "released";
     }
 
-    private static String job(Leasehold client, String name) throws IOException, InterruptedException {
+    private static Job makeJob(Leasehold client, String name) {
         Job job = client.job(name);
         job = option("period").map(job::period).orElse(job);
         job = duration("ttl").map(job::ttl).orElse(job);
         job = duration("at_least").map(job::atLeast).orElse(job);
+        job = duration("at_most").map(job::atMost).orElse(job);
         job = duration("overdue").map(job::overdue).orElse(job);
         job = option("key").map(job::key).orElse(job);
         job = duration("standby").map(job::standby).orElse(job);
         job = option("retries").map(Integer::parseInt).map(job::retries).orElse(job);
         job = duration("retry_delay").map(job::retryDelay).orElse(job);
-        JobResult<String> result = job.run(Driver::jobCode);
+        return duration("catch_up").map(job::catchUp).orElse(job);
+    }
+
+    private static String job(Leasehold client, String name) throws IOException, InterruptedException {
+        JobResult<String> result = makeJob(client, name).run(Driver::jobCode);
         if (!(result instanceof JobResult.Skipped<String> skip)) {
             return "released";
         }

@@ -44,18 +44,30 @@ async function jobCode(run) {
   }
 }
 
-async function runJob(client) {
-  const job = client.job(NAME, {
+function makeJob(client) {
+  return client.job(NAME, {
     period: OPTIONS.period,
     key: OPTIONS.key,
     ttl: number("ttl"),
     atLeast: number("at_least"),
+    atMost: number("at_most"),
     overdue: number("overdue"),
     standby: number("standby"),
     retries: number("retries"),
     retryDelay: number("retry_delay"),
   });
-  const outcome = await job.run(jobCode);
+}
+
+async function schedule(client) {
+  const terminated = once(process, "SIGTERM");
+  const running = await makeJob(client).schedule({ catchUp: number("catch_up") }, jobCode);
+  await terminated;
+  await running.stop();
+  process.exit();
+}
+
+async function runJob(client) {
+  const outcome = await makeJob(client).run(jobCode);
   if (outcome.ran) {
     return "released";
   }
@@ -103,7 +115,7 @@ async function main() {
     await client.inspect(NAME);
   }
   await ask("ready");
-  const call = ["job", "once", "only_one"].includes(KIND) ? runJob : hold;
+  const call = { job: runJob, once: runJob, only_one: runJob, schedule }[KIND] ?? hold;
   console.log(await call(client).catch(describeError));
   INPUT.close();
 }

@@ -1,6 +1,8 @@
 """Makes one call with the Python package. `front_ends.py` describes the protocol."""
 
+import signal
 import sys
+import threading
 
 import leasehold
 
@@ -32,19 +34,29 @@ def job_code(run: leasehold.JobRun) -> None:
         run.lost.wait()
 
 
+def make_job(client: leasehold.Client) -> leasehold.Job:
+    return client.job(
+        NAME,
+        period=OPTIONS.get("period"),
+        key=OPTIONS.get("key"),
+        ttl=duration("ttl"),
+        at_least=duration("at_least"),
+        at_most=duration("at_most"),
+        overdue=duration("overdue"),
+        standby=duration("standby"),
+        retries=int(OPTIONS["retries"]) if "retries" in OPTIONS else None,
+        retry_delay=duration("retry_delay"),
+    )
+
+
 def call(client: leasehold.Client) -> str:
+    if KIND == "schedule":
+        stop = threading.Event()
+        signal.signal(signal.SIGTERM, lambda *_: stop.set())
+        make_job(client).schedule_with_lease(job_code, catch_up=duration("catch_up"), stop=stop)
+        sys.exit()
     if KIND == "job":
-        result = client.job(
-            NAME,
-            period=OPTIONS.get("period"),
-            key=OPTIONS.get("key"),
-            ttl=duration("ttl"),
-            at_least=duration("at_least"),
-            overdue=duration("overdue"),
-            standby=duration("standby"),
-            retries=int(OPTIONS["retries"]) if "retries" in OPTIONS else None,
-            retry_delay=duration("retry_delay"),
-        ).run_with_lease(job_code)
+        result = make_job(client).run_with_lease(job_code)
         if isinstance(result, leasehold.Ran):
             return "released"
         return "skipped" if result.reason in ("held", "cooldown") else result.reason

@@ -6,10 +6,14 @@ use leasehold::bindings::leases::reason_name;
 use leasehold::bindings::log;
 use leasehold::{
     Error, Held, Job, JobOutcome, JobRun, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result, Skip,
+    StopHandle,
 };
+use tokio::signal::unix::{SignalKind, signal};
 
 /// The lowest level that is logged.
 const WARNING: u8 = 30;
+/// The reason that a job gives when it fails.
+const FAILURE: &str = "no rows";
 
 /// Makes one call with the library, and prints its outcome.
 #[derive(Debug, clap::Args)]
@@ -29,6 +33,7 @@ enum Kind {
     Once,
     OnlyOne,
     FailOpen,
+    Schedule,
 }
 
 impl Arguments {
@@ -55,6 +60,20 @@ impl Arguments {
         let lock = self.duration("ttl").into_iter().fold(lock, Lock::ttl);
         let lock = self.duration("at_least").into_iter().fold(lock, Lock::at_least);
         self.option("note").into_iter().fold(lock, Lock::note)
+    }
+
+    fn job(&self, client: &Leasehold) -> Job {
+        let job = self.option("period").into_iter().fold(client.job(&self.name), Job::period);
+        let job = self.duration("ttl").into_iter().fold(job, Job::ttl);
+        let job = self.duration("at_least").into_iter().fold(job, Job::at_least);
+        let job = self.duration("at_most").into_iter().fold(job, Job::at_most);
+        let job = self.duration("overdue").into_iter().fold(job, Job::overdue);
+        let job = self.option("key").into_iter().fold(job, Job::key);
+        let job = self.duration("standby").into_iter().fold(job, Job::standby);
+        let retries = self.option("retries").and_then(|count| count.parse().ok());
+        let job = retries.into_iter().fold(job, Job::retries);
+        let job = self.duration("retry_delay").into_iter().fold(job, Job::retry_delay);
+        self.duration("catch_up").into_iter().fold(job, Job::catch_up)
     }
 }
 
@@ -110,6 +129,7 @@ async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str>
             });
         }
         Kind::Job => return Box::pin(job(client, arguments)).await,
+        Kind::Schedule => return Box::pin(schedule(client, arguments)).await,
         Kind::Once => return once(client, arguments).await,
     };
     hold(lease).await
@@ -122,30 +142,30 @@ async fn hold(lease: Lease) -> Result<&'static str> {
     lease.release().await.map(|()| "released")
 }
 
+async fn job_code(run: &JobRun) -> Result<(), &'static str> {
+    run.set_failure_reason(FAILURE);
+    let mut ending = prompt("held");
+    if ending == "describe" {
+        let start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
+        ending = prompt(&format!("{} {}", run.attempt(), start.unwrap_or_default().as_secs()));
+    }
+    match ending.as_str() {
+        "await_loss" => std::future::pending().await,
+        "fail" => Err(FAILURE),
+        _ => Ok(()),
+    }
+}
+
+async fn schedule(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
+    let stop = StopHandle::new();
+    let job = arguments.job(client).stopped_by(&stop);
+    let terminate = signal(SignalKind::terminate());
+    tokio::spawn(async move { terminate.ok()?.recv().await.map(|()| stop.stop()) });
+    job.schedule(job_code).await.map(|()| "exited")
+}
+
 async fn job(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
-    let job = arguments.option("period").into_iter().fold(client.job(&arguments.name), Job::period);
-    let job = arguments.duration("ttl").into_iter().fold(job, Job::ttl);
-    let job = arguments.duration("at_least").into_iter().fold(job, Job::at_least);
-    let job = arguments.duration("overdue").into_iter().fold(job, Job::overdue);
-    let job = arguments.option("key").into_iter().fold(job, Job::key);
-    let job = arguments.duration("standby").into_iter().fold(job, Job::standby);
-    let job =
-        arguments.option("retries").and_then(|count| count.parse().ok()).into_iter().fold(job, Job::retries);
-    let job = arguments.duration("retry_delay").into_iter().fold(job, Job::retry_delay);
-    let work = async |run: &JobRun| {
-        run.set_failure_reason("no rows");
-        let mut ending = prompt("held");
-        if ending == "describe" {
-            let start = run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok());
-            ending = prompt(&format!("{} {}", run.attempt(), start.unwrap_or_default().as_secs()));
-        }
-        match ending.as_str() {
-            "await_loss" => std::future::pending().await,
-            "fail" => Err(()),
-            _ => Ok(()),
-        }
-    };
-    Ok(match job.run_retrying(work).await? {
+    Ok(match arguments.job(client).run_retrying(job_code).await? {
         JobOutcome::Skipped(Skip::Paused { .. }) => "paused",
         JobOutcome::Skipped(Skip::Done { .. }) => "done",
         JobOutcome::Skipped(Skip::GaveUp { .. }) => "gave_up",
