@@ -84,6 +84,7 @@ export! {
     Java_io_leasehold_Native_beginJobAfter => job::begin_after,
     Java_io_leasehold_Native_setFailureReason => job::set_failure_reason,
     Java_io_leasehold_Native_endJob => job::end,
+    Java_io_leasehold_Native_hurryJobEnd => job::hurry_end,
     Java_io_leasehold_Native_forgetJob => job::forget,
     Java_io_leasehold_Native_zoneInsteadOf => job::zone_instead_of,
     Java_io_leasehold_Native_newSchedule => schedule::new,

@@ -1,7 +1,9 @@
 package io.leasehold;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
@@ -9,6 +11,8 @@ import java.util.function.Supplier;
 /** A native operation that may wait. Each call must be waited for exactly once, or ended. */
 final class Call {
     private static final byte[] NO_ARGUMENTS = {};
+    /** How often a call that can be hurried asks whether its caller is stopping. */
+    private static final long STOP_CHECK_INTERVAL = TimeUnit.SECONDS.toNanos(1);
 
     private final long handle;
 
@@ -26,7 +30,7 @@ final class Call {
 
     /** Waits for the result. An interrupt cancels the call. */
     Reply await() throws InterruptedException {
-        Reply reply = block(true);
+        Reply reply = block(true, wasInterrupted -> LockSupport.park(this));
         if (reply == null) {
             Thread.interrupted();
             throw new InterruptedException();
@@ -36,7 +40,20 @@ final class Call {
 
     /** Waits for the result, and keeps the thread's interrupt status. */
     Reply awaitUninterruptibly() {
-        return block(false);
+        return block(false, wasInterrupted -> LockSupport.park(this));
+    }
+
+    /**
+     * Like {@link #awaitUninterruptibly}, for a call that may take long. While that is pending, {@code hurry} is called
+     * repeatedly once the thread was interrupted or the caller is stopping.
+     */
+    Reply awaitOrHurry(BooleanSupplier isStopping, Runnable hurry) {
+        return block(false, wasInterrupted -> {
+            if (wasInterrupted || isStopping.getAsBoolean()) {
+                hurry.run();
+            }
+            LockSupport.parkNanos(this, STOP_CHECK_INTERVAL);
+        });
     }
 
     /**
@@ -81,8 +98,8 @@ final class Call {
         }
     }
 
-    /** Returns {@code null} if it stopped for an interrupt. */
-    private Reply block(boolean interruptible) {
+    /** Returns {@code null} if it stopped for an interrupt. {@code park} is told whether there has been one. */
+    private Reply block(boolean interruptible, Consumer<Boolean> park) {
         Thread thread = Thread.currentThread();
         // A virtual thread must not wait in native code, and has no native thread that identifies it.
         Native.Function poll = Threads.isVirtual(thread) ? Native::poll : Native::block;
@@ -94,7 +111,7 @@ final class Call {
                 if (!reply.isPending()) {
                     return reply.orThrow();
                 }
-                LockSupport.park(this);
+                park.accept(interrupted);
                 interrupted |= !interruptible && Thread.interrupted();
             }
             return null;

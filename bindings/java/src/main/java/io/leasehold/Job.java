@@ -235,7 +235,7 @@ public final class Job {
 
     /**
      * Sets how long a run may go on when its {@linkplain #schedule schedule} is closed or the JVM exits. It is then
-     * interrupted, and another host takes over. The default is 5 s.
+     * interrupted, and another host takes over, even if the work catches that and returns. The default is 5 s.
      *
      * @param time the time from the stop
      * @return a copy with this option
@@ -278,7 +278,8 @@ public final class Job {
      * @throws CompletionException if the work returned a future that failed
      * @throws LeaseLostException if the lease was lost or {@link #atMost} passed; the job is not marked as done
      * @throws StoreException before the work, or after work that succeeded if the marker could not be written within
-     *     the lease's TTL; the job may then run again
+     *     the lease's TTL, or within the {@link #standby} time unless the thread is interrupted; the job may then run
+     *     again
      */
     public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
@@ -377,11 +378,12 @@ public final class Job {
         T value;
         boolean wasInterrupted;
         try {
-            value = work.run(run);
+            value = run.stop().perform(work, run);
             wasInterrupted = Runner.complete(value, run.lease());
             // Work that returns because of an interrupt has probably stopped halfway.
-            if (interrupter.stop() == null && Thread.interrupted()) {
-                throw new InterruptedException("the job returned while its thread was interrupted");
+            if (interrupter.stop() == null && !run.stop().isCommitted()
+                    && (Thread.interrupted() || run.stop().hasInterrupted())) {
+                throw new InterruptedException("the job returned after its thread was interrupted");
             }
         } catch (Throwable failure) {
             LeaseLostException loss = interrupter.stop();
@@ -389,7 +391,8 @@ public final class Job {
             // The interrupt for a loss has been taken back, but may have caused the exception.
             boolean isInterrupted =
                     Thread.currentThread().isInterrupted() || loss == null && Stops.isInterrupt(failure);
-            boolean isStopped = isInterrupted || isCancelled.getAsBoolean() || Stops.isJvmExiting();
+            boolean isStopped = isInterrupted || run.stop().hasInterrupted() || isCancelled.getAsBoolean()
+                    || Stops.isJvmExiting();
             run.fail(isWrapped ? failure.getCause() : failure, isStopped);
             if (loss != null && !(failure instanceof Error)) {
                 loss.addSuppressed(failure);
@@ -398,7 +401,7 @@ public final class Job {
             throw failure;
         }
         Runner.restoreInterrupt(wasInterrupted);
-        run.end(null, null);
+        run.succeed(isCancelled);
         return value;
     }
 }

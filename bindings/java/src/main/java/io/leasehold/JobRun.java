@@ -4,12 +4,14 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Optional;
+import java.util.function.BooleanSupplier;
 
 /** One run of a {@link Job}, as its work receives it. Any thread may use it. */
 public final class JobRun {
     private final Lease lease;
     private final int attempt;
     private final Optional<Instant> periodStart;
+    private final RunStop stop = new RunStop();
 
     /** Reads a grant, and fails if it has already ended. */
     JobRun(Reply reply) {
@@ -79,19 +81,33 @@ public final class JobRun {
         Native.invoke(Native::setFailureReason, lease.handle(), request);
     }
 
-    /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
-    void end(String failure, Duration cooldown) {
-        end(failure, cooldown, false);
+    RunStop stop() {
+        return stop;
     }
 
-    private void end(String failure, Duration cooldown, boolean isStopped) {
+    /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
+    void end(String failure, Duration cooldown) {
+        end(failure, cooldown, false, () -> false);
+    }
+
+    /**
+     * Finishes the run as a success. In an outage, its marker is tried for the whole standby time. An interrupt, a
+     * cancellation or the JVM's exit shortens that to one TTL.
+     */
+    void succeed(BooleanSupplier isCancelled) {
+        end(null, null, false, isCancelled);
+    }
+
+    private void end(String failure, Duration cooldown, boolean isStopped, BooleanSupplier isCancelled) {
         if (failure == null) {
             ReleaseObservers.tell(lease, true);
         }
         Request request = new Request().text(failure == null ? null : wellFormed(failure))
                 .duration(cooldown == null ? lease.deferredCooldown() : cooldown).flag(isStopped);
         try {
-            lease.awaitEnd(lease.handOff(Native::endJob, request));
+            Call finish = lease.handOff(Native::endJob, request);
+            lease.awaitEnd(() -> finish.awaitOrHurry(() -> isCancelled.getAsBoolean() || Stops.isJvmExiting(),
+                    () -> Native.invoke(Native::hurryJobEnd, lease.handle())));
         } finally {
             Logs.flush();
         }
@@ -103,7 +119,7 @@ public final class JobRun {
      */
     void fail(Throwable failure, boolean isStopped) {
         try {
-            end(failure.getClass().getName(), null, isStopped);
+            end(failure.getClass().getName(), isStopped ? stop.cooldown() : null, isStopped, () -> isStopped);
         } catch (LeaseholdException error) {
             failure.addSuppressed(error);
         }

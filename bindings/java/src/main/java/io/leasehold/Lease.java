@@ -171,7 +171,7 @@ public final class Lease implements AutoCloseable {
      */
     public void releaseWithCooldown(Duration cooldown) {
         if (!defers(Arguments.duration(cooldown, "cooldown"))) {
-            awaitEnd(startRelease(cooldown));
+            awaitEnd(startRelease(cooldown)::awaitUninterruptibly);
         }
     }
 
@@ -249,9 +249,9 @@ public final class Lease implements AutoCloseable {
     }
 
     /** Waits for a call that releases the lease. */
-    void awaitEnd(Call release) {
+    void awaitEnd(Runnable await) {
         try {
-            release.awaitUninterruptibly();
+            await.run();
         } catch (LeaseLostException lost) {
             Logs.lostIfExiting(this, lost);
             throw lost;

@@ -87,6 +87,8 @@ final class Native {
 
     static native byte[] endJob(long handle, byte[] request);
 
+    static native byte[] hurryJobEnd(long handle, byte[] request);
+
     static native byte[] forgetJob(long handle, byte[] request);
 
     static native byte[] zoneInsteadOf(long handle, byte[] request);

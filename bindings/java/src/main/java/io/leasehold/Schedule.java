@@ -16,7 +16,7 @@ public final class Schedule implements AutoCloseable {
     /** With {@link #INTERRUPT_WAIT}, this ends before Docker kills a container. */
     private static final Duration DEFAULT_STOP_GRACE = Duration.ofSeconds(5);
     /** How long interrupted work has to end, and to be recorded as stopped. */
-    private static final Duration INTERRUPT_WAIT = Duration.ofSeconds(3);
+    static final Duration INTERRUPT_WAIT = Duration.ofSeconds(3);
 
     private final String name;
     private final long handle;
@@ -24,11 +24,12 @@ public final class Schedule implements AutoCloseable {
     private final Duration stopGrace;
     private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
     private final CountDownLatch ended = new CountDownLatch(1);
-    /** Guards the next two fields, and every write of the third. */
+    /** Guards the next three fields, and every write of the fourth. */
     private final Object lock = new Object();
     /** When the grace ends, as in {@link System#nanoTime}, or {@code null} before the stop. */
     private Long interruptAt;
     private Thread worker;
+    private JobRun current;
     private volatile boolean isInterrupted;
 
     private Schedule(JobSpec spec, Job.Work<?, ? extends Exception> work) {
@@ -83,8 +84,8 @@ public final class Schedule implements AutoCloseable {
 
     /**
      * Stops the schedule and ends its run, as the JVM's exit does. A run that outlasts the job's
-     * {@linkplain Job#stopGrace grace} is interrupted and has 3 s to end. Another host then takes over, without using a
-     * retry. Called from the work itself, this only stops the schedule.
+     * {@linkplain Job#stopGrace grace} is interrupted and has 3 s to end. However it ends, another host then takes
+     * over, without using a retry. Called from the work itself, this only stops the schedule.
      */
     @Override
     public void close() {
@@ -155,6 +156,7 @@ public final class Schedule implements AutoCloseable {
         } finally {
             synchronized (lock) {
                 worker = null;
+                current = null;
             }
             Thread.interrupted();
             awaitRun(run == null ? Native.NO_HANDLE : run.lease().handle());
@@ -167,17 +169,16 @@ public final class Schedule implements AutoCloseable {
                 throw new InterruptedException("the schedule was closed before the work began");
             }
             worker = Thread.currentThread();
+            current = run;
         }
         return work.run(run);
     }
 
     private void interrupt() {
         synchronized (lock) {
-            if (!isInterrupted) {
-                isInterrupted = true;
-                if (worker != null) {
-                    worker.interrupt();
-                }
+            isInterrupted = true;
+            if (current != null) {
+                current.stop().interrupt();
             }
         }
     }

@@ -1,10 +1,14 @@
 package io.leasehold;
 
 import io.leasehold.JobSpec.Option;
+import java.time.Duration;
 import java.util.Collection;
 
 /** What the Spring Boot starter needs beyond {@link Job}. This is public only for the starter, and may change. */
 public final class SpringJobs {
+    /** How long interrupted work has to end, and to be recorded as stopped. */
+    public static final Duration INTERRUPT_WAIT = Schedule.INTERRUPT_WAIT;
+
     private SpringJobs() {
     }
 
@@ -36,5 +40,62 @@ public final class SpringJobs {
      */
     public static void closeAll(Collection<Schedule> schedules) {
         Schedule.closeAll(schedules);
+    }
+
+    /**
+     * Interrupts the work of a run, unless that has returned. The run then counts as stopped, however the work ends.
+     *
+     * @param run the run
+     */
+    public static void interrupt(JobRun run) {
+        run.stop().interrupt();
+    }
+
+    /**
+     * Returns whether a run would count as stopped if its work returned now. Call it on the work's thread.
+     *
+     * @param run the run
+     * @return whether it would
+     */
+    public static boolean isStopped(JobRun run) {
+        return run.stop().hasInterrupted() || Thread.currentThread().isInterrupted();
+    }
+
+    /**
+     * Notes that all of a run's work has been committed. If the work returns, it succeeds despite an interrupt.
+     *
+     * @param run the run
+     */
+    public static void noteCommit(JobRun run) {
+        run.stop().noteCommit();
+    }
+
+    /**
+     * Sets the cooldown that replaces any other if a run counts as stopped.
+     *
+     * @param run the run
+     * @param cooldown the time from the end of the run
+     */
+    public static void setCooldownIfStopped(JobRun run, Duration cooldown) {
+        run.stop().setCooldown(Arguments.duration(cooldown, "cooldown"));
+    }
+
+    /**
+     * Records a run as stopped although its interrupted work goes on, because the JVM is about to exit. It does nothing
+     * to a run that has ended or committed.
+     *
+     * @param run the run
+     * @param cooldown the time from now for which other runs are kept out
+     */
+    public static void abandon(JobRun run, Duration cooldown) {
+        if (run.stop().hasInterrupted() && !run.stop().isCommitted()) {
+            setCooldownIfStopped(run, cooldown);
+            run.fail(new InterruptedException(), true);
+        }
+    }
+
+    /** {@return whether the JVM's shutdown hooks have started} */
+    public static boolean isJvmExiting() {
+        return Stops.isJvmExiting();
     }
 }

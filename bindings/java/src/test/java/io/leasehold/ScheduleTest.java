@@ -103,6 +103,32 @@ class ScheduleTest extends WithClients {
     }
 
     @Test
+    void workThatCatchesTheInterruptOfCloseIsStillTakenOver() throws Exception {
+        CountDownLatch started = new CountDownLatch(1);
+        Schedule first = unfinished().stopGrace(ZERO)
+                .schedule(run -> assertThrows(InterruptedException.class, () -> block(started)));
+        started.await();
+        first.close();
+        assertThat(first.awaitEnd(TIMEOUT)).isTrue();
+        assertThat(history("a")).doesNotContain("ok");
+
+        CompletableFuture<Integer> attempt = new CompletableFuture<>();
+        yearly(other).schedule(run -> attempt.complete(run.attempt()));
+        assertThat(result(attempt)).isEqualTo(3);
+    }
+
+    @Test
+    void aFutureThatCloseCannotInterruptSucceeds() throws Exception {
+        CompletableFuture<Object> rest = new CompletableFuture<>();
+        Schedule schedule = unfinished().stopGrace(ZERO).schedule(run -> rest);
+        until(() -> rest.getNumberOfDependents() > 0);
+        schedule.close();
+        rest.complete(null);
+        assertThat(schedule.awaitEnd(TIMEOUT)).isTrue();
+        assertThat(history("a")).endsWith("ok");
+    }
+
+    @Test
     void aRunOutlastsTheStopAndTheClient() throws Exception {
         CountDownLatch started = new CountDownLatch(1);
         CountDownLatch mayEnd = new CountDownLatch(1);

@@ -33,8 +33,9 @@ class StandbyTest extends WithClients {
         return host.job(name).period("365d").standby(ofMinutes(10));
     }
 
+    /** A caller that has failed leaves the retry to the others for half a TTL. */
     private static Job retrying(Leasehold host, String name) {
-        return standingBy(host, name).retries(2).retryDelay(ofMillis(10));
+        return standingBy(host, name).ttl(SHORT).retries(2).retryDelay(ofMillis(10));
     }
 
     private static Job retryingSlowly(Leasehold host, String name) {
@@ -63,7 +64,7 @@ class StandbyTest extends WithClients {
 
     @Test
     void theLastExceptionStands() {
-        Job job = client.job("a").key("v1").retries(2).retryDelay(ofMillis(10));
+        Job job = client.job("a").key("v1").ttl(SHORT).retries(2).retryDelay(ofMillis(10));
         assertThat(assertThrows(IOException.class, () -> job.run(StandbyTest::fail))).hasMessage("attempt 3");
     }
 
