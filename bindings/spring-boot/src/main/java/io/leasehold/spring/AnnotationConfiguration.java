@@ -7,6 +7,7 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.ApplicationContext;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
@@ -50,14 +51,26 @@ final class AnnotationConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static ScheduledJobs leaseholdScheduledJobs(ApplicationContext context) {
-        return new ScheduledJobs(context);
+    static JobShutdown leaseholdJobShutdown(ConfigurableApplicationContext context) {
+        return new JobShutdown(context);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static ScheduledJobs leaseholdScheduledJobs(ApplicationContext context, JobShutdown shutdown) {
+        return new ScheduledJobs(context, shutdown);
     }
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static CommitCheckAdvisor leaseholdCommitCheckAdvisor() {
         return new CommitCheckAdvisor();
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static JobCommitAdvisor leaseholdJobCommitAdvisor() {
+        return new JobCommitAdvisor();
     }
 
     @Bean

@@ -47,6 +47,10 @@ public final class CurrentJob {
         return run != null && run.lease().name().equals(name);
     }
 
+    static boolean isAnyRunning() {
+        return INNERMOST.get() != null;
+    }
+
     static Object proceedWith(JobRun run, Body body) throws Exception {
         JobRun outer = INNERMOST.get();
         INNERMOST.set(run);

@@ -76,13 +76,17 @@ final class JobMethod {
         return atLeast;
     }
 
+    Duration ttl(LeaseholdProperties defaults) {
+        return ttl.orElse(defaults.getTtl());
+    }
+
     boolean holdsAfterFailure() {
         return onFail == Job.OnFail.HOLD;
     }
 
     /** Returns the job without a period. */
     Job job(Leasehold client, LeaseholdProperties defaults) {
-        Job job = SpringJobs.listed(client.job(name)).ttl(ttl.orElse(defaults.getTtl()));
+        Job job = SpringJobs.listed(client.job(name)).ttl(ttl(defaults));
         for (UnaryOperator<Job> option : options) {
             job = option.apply(job);
         }

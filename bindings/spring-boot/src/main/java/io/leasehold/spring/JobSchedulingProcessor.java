@@ -117,8 +117,8 @@ final class JobSchedulingProcessor extends ScheduledAnnotationBeanPostProcessor 
             jobs.claimName(job, target(bean));
             if (cron.isEmpty()) {
                 job.refuseCronOptions();
-                return new IntervalTask(task, () -> advisor.job(job), interval(scheduled), scheduled.scheduler(),
-                        registrar::getScheduler, () -> jobs.isActive(job));
+                return new IntervalTask(task, advisor, interval(scheduled), scheduled.scheduler(),
+                        registrar::getScheduler, () -> jobs.isActive(job), beans.getBean(JobShutdown.class));
             }
             if (!scheduled.scheduler().isEmpty()) {
                 LogFactory.getLog(LockedJob.class).warn(job.title() + " runs on a thread of its own, not on the"

@@ -47,7 +47,10 @@ public @interface LockedJob {
     /** {@return when the period is marked as done} It needs a cron expression. */
     Job.After after() default Job.After.SUCCESS;
 
-    /** {@return how long a run may go on at shutdown} It needs a cron expression. The default is 5 s. */
+    /**
+     * {@return how long a run may go on at shutdown} It needs a cron expression. The default is
+     * {@code spring.lifecycle.timeout-per-shutdown-phase} if the application sets that, and otherwise 5 s.
+     */
     String stopGrace() default "";
 
     /** {@return for how long after its start a run keeps others out} */

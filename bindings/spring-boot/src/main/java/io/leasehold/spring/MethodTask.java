@@ -10,7 +10,7 @@ record MethodTask(JobMethod method, Runnable runnable) implements Job.Work<Objec
     public Object run(JobRun run) throws Exception {
         return CurrentJob.proceedWith(run, () -> {
             try {
-                runnable.run();
+                JobCommitAdvisor.callFor(run, runnable);
                 return null;
             } catch (UndeclaredThrowableException checked) {
                 // The history should name the method's own exception.

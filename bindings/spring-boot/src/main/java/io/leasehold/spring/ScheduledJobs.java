@@ -4,6 +4,7 @@ import io.leasehold.Job;
 import io.leasehold.LeaseholdException;
 import io.leasehold.Schedule;
 import io.leasehold.SpringJobs;
+import java.time.Duration;
 import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -12,6 +13,7 @@ import java.util.Map;
 import java.util.function.Predicate;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.SmartLifecycle;
@@ -23,8 +25,10 @@ import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
 /** Knows the scheduled jobs of a context, and starts and stops their cron schedules when Spring does its own. */
 final class ScheduledJobs implements SmartLifecycle, ApplicationListener<ApplicationContextEvent> {
     private static final Log LOG = LogFactory.getLog(LockedJob.class);
+    private static final String PHASE_TIMEOUT = "spring.lifecycle.timeout-per-shutdown-phase";
 
     private final ApplicationContext context;
+    private final JobShutdown shutdown;
     private final Map<String, Owner> owners = new HashMap<>();
     private final List<Cron> crons = new ArrayList<>();
     private final List<Started> started = new ArrayList<>();
@@ -41,8 +45,9 @@ final class ScheduledJobs implements SmartLifecycle, ApplicationListener<Applica
     private record Started(JobMethod method, Schedule schedule) {
     }
 
-    ScheduledJobs(ApplicationContext context) {
+    ScheduledJobs(ApplicationContext context, JobShutdown shutdown) {
         this.context = context;
+        this.shutdown = shutdown;
     }
 
     /** Refuses a second method with the same name, whose work would be skipped whenever the first has run. */
@@ -80,7 +85,8 @@ final class ScheduledJobs implements SmartLifecycle, ApplicationListener<Applica
             methods.forEach(method -> owners.remove(method.name()));
             crons.removeIf(cron -> methods.contains(cron.task().method()));
         }
-        close(methods::contains);
+        // This waits without the monitor, because the work may create a bean that has a job.
+        SpringJobs.closeAll(take(methods::contains));
     }
 
     @Override
@@ -108,10 +114,19 @@ final class ScheduledJobs implements SmartLifecycle, ApplicationListener<Applica
 
     @Override
     public void stop() {
-        synchronized (this) {
-            isRunning = false;
+        SpringJobs.closeAll(takeAll());
+    }
+
+    @Override
+    public void stop(Runnable callback) {
+        List<Schedule> schedules = takeAll();
+        // A job that closes its own context must not wait for itself, which only its own thread can tell.
+        if (schedules.isEmpty() || CurrentJob.isAnyRunning()) {
+            SpringJobs.closeAll(schedules);
+            callback.run();
+        } else {
+            shutdown.closeInBackground(schedules).whenComplete((nothing, error) -> callback.run());
         }
-        close(method -> true);
     }
 
     @Override
@@ -127,7 +142,8 @@ final class ScheduledJobs implements SmartLifecycle, ApplicationListener<Applica
     private void begin(Cron cron) {
         JobMethod method = cron.task().method();
         try {
-            Job job = method.withCronOptions(context.getBean(JobAdvisor.class).job(method)).zone(cron.zone());
+            Job plain = withDefaultGrace(context.getBean(JobAdvisor.class).job(method));
+            Job job = method.withCronOptions(plain).zone(cron.zone());
             Schedule schedule = SpringJobs.withCron(job, cron.expression()).schedule(cron.task());
             started.add(new Started(method, schedule));
             schedule.nextFiring().ifPresent(
@@ -137,15 +153,21 @@ final class ScheduledJobs implements SmartLifecycle, ApplicationListener<Applica
         }
     }
 
-    /** Waits without the monitor, because the work may create a bean that has a job. */
-    private void close(Predicate<JobMethod> isEnding) {
-        List<Started> ending;
-        synchronized (this) {
-            ending = started.stream().filter(it -> isEnding.test(it.method())).toList();
-            started.removeAll(ending);
-        }
-        if (!ending.isEmpty()) {
-            SpringJobs.closeAll(ending.stream().map(Started::schedule).toList());
-        }
+    /** Spring's own default of 30 s is not used, because Docker kills a container after 10 s. */
+    private Job withDefaultGrace(Job job) {
+        return Binder.get(context.getEnvironment()).bind(PHASE_TIMEOUT, Duration.class)
+                .map(timeout -> job.stopGrace(timeout.isNegative() ? Duration.ZERO : timeout)).orElse(job);
+    }
+
+    private synchronized List<Schedule> takeAll() {
+        isRunning = false;
+        return take(method -> true);
+    }
+
+    /** Returns schedules that the caller must close. */
+    private synchronized List<Schedule> take(Predicate<JobMethod> isEnding) {
+        List<Started> ending = started.stream().filter(it -> isEnding.test(it.method())).toList();
+        started.removeAll(ending);
+        return ending.stream().map(Started::schedule).toList();
     }
 }

@@ -70,9 +70,32 @@ final class Transactions {
         }
     }
 
+    /** Calls back around the commit of this thread's transaction, if it has one. An exception before it rolls back. */
+    static void aroundCommit(Runnable before, Runnable after) {
+        if (isOpen()) {
+            AroundCommit.register(before, after);
+        }
+    }
+
     static void warnOnce(String place, Supplier<String> message) {
         if (WARNED.add(place)) {
             LOG.warn(message.get());
+        }
+    }
+
+    private record AroundCommit(Runnable before, Runnable after) implements TransactionSynchronization {
+        static void register(Runnable before, Runnable after) {
+            TransactionSynchronizationManager.registerSynchronization(new AroundCommit(before, after));
+        }
+
+        @Override
+        public void beforeCommit(boolean readOnly) {
+            before.run();
+        }
+
+        @Override
+        public void afterCommit() {
+            after.run();
         }
     }
 
