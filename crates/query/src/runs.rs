@@ -508,7 +508,8 @@ mod tests {
 
     #[test]
     fn an_unknown_outcome_is_printed_as_stored() {
-        assert_eq!(json!(RunOutcome::parse("from_a_newer_version")), "from_a_newer_version");
+        let stored = Outcome::Other("from_a_newer_version".to_owned());
+        assert_eq!(json!(RunOutcome::from(&stored)), "from_a_newer_version");
     }
 
     #[test]

@@ -185,7 +185,7 @@ pub(super) struct ClientsLease<'a> {
 }
 
 impl HeldLease for ClientsLease<'_> {
-    async fn release(&self, cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+    async fn release_with(&self, cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
         if self.is_gone {
             return Ok(());
         }

@@ -89,7 +89,7 @@ impl KilledRun {
 struct ReleasedLater;
 
 impl HeldLease for ReleasedLater {
-    async fn release(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
         Ok(())
     }
 }

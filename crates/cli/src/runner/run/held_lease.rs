@@ -58,7 +58,7 @@ impl RunLease<'_> {
 }
 
 impl HeldLease for RunLease<'_> {
-    async fn release(&self, cooldown: Option<(Duration, String)>) -> Result<()> {
+    async fn release_with(&self, cooldown: Option<(Duration, String)>) -> Result<()> {
         let Some(lease) = self.lease.take() else { return Ok(()) };
         let (cooldown, note) = cooldown.unwrap_or_default();
         // `unused` skips the cooldown that applies if the run is killed.

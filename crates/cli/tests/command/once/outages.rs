@@ -96,3 +96,15 @@ fn after_a_lost_reply_the_marker_the_history_and_the_job_agree_on_redis() {
     }
     panic!("a run makes more than 100 requests");
 }
+
+#[test]
+fn a_command_that_was_told_to_stop_is_marked_for_one_ttl_and_not_for_its_standby_on_redis() {
+    let Some(store) = Fixture::start(Kind::Redis) else { return };
+    let flags =
+        ["--once", "k", "--standby", "1h", "--ttl", "9s", "--timeout", "2s", "--on-interrupt", "accept"];
+    let run = store.hold(&flags, "trap 'exit 0' TERM; while :; do sleep 0.05; done");
+    store.proxy().set(Mode::Refuse);
+    run.signal("TERM");
+    let finished = run.wait();
+    assert!(finished.exit_code() == 0 && finished.stderr.contains("it may run again"), "{finished:?}");
+}

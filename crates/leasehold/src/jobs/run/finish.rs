@@ -23,7 +23,7 @@ const LOST_AT_THE_END: &str = "its lease was lost as it ended";
 /// The lease of a run, as its front end holds it.
 pub trait HeldLease {
     /// Releases it, with a cooldown and its note. Without one, the lock's own applies.
-    fn release(&self, cooldown: Option<(Duration, String)>) -> impl Future<Output = Result<()>>;
+    fn release_with(&self, cooldown: Option<(Duration, String)>) -> impl Future<Output = Result<()>>;
 
     /// Gives it up without waiting for the store.
     fn abandon(&self) {}
@@ -99,7 +99,7 @@ impl Attempt {
             Some(IfUnmarked::Release) | None if settlement.is_expiring => None,
             Some(IfUnmarked::Release) | None => {
                 let note = if end.cooldown.is_some() { String::new() } else { self.settings.cooldown_note() };
-                let release = lease.release(settlement.cooldown.map(|cooldown| (cooldown, note)));
+                let release = lease.release_with(settlement.cooldown.map(|cooldown| (cooldown, note)));
                 let read_ahead = async { self.read_for_record(client) };
                 let requests = join3(release, read_ahead, self.remove_work_marker(client));
                 lease.supervise(Step::Release, Box::pin(requests)).await.map(|(released, (), ())| released)

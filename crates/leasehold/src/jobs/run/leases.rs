@@ -179,7 +179,7 @@ impl OwnLeases {
 
 impl HeldLease for OwnLeases {
     /// A lease that belongs to an enclosing `leasehold run` is never released.
-    async fn release(&self, cooldown: Option<(Duration, String)>) -> Result<()> {
+    async fn release_with(&self, cooldown: Option<(Duration, String)>) -> Result<()> {
         let mut leases = self.take();
         let is_nested = leases.first().is_some_and(|lease| lease.keeps_on_drop);
         leases.retain(|lease| !lease.keeps_on_drop);
@@ -204,7 +204,7 @@ impl HeldLease for OwnLeases {
 pub(super) struct DroppedLeases(pub(super) Mutex<Option<EndingLeases>>);
 
 impl HeldLease for DroppedLeases {
-    async fn release(&self, _cooldown: Option<(Duration, String)>) -> Result<()> {
+    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> Result<()> {
         self.abandon();
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! Work is neither repeated nor lost through an outage, a time limit or a broken host.
 
 use std::cell::RefCell;
-use std::future::pending;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -88,7 +87,10 @@ async fn closing_the_client_ends_the_retries_of_a_marker_after_one_ttl() {
     let began = client.clock().now();
     let job = client.job("report").period("daily").standby(HOUR);
     let run = async {
-        let work = async |_: &JobRun| Ok::<(), ()>(store.cut());
+        let work = async |_: &JobRun| {
+            store.cut();
+            Ok::<(), ()>(())
+        };
         assert!(job.run(work).await.is_err());
         client.clock().now().since(began)
     };
@@ -180,11 +182,15 @@ async fn a_run_that_is_dropped_while_it_marks_its_success_stays_a_success() {
     sim.delay(SECOND);
     let has_ended = tokio::sync::Notify::new();
     let job = report(&sim, "a").standby(HOUR);
+    let work = async |_: &JobRun| {
+        has_ended.notify_one();
+        Ok::<(), ()>(())
+    };
     let dropped = async {
         tokio::select! {
             biased;
             () = has_ended.notified() => {}
-            _ = async { (job.run(async |_| Ok::<(), ()>(has_ended.notify_one())).await, pending::<()>().await) } => {}
+            ended = job.run(work) => panic!("{ended:?}"),
         }
     };
     sim.until(dropped).await;

@@ -15,7 +15,9 @@ impl Fleet {
     }
 
     async fn pause(&self, lasting: Duration) {
-        let (kind, name, key) = (MarkerKind::Pause, name(Marker::PAUSES), "report".to_owned());
+        let kind = MarkerKind::Pause;
+        let name = name(Marker::PAUSES);
+        let key = "report".to_owned();
         let pause =
             Marker { kind, name, key, by: String::new(), text: String::new(), lasting, age: Duration::ZERO };
         self.sim.faults(&self.sim.host("ops")).store().ledger().unwrap().mark(&pause).await.unwrap();

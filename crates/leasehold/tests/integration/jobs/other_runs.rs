@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::jobs::list::{self, JobState, JobStatus};
-use leasehold::{JobRun, Leasehold};
+use leasehold::{JobRun, Leasehold, Ledger as _, MarkerKind, OnceOutcome};
 
 use super::schedule::Fleet;
 use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
@@ -105,7 +105,13 @@ async fn once_per_begins_a_period_on_the_days_of_both_numberings() {
     // The clock starts on a Thursday.
     for day in ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"] {
         let once = world.client.once_per("0 0 0 * * 1", "a").tz("UTC");
-        drop(once.run(async |_| Ok::<(), ()>(days.push(day))).await.unwrap());
+        if matches!(once.run(async |_| Ok::<(), ()>(())).await.unwrap(), OnceOutcome::Ran(_)) {
+            days.push(day);
+            // Version 0.1.3 takes the expression for a key, and ignores a marker that names a slot.
+            let markers =
+                world.store.marks_with_key(MarkerKind::Once, &name("a"), "0 0 0 * * 1").await.unwrap();
+            assert!(markers[0].age.is_zero() && !markers[0].text.contains(r#""slot":"#), "{markers:?}");
+        }
         world.clock.advance(DAY);
     }
     assert_eq!(days, ["Thu", "Sun", "Mon"]);

@@ -12,7 +12,7 @@ use super::{DAY, HOUR, World, name};
 struct NoLease;
 
 impl HeldLease for NoLease {
-    async fn release(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
         Ok(())
     }
 }
