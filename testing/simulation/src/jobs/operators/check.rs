@@ -107,7 +107,7 @@ impl<'a> Round<'a> {
         for (index, run) in self.runs.iter().enumerate() {
             let process = &self.journal.processes[run.process];
             let is_followed = index + 1 < self.runs.len();
-            let has_succeeded = run.ending == Ending::Succeeded;
+            let is_success = run.ending == Ending::Succeeded;
             let situations = [
                 (Event::Start, true),
                 (Event::Retry, is_followed && is_failure(run)),
@@ -119,10 +119,7 @@ impl<'a> Round<'a> {
                 (Event::WorkBeyondAtMost, self.end_of(run) + plan.ttl < run.to),
                 (Event::WorkBeyondPeriod, run.to > self.period.at + PERIOD),
                 (Event::Break, run.ending == Ending::Broken),
-                (
-                    Event::SuccessInOutage,
-                    has_succeeded && matches!(incident, Incident::OutageAtSuccess { .. }),
-                ),
+                (Event::SuccessInOutage, is_success && matches!(incident, Incident::OutageAtSuccess { .. })),
                 (Event::RunWithKey, plan.starter == Starter::Keys),
                 (Event::RunWithEditedSchedule, process.schedule != self.journal.processes[0].schedule),
                 (Event::RunOfSkewedScheduler, plan.is_scheduled() && plan.skews[process.host] != 0),
@@ -147,4 +144,8 @@ fn is_failure(run: &Run) -> bool {
 
 fn failures(runs: &[&Run]) -> usize {
     runs.iter().filter(|run| is_failure(run)).count()
+}
+
+fn has_succeeded(runs: &[&Run]) -> bool {
+    runs.iter().any(|run| run.ending == Ending::Succeeded)
 }

@@ -193,6 +193,11 @@ impl Plan {
         self.is_scheduled() || self.standby > 0
     }
 
+    /// Returns whether the job has a standby time, and that is over this long `after` the firing.
+    pub(super) fn standby_ends_before(&self, after: i64) -> bool {
+        (1..after).contains(&self.standby)
+    }
+
     /// Returns one incident of each kind that suits the options.
     fn draw_incidents(&self, rng: &mut Rng) -> Vec<Incident> {
         let hangs = rng.bool();
@@ -248,15 +253,25 @@ impl Plan {
             for after in [rng.i64(-MAX_SKEW..MINUTE), rng.i64(MINUTE..PERIOD - MINUTE)] {
                 let only = rng.bool().then(|| rng.usize(..self.skews.len()));
                 let hosts = (0..self.skews.len()).filter(|host| only.is_none_or(|only| only == *host));
-                // A scheduler knows only from its own looks who has blocked it, so it must see the break.
-                let hides_break = matches!(period.incident, Incident::Blocker { until, is_broken: true }
-                    if (until - 2 * SECOND..until + self.ttl / 2).contains(&after));
-                if !hides_break {
-                    restarts.extend(hosts.map(|host| Restart { at: period.at + after, host }));
-                }
+                let at = period.at + self.outside_blocked_standby(period.incident, after);
+                restarts.extend(hosts.map(|host| Restart { at, host }));
             }
         }
+        restarts.sort_by_key(|restart| restart.at);
         restarts
+    }
+
+    /// Delays a restart, this long `after` the firing, past the times at which a plain lock keeps a scheduler from being
+    /// idle. The store knows neither whom it has been watching, nor for how long.
+    fn outside_blocked_standby(&self, incident: Incident, after: i64) -> i64 {
+        let busy = match incident {
+            Incident::Blocker { until, is_broken: true } => until - 2 * SECOND..until + self.ttl / 2,
+            Incident::Blocker { until, .. } if self.standby_ends_before(until) => {
+                0..self.standby + MAX_SKEW + 2 * SECOND
+            }
+            _ => return after,
+        };
+        if busy.contains(&after) { busy.end } else { after }
     }
 }
 

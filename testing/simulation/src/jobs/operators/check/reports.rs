@@ -1,6 +1,6 @@
 //! Checks that the history and the list of jobs agree with what really ran. Notifications follow from the list.
 
-use super::{Round, failures};
+use super::{Round, failures, has_succeeded};
 use crate::jobs::calendar::timestamp;
 use crate::jobs::operators::journal::{Ending, Journal, Listing, Record, Run};
 use crate::jobs::operators::plan::{Incident, MAX_SKEW, OVERDUE, PERIOD, SECOND};
@@ -109,6 +109,8 @@ fn has_failed(rounds: &[Round<'_>], time: i64) -> Option<bool> {
     let runs = &round.runs[..round.runs.partition_point(|run| run.from < time)];
     match runs.last()?.ending {
         Ending::Succeeded => Some(false),
+        // The success may have been recorded before its repeat, or after it.
+        _ if has_succeeded(runs) => None,
         Ending::Broken => Some(true),
         Ending::Failed | Ending::AtMost if failures(runs) > round.plan.retries as usize => Some(true),
         _ => None,

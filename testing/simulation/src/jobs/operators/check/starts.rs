@@ -1,6 +1,6 @@
 //! Checks that a period starts when an attempt is due, and at no other time.
 
-use super::{Round, failures, is_failure};
+use super::{Round, failures, has_succeeded, is_failure};
 use crate::jobs::calendar::MINUTE;
 use crate::jobs::check::PROMPT;
 use crate::jobs::operators::journal::{Ending, Process, Run};
@@ -26,6 +26,8 @@ pub(super) fn check(round: &Round<'_>) -> Result<(), &'static str> {
             (Next::Due(from, _), Some(run)) if run.from + PROMPT < from => {
                 return Err("it has started before it was due");
             }
+            // The marker of a success that was repeated may come at any time.
+            (Next::Due(..), _) if has_succeeded(earlier) => {}
             (Next::Due(_, due), _) => {
                 let slowest = round.plan.skews.iter().copied().min().unwrap_or_default();
                 let deadline = deadline(round, due.max(round.from - slowest));
@@ -65,7 +67,7 @@ fn first(round: &Round<'_>) -> Next {
         Incident::Blocker { is_broken: true, .. } => {
             Next::Nothing("it has started although the holder in its way was broken")
         }
-        Incident::Blocker { until, .. } if (1..until).contains(&round.plan.standby) => {
+        Incident::Blocker { until, .. } if round.plan.standby_ends_before(until) => {
             Next::Nothing("it has started after its standby was over")
         }
         _ => Next::Due(round.from - MAX_SKEW, round.from),
@@ -156,7 +158,7 @@ fn takes_retry_from_healthy_standby(round: &Round<'_>, earlier: &[&Run], run: &R
         let has_noticed = !round.follows_forget() || round.from + MINUTE < run.from;
         is_called
             && has_noticed
-            && !has_failed(id)
+            && !earlier.iter().any(|run| run.process == id)
             && watches_from + SECOND < run.from
             && process.stopped_at.is_none_or(|time| time > run.from)
     };
