@@ -32,7 +32,7 @@ pub mod schedule;
 mod settings;
 
 pub use self::facts::{pauses, replace};
-pub use self::forget::{Forgotten, forget, listed_period};
+pub use self::forget::{Forgotten, ListedPeriods, forget, listed_periods};
 pub use self::job::handle::bound_by_attempts;
 pub use self::job::nested;
 pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};

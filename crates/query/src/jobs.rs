@@ -283,11 +283,14 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
         state => state.to_string().to_uppercase(),
     };
     let failure = job.last_failure.as_ref().filter(|_| job.has_failed() || job.is_retrying());
+    let sibling = job.failed_sibling.as_ref().map_or_else(String::new, |period| format!("'{period}' "));
     let ignored = if job.ignores_pauses { ", which it ignores" } else { "" };
     let notes = [
         job.pause.as_ref().map(|pause| format!("{}{ignored}", pauses::describe(pause, clock))),
         describe_overdue(job).filter(|_| !job.is_paused()).map(|text| format!("overdue {text}")),
-        failure.map(|run| format!("failed {} on {}: {}", ago(run.ago), run.host, describe_failure(run))),
+        failure.map(|run| {
+            format!("{sibling}failed {} on {}: {}", ago(run.ago), run.host, describe_failure(run))
+        }),
         job.last_attempt.as_ref().and_then(|last| format::attempt(last.number, last.is_takeover)),
         describe_zones(job),
     ];

@@ -113,7 +113,7 @@ pub(crate) enum Command {
     Pause(PauseArgs),
     /// End a pause
     Resume(ResumeArgs),
-    /// Delete a --once marker so the job can run again
+    /// Let a job run again for a period or key
     #[command(after_help = FORGET_HELP)]
     Forget(ForgetArgs),
     /// Remove expired data and old history

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::Args;
-use leasehold::jobs::{self, Forgotten, OnceSettings};
-use leasehold::markers::OnceSpec;
+use leasehold::jobs::{self, Forgotten, ListedPeriods, OnceSettings};
+use leasehold::markers::{self, OnceSpec};
 use leasehold::{Clock, MarkerKind};
 use leasehold_query::format::sanitize;
 use leasehold_query::json::{self, V1, Version};
@@ -66,10 +66,12 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     let has_zone = tz.is_some() || rules.tz.is_some();
     let given = OnceSettings::of(once.or(once_key), tz.clone(), &rules)?;
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    let listed = jobs::listed_period(&client, &name).await;
-    let listed = listed.map_err(|error| connect::failure(&error, NOTHING_DONE, true))?;
-    let has_scheduler = listed.as_ref().is_some_and(|(_, is_scheduled)| *is_scheduled);
-    let listed = listed.map(|(listed, _)| listed);
+    let listed = jobs::listed_periods(&client, &name).await;
+    let ListedPeriods { periods, is_scheduled } =
+        listed.map_err(|error| connect::failure(&error, NOTHING_DONE, true))?;
+    let is_given =
+        |listed: &OnceSettings| given.as_ref().is_some_and(|it| it.spec.period() == listed.spec.period());
+    let listed = periods.iter().find(|listed| is_given(listed)).or(periods.first()).cloned();
     let once = match (given, &listed) {
         (Some(mut given), Some(listed)) if !has_zone && given.spec.period() == listed.spec.period() => {
             given.zone = listed.zone.clone();
@@ -97,9 +99,12 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     })?;
     let slot = slot.key();
     let is_latest = listed.is_some_and(|listed| listed.slot(now).key() == slot);
-    let will_run = is_requested && has_scheduler && is_latest;
-    let next =
-        if will_run { "its scheduler will run it within a minute" } else { "the next run will run it" };
+    let will_run = is_requested && is_scheduled && is_latest;
+    let next = if will_run {
+        "unless it is paused or still running, its scheduler will run it within a minute"
+    } else {
+        "the next run will run it"
+    };
     let marker = ListMarkers { kind: MarkerKind::Once, name: ledger::full_name(&client, &name)? };
     // Only for a hint: the period or zone may differ from the run's.
     let others = if existed || had_attempts || will_run || printer.json || once.spec.is_literal() {
@@ -125,12 +130,13 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
         } else if will_run {
             format!("{name} is not marked as done for {slot}; {next}\n")
         } else {
-            let newest = others.first().map_or_else(String::new, |marker| {
-                format!(
-                    "  its newest marker is {}; give the same --once and --tz as the run\n",
-                    sanitize(&marker.key)
-                )
-            });
+            let newest =
+                others.iter().find(|marker| !markers::is_alias(marker)).map_or_else(String::new, |marker| {
+                    format!(
+                        "  its newest marker is {}; give the same --once and --tz as the run\n",
+                        sanitize(&marker.key)
+                    )
+                });
             format!("{name} is not marked as done for {slot}; there was nothing to forget\n{newest}")
         });
     }

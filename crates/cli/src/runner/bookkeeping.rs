@@ -326,7 +326,7 @@ impl<'a> Bookkeeper<'a> {
     }
 
     /// Prints a warning of the library, with the command that deals with it.
-    fn warn(&self, warning: Warning) {
+    pub(crate) fn warn(&self, warning: Warning) {
         let name = &self.plan.name;
         let text = format!("{name} {}", format::sanitize(&warning.to_string()));
         match warning {
@@ -352,6 +352,7 @@ impl<'a> Bookkeeper<'a> {
             Warning::WithoutAlias(_)
             | Warning::WithoutResult(_)
             | Warning::RanTwice(_)
+            | Warning::NotYetMarked(_)
             | Warning::EndNotStored(_) => {
                 self.printer.warn(text);
             }

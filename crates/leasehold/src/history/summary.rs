@@ -112,6 +112,8 @@ pub struct History {
     pub has_slot: bool,
     /// Whether the newest run is that of a program that runs even while it is paused.
     pub ignores_pauses: bool,
+    /// The age and the token of each break among the recent records.
+    pub(crate) breaks: Vec<(Duration, Option<u64>)>,
     of_period: PeriodRuns,
 }
 
@@ -147,6 +149,8 @@ impl History {
         let failed = period_runs.find(|(.., text)| text.is_failure());
         history.of_period.failed = failed.map(|(_, record, text)| EndedRun::of(text, record.age));
         history.last_run_ago = runs.clone().next().map(|(_, record, _)| record.age);
+        let breaks = texts.iter().filter(|(.., text)| text.is_event("broken"));
+        history.breaks = breaks.map(|(_, record, text)| (record.age, text.token)).collect();
         let paused = texts.iter().rev().find(|(.., text)| text.is_paused());
         history.paused_ago = paused.map(|(_, record, _)| record.age);
         history.ignores_pauses =

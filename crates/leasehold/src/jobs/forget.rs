@@ -3,6 +3,7 @@
 use leasehold_core::{Error, LockName, Result};
 
 use super::facts::attempts::SlotHistory;
+use super::facts::definition::Definition;
 use super::facts::retry::unless_denied;
 use super::facts::{entry, marker, requests, schedules};
 use super::run::attempt::Attempt;
@@ -68,8 +69,21 @@ async fn remove(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result
     Ok(Forgotten { was_done, had_attempts, is_requested: false })
 }
 
-/// Returns the period and the zone that the list of jobs has for a name, and whether a scheduler has them.
-pub async fn listed_period(client: &Leasehold, job: &LockName) -> Result<Option<(OnceSettings, bool)>> {
-    let definition = unless_denied(entry::read(client, job).await)?.definition;
-    Ok(definition.and_then(|definition| Some((definition.schedule()?, definition.is_scheduled))))
+/// The periods that the list of jobs has for a name.
+#[derive(Debug, Clone, Default)]
+pub struct ListedPeriods {
+    /// Each with its zone. The first is the one to forget by default: a sibling that has failed, or else the listed one.
+    pub periods: Vec<OnceSettings>,
+    /// Whether a scheduler has them.
+    pub is_scheduled: bool,
+}
+
+/// Reads the periods that the list of jobs has for a name.
+pub async fn listed_periods(client: &Leasehold, job: &LockName) -> Result<ListedPeriods> {
+    let entry = unless_denied(entry::read(client, job).await)?;
+    let Some(listed) = &entry.definition else { return Ok(ListedPeriods::default()) };
+    let sibling =
+        entry.failed_sibling().map(|period| Definition { period: Some(period.to_owned()), ..listed.clone() });
+    let periods = sibling.iter().chain([listed]).filter_map(Definition::schedule).collect();
+    Ok(ListedPeriods { periods, is_scheduled: listed.is_scheduled })
 }

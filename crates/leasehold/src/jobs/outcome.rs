@@ -271,6 +271,8 @@ pub enum Warning {
     WithoutResult(Error),
     /// Another run's marker was there first.
     RanTwice(Box<Marker>),
+    /// The store has not taken the marker of a success, and the run keeps trying for up to this long.
+    NotYetMarked(Duration),
     /// The marker may have outlived its withdrawal.
     MayStayDone(String),
     /// The ending of its attempt is not stored.
@@ -306,6 +308,11 @@ impl fmt::Display for Warning {
             Self::RanTwice(other) => {
                 write!(f, "ran twice: {} has marked the same slot as done", host_of(&other.by))
             }
+            Self::NotYetMarked(limit) => write!(
+                f,
+                "is done, but the store has not taken its marker yet; trying for up to {}, so that it does not run again",
+                exact(*limit)
+            ),
             Self::MayStayDone(reason) => {
                 write!(f, "may stay marked as done, which would skip later runs: {reason}")
             }

@@ -134,8 +134,9 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     }
     if let Some(recovery) = &plan.options.job.recovery {
         let Recovery { standby, retries, retry_delay } = *recovery;
-        let text =
-            format!("up to {}; {retries} retries, the first after {}", exact(standby), exact(retry_delay));
+        let retries =
+            if retries == 1 { "1 retry".to_owned() } else { format!("{retries} retries, the first") };
+        let text = format!("up to {}; {retries} after {}", exact(standby), exact(retry_delay));
         rows.push(("standby", text));
     }
     rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));

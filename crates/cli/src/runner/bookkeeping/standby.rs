@@ -82,7 +82,11 @@ impl Bookkeeper<'_> {
     fn describe_undone(&self, why: GiveUp) -> String {
         let slot = sanitize(self.slot().unwrap_or_default());
         let text = format!("{} is not done for {slot}: {}", self.plan.name, self.attempt.explain(why));
-        if why.needs_forget() { format!("{text}\n  reset    {}", self.forget_command()) } else { text }
+        match why {
+            GiveUp::BlockerBroken => format!("{text}; once it has stopped, run this command again"),
+            why if why.needs_forget() => format!("{text}\n  reset    {}", self.forget_command()),
+            _ => text,
+        }
     }
 
     /// Returns a warning if a skip for this busy lock leaves the work undone, unless `--busy` was chosen.

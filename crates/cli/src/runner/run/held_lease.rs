@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use leasehold::jobs::{HeldLease, RunEnd, Step};
-use leasehold::{Leasehold, Result, Token};
+use leasehold::jobs::{HeldLease, RunEnd, Step, Warning};
+use leasehold::{Leasehold, LockName, Result, Token};
 use tokio::sync::Mutex;
 
 use super::Run;
@@ -71,6 +71,10 @@ impl HeldLease for RunLease<'_> {
 
     fn is_stopping(&self) -> bool {
         self.is_signalled
+    }
+
+    fn warn(&self, _job: &LockName, warning: Warning) {
+        self.run.bookkeeper.warn(warning);
     }
 
     async fn supervise<T>(&self, step: Step, requests: impl Future<Output = T>) -> Option<T> {

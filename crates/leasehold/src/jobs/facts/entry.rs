@@ -126,6 +126,8 @@ pub(crate) struct Entry {
     pub(crate) failed: Option<EndedRun>,
     /// The newest failure of a sibling that has not succeeded since.
     pub(crate) sibling_failed: Option<EndedRun>,
+    /// The period of that sibling.
+    pub(crate) sibling_period: Option<String>,
     pub(crate) good_days: Days,
     pub(crate) bad_days: Days,
     pub(crate) retired: Option<Duration>,
@@ -176,7 +178,10 @@ impl Entry {
             }
             Fact::Succeeded(run) => end(&mut self.succeeded, &mut self.good_days, run),
             Fact::Failed(run) if run.sibling.is_some() => {
-                end(&mut self.sibling_failed, &mut self.bad_days, run)
+                if self.sibling_failed.as_ref().is_none_or(|known| ago <= known.ago) {
+                    self.sibling_period.clone_from(&run.sibling);
+                }
+                end(&mut self.sibling_failed, &mut self.bad_days, run);
             }
             Fact::Failed(run) => end(&mut self.failed, &mut self.bad_days, run),
             Fact::Retired => {
@@ -201,6 +206,18 @@ impl Entry {
     /// Returns that definition as a fact, for a run that has `started` this long ago.
     pub(crate) fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
         Some(Fact::Known(self.new_definition(settings)?).dated(self.first_seen.unwrap_or(started)))
+    }
+
+    /// Returns whether a later run or scheduler has stated the period since this long ago, as after a reload.
+    fn is_redefined_since(&self, ago: Duration) -> bool {
+        let is_stated = |listed: &Definition| listed.period.is_some() && !listed.is_inferred;
+        self.defined < ago && self.definition.as_ref().is_some_and(is_stated)
+    }
+
+    /// Returns the period of the sibling that has failed, unless the last run of the listed period has failed too.
+    pub(crate) fn failed_sibling(&self) -> Option<&str> {
+        let last = newer(self.succeeded.clone(), self.failed.clone());
+        self.sibling_period.as_deref().filter(|_| last.is_none_or(|run| run.reason.is_none()))
     }
 
     /// Returns the facts to write when a run starts that counts fully.
@@ -236,6 +253,7 @@ impl Entry {
         match self.counts(settings) {
             Counts::Fully => {
                 let change = self.definition_change(settings, run.started_ago());
+                let change = change.filter(|_| !self.is_redefined_since(run.started_ago()));
                 let has_ended = text.is_success() || text.is_failure();
                 change.into_iter().chain(has_ended.then(|| self.end(run, now))).collect()
             }

@@ -27,9 +27,9 @@ fn name(client: &Leasehold) -> Result<LockName> {
     Ok(LockName::parse("lh:requests")?.within(client.namespace())?)
 }
 
-/// Asks the job's schedulers to run the slot, if it is that of their latest firing.
+/// Asks the job's schedulers to run the slot, if it is that of their latest firing, even under an edited schedule.
 pub(crate) async fn add(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<()> {
-    let text = Text { v: 1, job: job.to_string(), work: slot.work() };
+    let text = Text { v: 1, job: job.to_string(), work: slot.clone().of_any_task().work() };
     let marker = Marker {
         kind: MarkerKind::Once,
         name: name(client)?,

@@ -101,8 +101,8 @@ pub struct JobStatus {
     pub last_success: Option<EndedRun>,
     /// The last failed run.
     pub last_failure: Option<EndedRun>,
-    /// Whether that run had another period under the same name, which has not succeeded since.
-    has_sibling_failed: bool,
+    /// The period of that run, if it is another one under the same name, which has not succeeded since.
+    pub failed_sibling: Option<String>,
     /// The number of skips since the last success.
     pub skips: u64,
     /// When the first period without a success begins, or began. A job that has run without ever succeeding is due
@@ -182,7 +182,7 @@ impl JobStatus {
             storage: Storage::Stored,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
-            has_sibling_failed: false,
+            failed_sibling: None,
             skips: history.skips,
             next_due: if is_due_already { Some(counted_from) } else { next_due },
             late_at: next_due.and_then(next_start).map(|late| excuses.extend(late, after_whole_period)),
@@ -195,7 +195,7 @@ impl JobStatus {
         };
         if entry.sibling_failed.is_some() && !job.has_failed() {
             job.last_failure.clone_from(&entry.sibling_failed);
-            job.has_sibling_failed = true;
+            job.failed_sibling.clone_from(&entry.sibling_period);
         }
         job
     }
@@ -259,7 +259,7 @@ impl JobStatus {
     }
 
     fn unresolved_failure(&self) -> Option<&EndedRun> {
-        if self.has_sibling_failed {
+        if self.failed_sibling.is_some() {
             return self.last_failure.as_ref();
         }
         let is_newest = |failed: &&EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);

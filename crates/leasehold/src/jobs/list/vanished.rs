@@ -43,8 +43,13 @@ pub(super) fn judge(
     now: u64,
 ) -> Verdict {
     let Some((ago, host)) = open_start(entry, history).cloned() else { return Verdict::Fine };
+    let is_broken = history.breaks.iter().any(|(age, token)| match &entry.last_run {
+        Some(run) => *token == Some(run.token),
+        None => *age <= ago,
+    });
+    let reason = if is_broken { "broken" } else { EndedRun::VANISHED };
     // Its end is unknown, so it is dated at its start.
-    let run = EndedRun { ago, host, reason: Some(EndedRun::VANISHED.to_owned()), ..EndedRun::default() };
+    let run = EndedRun { ago, host, reason: Some(reason.to_owned()), ..EndedRun::default() };
     if !repeats {
         return if ago < RESULT_DELAY { Verdict::Fine } else { Verdict::Probable(run) };
     }
@@ -53,7 +58,7 @@ pub(super) fn judge(
     if now.saturating_sub(since) < micros(RESULT_DELAY) {
         return Verdict::Missing(since);
     }
-    let has_attempts = entry.last_run.as_ref().is_some_and(|run| run.count.is_some());
+    let may_be_taken_over = !is_broken && entry.last_run.as_ref().is_some_and(|run| run.count.is_some());
     let takeover_within = Duration::from_micros(since - started) + START_ALLOWANCE;
-    Verdict::Certain(EndedRun { retry_within: has_attempts.then_some(takeover_within), ..run })
+    Verdict::Certain(EndedRun { retry_within: may_be_taken_over.then_some(takeover_within), ..run })
 }

@@ -1,9 +1,10 @@
 //! The one way in which a run ends, for the library, the command, its guard and the service.
 
+use std::sync::Once;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join, join3};
-use leasehold_core::{Error, Lost, Result};
+use leasehold_core::{Error, LockName, Lost, Result};
 
 use super::attempt::{Attempt, Runner};
 use super::record::PendingRecord;
@@ -31,6 +32,11 @@ pub trait HeldLease {
     /// Returns whether the run has been told to stop. It then retries its marker for no longer than any other write.
     fn is_stopping(&self) -> bool {
         false
+    }
+
+    /// Shows a warning that cannot wait until the run is finished.
+    fn warn(&self, job: &LockName, warning: Warning) {
+        tracing::warn!(target: "leasehold::job", "{job} {warning}");
     }
 
     /// Awaits the requests of one step. Returns `None` if the front end has stopped waiting for them.
@@ -167,7 +173,7 @@ impl Attempt {
         lease: &impl HeldLease,
     ) -> (Result<bool>, Option<Warning>) {
         if settlement.marker == MarkerChange::Write {
-            let mark = self.mark_done(client, runner, end.remembered.clone(), || lease.is_stopping());
+            let mark = self.mark_done(client, runner, end.remembered.clone(), lease);
             return match lease.supervise(Step::Mark, Box::pin(mark)).await {
                 None => (Ok(false), None),
                 Some(Ok(warning)) => (Ok(true), warning),
@@ -194,12 +200,22 @@ impl Attempt {
         client: &Leasehold,
         runner: Runner<'_>,
         remembered: Option<String>,
-        is_stopping: impl Fn() -> bool,
+        lease: &impl HeldLease,
     ) -> Result<Option<Warning>> {
         let usual_end = client.clock().now().after(runner.retry_for);
-        let is_stopping = || is_stopping() || client.client.shared.queues.is_closed();
-        let may_retry = || client.clock().now() < usual_end || !is_stopping();
-        let patience = self.patience(client, settle::marker_retry_time(runner.retry_for, &self.settings));
+        let limit = settle::marker_retry_time(runner.retry_for, &self.settings);
+        let warning = Once::new();
+        let may_retry = || {
+            if client.clock().now() < usual_end {
+                return true;
+            }
+            let goes_on = !lease.is_stopping() && !client.client.shared.queues.is_closed();
+            if goes_on && limit > runner.retry_for {
+                warning.call_once(|| lease.warn(self.name(), Warning::NotYetMarked(limit)));
+            }
+            goes_on
+        };
+        let patience = self.patience(client, limit);
         let marker = self.write_with_result(patience, runner, remembered, &may_retry);
         // Once the marker says that the slot is done, the ending of the attempt may be missing.
         let is_needed = || may_retry() && self.marker.progress() == Progress::Writing;

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{Error, Result};
+use leasehold_core::{BootTime, Error, Result};
 
 use super::due::{self, Due, MIN_WAIT};
 use super::firing::Firing;
@@ -18,7 +18,7 @@ use crate::client::Leasehold;
 use crate::engine::options::jitter;
 use crate::history::{Outcome, RecordText, SkipReason, micros};
 use crate::jobs::decide::next::{GRACE, Next};
-use crate::jobs::facts::requests;
+use crate::jobs::facts::requests::{self, RequestId};
 use crate::jobs::outcome::{GiveUp, Refusal};
 use crate::jobs::settings::OnceSettings;
 
@@ -262,10 +262,21 @@ impl Scheduler {
             self.register().await?;
         }
         let clock = self.client.clock();
-        let slot = || self.once.slot(self.window.start);
-        let found = requests::find(&self.client, &self.job.name, slot, clock.now().before(IDLE_INTERVAL / 2));
-        let found = Box::pin(found).await;
+        let found = self.requests(clock.now().before(IDLE_INTERVAL / 2)).await;
         Ok(self.progress.reopen(found, clock.now()))
+    }
+
+    /// Returns the requests for the latest firing, from a read that began after `since`.
+    async fn requests(&self, since: BootTime) -> Vec<RequestId> {
+        let slot = || {
+            let siblings = self.job.all_siblings(&self.client, &self.once);
+            self.once.slot(self.window.start).fixed_as(self.job.slot(
+                &self.once,
+                self.window.start,
+                &siblings,
+            ))
+        };
+        Box::pin(requests::find(&self.client, &self.job.name, slot, since)).await
     }
 
     /// The idle schedulers of a client wake together, so that they share one read.
@@ -347,10 +358,13 @@ impl Scheduler {
             Ok(Next::Skip(refusal)) => Box::pin(self.report(due, &refusal)).await,
             Ok(Next::Pass { is_missed: false }) => {}
             Ok(Next::Pass { is_missed: true }) => {
-                self.reporter.warn(format_args!(
-                    "has missed its firing at {}; a longer catch-up would run it",
-                    time()
-                ));
+                // A request will run it in a moment.
+                if self.requests(self.client.clock().now().before(IDLE_INTERVAL / 2)).await.is_empty() {
+                    self.reporter.warn(format_args!(
+                        "has missed its firing at {}; a longer catch-up would run it",
+                        time()
+                    ));
+                }
             }
             Err(error) => {
                 let is_requested = !due.open.requests.is_empty();

@@ -67,7 +67,7 @@ impl PeriodSlot {
         let Some((own, theirs)) = self.task.as_ref().zip(other.task.as_ref()) else { return false };
         let are_siblings = own.siblings.contains(&other.period().to_string())
             || theirs.siblings.contains(&self.period().to_string());
-        (own.id == theirs.id || own.id == Task::ANY)
+        (own.id == theirs.id || own.id == Task::ANY || theirs.id == Task::ANY)
             && !are_siblings
             && (self.has_local_time_of(other) || self.start() == other.start())
     }

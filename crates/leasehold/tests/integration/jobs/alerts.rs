@@ -210,6 +210,18 @@ async fn a_run_that_leaves_no_result_has_failed() {
 }
 
 #[tokio::test]
+async fn a_run_that_is_broken_and_leaves_no_result_is_shown_as_broken() {
+    let world = World::new();
+    let lease = world.client.lock("a").acquire().await.unwrap();
+    let runner = Runner { owner: world.client.owner(), token: lease.token(), retry_for: SECOND };
+    let attempt = world.attempt(JobOptions { once: Some("daily".parse().unwrap()), ..JobOptions::default() });
+    assert!(attempt.start(&world.client, runner, || true).await.unwrap().is_none());
+    world.client.break_lease("a", lease.token()).await.unwrap();
+    assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
+    assert_eq!(world.job().await.last_failure.unwrap().reason.as_deref(), Some("broken"));
+}
+
+#[tokio::test]
 async fn a_standby_has_time_to_take_over_a_vanished_run() {
     let world = World::new();
     let once = Some("daily".parse().unwrap());

@@ -65,6 +65,14 @@ async fn a_deployment_that_edits_the_schedule_resumes_the_run_that_it_stops() {
 }
 
 #[tokio::test]
+async fn forgetting_a_firing_reaches_a_scheduler_whose_schedule_is_edited() {
+    let fleet = Fleet::new().await;
+    let forget = async { assert!(fleet.cron("ops", "0 1 * * *").forget().await.unwrap()) };
+    let edited = (fleet.cron("a", "0 1 * * MON-FRI"), 41 * MINUTE);
+    assert_eq!(fleet.run_beside(edited, async |_| Ok(()), (40 * MINUTE, forget)).await, [(60, 1), (60, 1)]);
+}
+
+#[tokio::test]
 async fn a_firing_that_a_pause_has_skipped_stays_skipped_until_it_is_forgotten() {
     for after in [OnceAfter::Success, OnceAfter::Start] {
         let fleet = Fleet::new().await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::jobs;
 use leasehold::jobs::list::{self, JobState, JobStatus};
 use leasehold::{JobRun, Leasehold, Ledger as _, MarkerKind, OnceOutcome};
 
@@ -58,6 +59,25 @@ async fn only_a_scheduler_replaces_the_period_of_a_scheduler() {
 }
 
 #[tokio::test]
+async fn a_run_that_ends_after_an_edit_leaves_the_new_period_listed() {
+    let fleet = Fleet::new().await;
+    let job = |host: &str, period: &str| fleet.sim.host(host).job("report").period(period).tz("UTC");
+    let work = async |_: &JobRun| {
+        fleet.sim.sleep(5 * MINUTE).await;
+        let edited = job("b", "0 5 * * *");
+        tokio::select! {
+            _ = edited.schedule(async |_| Ok::<(), &str>(())) => {}
+            () = fleet.sim.sleep(5 * MINUTE) => {}
+        }
+        Ok(())
+    };
+    assert_eq!(fleet.run(&[job("a", "0 1 * * *")], 45 * MINUTE, work).await, [(60, 1)]);
+    let status = fleet.status().await;
+    assert_eq!(period(&status), "0 5 * * *");
+    assert!(status.last_success.is_some());
+}
+
+#[tokio::test]
 async fn two_schedules_of_one_name_do_not_hide_each_others_failures() {
     for failing in [60, 90] {
         let fleet = Fleet::new().await;
@@ -71,6 +91,9 @@ async fn two_schedules_of_one_name_do_not_hide_each_others_failures() {
         };
         assert_eq!(fleet.run(&jobs, 2 * HOUR, work).await.len(), 3);
         assert_eq!(fleet.status().await.state(), JobState::Failed, "{failing}");
+        let client = fleet.sim.host("ops");
+        let listed = fleet.sim.until(jobs::listed_periods(&client, &name("report"))).await.unwrap();
+        assert_eq!(listed.periods[0].spec.period().to_string(), format!("{} 1,3 * * *", failing % 60));
         assert_eq!(fleet.run(&jobs, 2 * HOUR, work).await.len(), 2);
         assert_eq!(fleet.status().await.state(), JobState::Ok, "{failing}");
     }
