@@ -9,6 +9,11 @@ mod cases;
 mod clients;
 mod cold_client;
 mod commands;
+mod impatient_waiters;
+mod other_clock;
+mod other_limits;
+mod returning_primary;
+mod writable_replica;
 
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::production::{Cluster, Etcd, Redis, Redlock, Sentinel, ZooKeeper};

@@ -1,0 +1,1 @@
+//! Many impatient waiters beside one holder, while writes are slow.

@@ -1,0 +1,1 @@
+//! A former primary comes back.

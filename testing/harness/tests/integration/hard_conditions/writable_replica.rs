@@ -1,0 +1,1 @@
+//! A listed replica accepts writes.
