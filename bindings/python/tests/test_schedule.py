@@ -230,3 +230,15 @@ def test_each_firing_succeeds_once_beside_leasehold_cron(python, name, tmp_path,
     done = [line.split() for line in lines("done")]
     assert done[0][1:] == [survivor, "2"]
     assert [moment(start) - moment(hung) for start, _, _ in done] == [seconds * index for index in range(len(done))]
+
+
+@pytest.mark.parametrize("scope", [None, "host"])
+def test_a_schedule_or_standby_warns_if_neither_a_store_nor_a_scope_is_set(scope, monkeypatch, caplog):
+    if scope:
+        monkeypatch.setenv("LEASEHOLD_SCOPE", scope)
+    stop = threading.Event()
+    with leasehold.connect() as client:
+        client.job("scheduled", period=EACH_SECOND).schedule(stop.set, stop=stop)
+        client.job("standby", period="daily", standby="1m").run(lambda: None)
+    expected = 0 if scope else 2
+    until(lambda: caplog.text.count("no store is configured") == expected)

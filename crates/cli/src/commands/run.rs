@@ -108,6 +108,9 @@ async fn open(
     let may_wait = plan.wait.is_some() || standby.is_some();
     // A scheduler stands by for its runs.
     let standby = standby.filter(|_| plan.options.firing.is_none());
+    if let Some(warning) = standby.and(config.own_file_warning(&plan.store)) {
+        printer.warn(format_args!("{}: {warning}", plan.name));
+    }
     loop {
         let open =
             connect::open_to_lock(config, &plan.store, (program.as_deref(), may_wait), observer, printer);

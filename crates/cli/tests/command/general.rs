@@ -7,5 +7,6 @@ mod crontab;
 mod guides;
 mod init;
 mod log;
+mod own_file;
 #[cfg(feature = "otel")]
 mod traces;

@@ -83,6 +83,17 @@ impl Config {
         names.filter_map(choice).collect()
     }
 
+    /// Returns the warning for a standby or a schedule that uses this store, if that is the host's own file and nobody has
+    /// said that one host is enough.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_file_warning(&self, store: &StoreChoice) -> Option<&'static str> {
+        (store.is_default() && self.scope().is_none()).then_some(
+            "no store is configured, so other hosts would run the same jobs too; \
+             set LEASEHOLD_STORE to share them, or LEASEHOLD_SCOPE=host if this is the only host",
+        )
+    }
+
     /// Describes a setting that looks like an attempt to choose a store but chooses none: an empty variable, or a
     /// `[stores.*]` table that nothing refers to. It deserves a warning when the [default](StoreChoice::is_default) is used.
     #[must_use]

@@ -168,6 +168,7 @@ impl Reader<'_> {
             args.options.once.is_some() || args.options.once_key.is_some() || rules.once.is_some();
         let firings = set_period(&mut args.options, &rules, (firings, has_own_period), &command.variables)?;
         let plan = Plan::new(args, &global, &config)?;
+        self.warnings.extend(config.own_file_warning(&plan.store).map(|text| (number, text.to_owned())));
         let job = ScheduledJob {
             excludes_standby: plan.excludes_standby(),
             name: plan.name,

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Busy, Error, Result};
+use leasehold_core::{BootTime, Busy, Error, LockName, Reach, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::attempt::{Attempt, Runner};
@@ -38,6 +38,9 @@ pub(crate) async fn begin(
 ) -> Result<ControlFlow<Skip, JobRun>> {
     let clock = client.clock();
     let requested = clock.now();
+    if attempt.settings().standby().is_some() && !attempt.is_scheduled() {
+        warn_of_own_file(client, attempt.name());
+    }
     let attempt = Arc::new(attempt);
     let begun = Box::pin(outlast_others(client, &attempt, lock, borrowed.as_ref(), requested)).await?;
     let waited = clock.now().since(requested);
@@ -52,6 +55,18 @@ pub(crate) async fn begin(
             ControlFlow::Continue(JobRun::new(running, leases))
         }
     })
+}
+
+/// Warns if a job that is meant for several hosts uses this host's own file, because no store is configured.
+pub(crate) fn warn_of_own_file(client: &Leasehold, job: &LockName) {
+    let Some(config) = client.config.as_ref().filter(|_| client.capabilities().reach == Reach::Host) else {
+        return;
+    };
+    if let Some(warning) =
+        config.store(Some(job.as_str())).ok().and_then(|store| config.own_file_warning(&store))
+    {
+        tracing::warn!(target: "leasehold::job", "{job}: {warning}");
+    }
 }
 
 /// Starts the run. A job with a standby tries for as long as that lasts.

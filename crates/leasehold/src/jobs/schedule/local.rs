@@ -21,6 +21,7 @@ use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::job::stop::StopHandle;
 use crate::jobs::outcome::{AttemptEnd, Skip};
 use crate::jobs::run::attempt::Attempt;
+use crate::jobs::run::begin::warn_of_own_file;
 use crate::jobs::run::job_run::JobRun;
 
 /// The runs of a scheduled job.
@@ -196,6 +197,7 @@ impl Job {
         let active =
             Arc::new(ActiveSchedule { period: once.spec.period().clone(), zone: once.zone.clone(), stop });
         self.client.client.schedulers.add(attempt.name(), &active);
+        warn_of_own_file(&self.client, attempt.name());
         let job = ScheduledJob {
             name: attempt.name().clone(),
             also: attempt.names().skip(1).cloned().collect(),
