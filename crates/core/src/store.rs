@@ -128,6 +128,15 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
         None
     }
 
+    /// Returns the least TTL with which a running command survives a failover of this store's servers, if they have their
+    /// default settings. `doctor` warns of a shorter TTL, and none is advised. The call is cheap, and its result may change
+    /// once the store has seen its servers.
+    ///
+    /// The default is `None`, for a store that does not fail over by itself.
+    fn failover_ttl(&self) -> Option<Duration> {
+        None
+    }
+
     /// Submits or repeats a claim in one step and returns its status. Never waits for another claim.
     ///
     /// # Errors

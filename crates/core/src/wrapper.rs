@@ -44,6 +44,11 @@ pub trait Wrapper: fmt::Debug + fmt::Display + Send + Sync + 'static {
         self.inner().limiting_option()
     }
 
+    /// [`Store::failover_ttl`].
+    fn failover_ttl(&self) -> Option<Duration> {
+        self.inner().failover_ttl()
+    }
+
     /// [`Store::claim`].
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.around(Op::Claim, Some(&claim.name), self.inner().claim(claim)).await
@@ -173,6 +178,10 @@ impl<W: Wrapper> Store for W {
 
     fn limiting_option(&self) -> Option<&str> {
         Wrapper::limiting_option(self)
+    }
+
+    fn failover_ttl(&self) -> Option<Duration> {
+        Wrapper::failover_ttl(self)
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {

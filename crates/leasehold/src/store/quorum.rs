@@ -315,6 +315,11 @@ impl Store for Quorum {
         None
     }
 
+    /// The other nodes go on without a pause.
+    fn failover_ttl(&self) -> Option<Duration> {
+        None
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.0.capabilities.check(claim)?;
         self.propose(claim).await
