@@ -1,4 +1,4 @@
-//! The files, headings and error codes that Markdown pages refer to exist.
+//! The files, headings, tests and error codes that Markdown pages refer to exist.
 
 use std::path::Path;
 
@@ -22,9 +22,14 @@ pub(super) fn check(root: &Path, files: &Files) -> Result<Vec<String>> {
                 Tag::Link { link_type, dest_url, .. } | Tag::Image { link_type, dest_url, .. },
             ) = event
                 && link_type != LinkType::Email
-                && !resolves(root, &root.join(path), &dest_url)
             {
-                problems.push(format!("{path}:{}: broken link `{dest_url}`", line(range.start)));
+                let page = root.join(path);
+                if !resolves(root, &page, &dest_url) {
+                    problems.push(format!("{path}:{}: broken link `{dest_url}`", line(range.start)));
+                } else if let Some(name) = missing_function(&page, &text[range.clone()], &dest_url) {
+                    problems
+                        .push(format!("{path}:{}: {dest_url} has no function `{name}`", line(range.start)));
+                }
             }
         }
         for (at, _) in text.match_indices("LH") {
@@ -51,6 +56,19 @@ fn resolves(root: &Path, page: &Path, link: &str) -> bool {
         return target.exists();
     }
     std::fs::read_to_string(target).is_ok_and(|text| has_heading(&text, anchor))
+}
+
+/// Returns the label of a link to a Rust file, if it is a name in snake case and the file has no such function. A single
+/// word may be a module, and is not checked.
+fn missing_function<'a>(page: &Path, markup: &'a str, link: &str) -> Option<&'a str> {
+    let (name, _) = markup.strip_prefix("[`")?.split_once("`](")?;
+    let is_snake_case = name.contains('_') && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'));
+    if !is_snake_case || !link.ends_with(".rs") {
+        return None;
+    }
+    let source = std::fs::read_to_string(page.with_file_name(link)).ok()?;
+    let is_defined = ['(', '<'].iter().any(|next| source.contains(&format!("fn {name}{next}")));
+    (!is_defined).then_some(name)
 }
 
 /// Returns whether GitHub gives this anchor to a heading of the page.
@@ -86,5 +104,14 @@ mod tests {
             problems.iter().map(|problem| &problem[..6]).collect::<Vec<_>>(),
             ["a.md:2", "a.md:3", "a.md:4"]
         );
+    }
+
+    #[test]
+    fn reports_a_test_that_its_file_does_not_have() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::write(root.path().join("b.rs"), "fn lease_is_lost() {}").unwrap();
+        let page = "[`lease_is_lost`](b.rs) [`sys`](b.rs) [`MAX_TTL`](b.rs)\n[`lease_is`](b.rs)\n";
+        let files = sources::fixture(&[("a.md", page), (CODES, "")]);
+        assert_eq!(check(root.path(), &files).unwrap(), ["a.md:2: b.rs has no function `lease_is`"]);
     }
 }
