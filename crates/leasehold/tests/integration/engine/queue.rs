@@ -100,6 +100,31 @@ async fn handoff_works_while_the_engine_is_blocked() {
 }
 
 #[tokio::test]
+async fn handoff_passes_on_only_the_remaining_validity() {
+    let sim = Sim::new();
+    let (_client, lease, mut waiters) = with_local_waiters(&sim, 1).await;
+    sim.advance(ms(20)).await;
+    let remaining = lease.remaining();
+    lease.release().await.unwrap();
+    let second = waiters.remove(0).await.unwrap().unwrap();
+    assert_eq!(second.remaining(), remaining);
+}
+
+#[tokio::test]
+async fn lost_lease_is_not_handed_off() {
+    let sim = Sim::new();
+    let (client, lease, mut waiters) = with_local_waiters(&sim, 1).await;
+    sim.until(sim.host("ops").break_lease("x", lease.token())).await.unwrap();
+    sim.advance(ms(20)).await;
+    sim.until(lease.ensure(lease.remaining() + ms(1))).await.unwrap_err();
+    assert_eq!(lease.state(), LeaseState::Lost);
+    drop(lease);
+    let second = sim.until(waiters.remove(0)).await.unwrap().unwrap();
+    let holders = sim.until(client.inspect("x")).await.unwrap().holders;
+    assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [second.token()]);
+}
+
+#[tokio::test]
 async fn unclaimed_handoff_passes_to_the_next_waiter() {
     let sim = Sim::new();
     let (client, lease, mut waiters) = with_local_waiters(&sim, 1).await;
