@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use leasehold_core::store_support::{ClaimKind, batch_result, queue_claim_status};
-use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, OnResult, Op, Queue, Rejection, Result};
+use leasehold_core::{
+    BatchResult, BatchState, Claim, ClaimStatus, OnResult, Op, Queue, Rejection, Result, State,
+};
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
@@ -53,13 +55,18 @@ fn operation(client: &Client, claim: &Claim, kind: ClaimKind, lifetime: Lifetime
     let work = move |tx: &mut Transaction<'_>| {
         check()?;
         let life = tx.life()?;
-        tx.update(&request.name, Some(request.id), |queue, at, counter| {
+        let mut is_granted = false;
+        let submitted = tx.update(&request.name, Some(request.id), |queue, at, counter| {
             let state = kind.submit(queue, at, &request, counter, Some(life.clone()))?;
             set_liveness(queue, &request, &life, lifetime);
+            is_granted = matches!(state, State::Granted(_));
             Ok(queue_claim_status(queue, request.id, state, at))
-        })
+        });
+        // Waiters that synced would keep the database locked, and starve the holder.
+        tx.needs_sync |= is_granted && WriteOptions::for_claims([&request]).durable;
+        submitted
     };
-    let options = WriteOptions::for_claims([claim]);
+    let options = WriteOptions::LEASE;
     Operation { name: claim.name.clone(), options, needs_liveness: true, work: Box::new(work) }
 }
 
@@ -69,9 +76,9 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
     let result = client
         .run(Op::Claim, None, move |db, cancelled| {
             let life = db.liveness.register()?;
-            db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
+            db.write(WriteOptions::LEASE, cancelled, |tx| {
                 check()?;
-                tx.update_all(&request, |pairs, at, counter| {
+                let result = tx.update_all(&request, |pairs, at, counter| {
                     let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;
                     if let BatchState::All(_) = batch {
                         for (queue, claim) in pairs.iter_mut() {
@@ -79,7 +86,10 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
                         }
                     }
                     Ok(batch_result(pairs, batch, at))
-                })
+                })?;
+                let are_held = matches!(result, Ok(BatchResult::All(_)));
+                tx.needs_sync |= are_held && WriteOptions::for_claims(&request).durable;
+                Ok(result)
             })
         })
         .await?;

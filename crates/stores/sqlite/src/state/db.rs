@@ -65,7 +65,7 @@ impl WriteOptions {
     pub(crate) const LEASE: Self = Self { durable: false, releases: false };
     pub(crate) const DURABLE: Self = Self { durable: true, releases: false };
 
-    /// Returns the options for writing `claims`. The write is durable if any claim has a lock delay or
+    /// Returns the options for writing the leases of `claims`. The write is durable if any claim has a lock delay or
     /// `at_least`, because the resulting cooldown must survive a power cut.
     pub(crate) fn for_claims<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
         let has_cooldown = |claim: &Claim| claim.aftermath != LockDelay::NONE;
@@ -84,6 +84,8 @@ enum Attempt<T> {
     Done(T, Vec<Message>),
     /// A token exceeded the durable high-water mark, so the transaction was rolled back.
     AboveHighWater(u64),
+    /// The work needs a durable transaction, so this one was rolled back.
+    NeedsSync,
 }
 
 impl Db {
@@ -185,8 +187,8 @@ impl Db {
 
     /// Runs `work` in a write transaction, then notifies the affected waiters.
     ///
-    /// `work` may run more than once: after the high-water mark was raised, the file was reopened, or disk
-    /// space was freed.
+    /// `work` may run more than once: after it asked for a durable transaction, the high-water mark was raised, the
+    /// file was reopened, or disk space was freed.
     pub(crate) fn write<T>(
         &mut self,
         options: WriteOptions,
@@ -197,13 +199,15 @@ impl Db {
         self.writes = self.writes.saturating_add(1);
         let mut freed_space = false;
         let mut reopened = false;
+        let mut durable = options.durable;
         loop {
-            match self.attempt(options.durable, cancelled, &mut work) {
+            match self.attempt(durable, cancelled, &mut work) {
                 Ok(Attempt::Done(result, messages)) => {
                     self.deliver(messages);
                     self.remove_dead_clients();
                     return Ok(result);
                 }
+                Ok(Attempt::NeedsSync) => durable = true,
                 Ok(Attempt::AboveHighWater(last)) => self.raise_high_water(last, cancelled)?,
                 Err(failure) if failure.has(Code::REPLACED) && !reopened => {
                     self.reopen()?;
@@ -236,11 +240,22 @@ impl Db {
             let counter = Counter { last };
             let messages = Vec::new();
             let Self { connection, time, liveness, .. } = self;
-            let mut tx = Transaction { connection, time, at: time.moment(), liveness, counter, messages };
+            let mut tx = Transaction {
+                connection,
+                time,
+                at: time.moment(),
+                liveness,
+                counter,
+                messages,
+                needs_sync: false,
+            };
             let result = work(&mut tx)?;
-            let Transaction { counter, messages, .. } = tx;
+            let Transaction { counter, messages, needs_sync, .. } = tx;
+            if needs_sync && !durable {
+                return Ok(Err(Attempt::NeedsSync));
+            }
             if counter.last > high_water {
-                return Ok(Err(counter.last));
+                return Ok(Err(Attempt::AboveHighWater(counter.last)));
             }
             if counter.last != last {
                 let mut update = connection.prepare_cached("UPDATE state SET last = ?")?;
@@ -253,7 +268,7 @@ impl Db {
         }
         Ok(match done? {
             Ok((result, messages)) => Attempt::Done(result, messages),
-            Err(last) => Attempt::AboveHighWater(last),
+            Err(rolled_back) => rolled_back,
         })
     }
 

@@ -22,6 +22,8 @@ pub(crate) struct Transaction<'a> {
     pub(crate) liveness: &'a Liveness,
     pub(crate) counter: Counter,
     pub(crate) messages: Vec<Message>,
+    /// Set by work that turns out to need a durable transaction.
+    pub(crate) needs_sync: bool,
 }
 
 impl Transaction<'_> {

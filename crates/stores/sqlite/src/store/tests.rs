@@ -1,11 +1,11 @@
-//! Clients with different schema versions on one file.
+//! Clients with different schema versions on one file, and which writes wait for the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, ClaimId, Clock, Code, LockMode, LockName, Note, QueuePolicy, ReleaseMode, Renew, Renewal, State,
-    Store, StoreUrl,
+    Claim, ClaimId, Clock, Code, LockDelay, LockMode, LockName, Note, Op, QueuePolicy, ReleaseMode, Renew,
+    Renewal, State, Store, StoreUrl,
 };
 
 use super::SqliteStore;
@@ -40,7 +40,7 @@ fn claim() -> Claim {
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: leasehold_core::LockDelay::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -89,4 +89,25 @@ async fn incompatible_migration_stops_a_running_client() {
     let error = open(&url, Schema::CURRENT).unwrap_err();
     assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");
     assert!(error.help().unwrap().contains("update"), "{error}");
+}
+
+#[tokio::test]
+async fn claim_with_a_lock_delay_waits_for_the_disk_only_if_it_is_granted() {
+    let home = tempfile::tempdir().unwrap();
+    let store = open(&url(&home), Schema(&[FIRST])).unwrap();
+    let client = &store.0.client;
+    let audit = "CREATE TEMP TABLE audit (level);
+                 CREATE TEMP TRIGGER audit AFTER INSERT ON member
+                 BEGIN INSERT INTO audit SELECT synchronous FROM pragma_synchronous; END";
+    client.run(Op::Check, None, |db, _| Ok(db.connection.execute_batch(audit)?)).await.unwrap();
+    let aftermath = LockDelay { delay: Duration::from_secs(60), at_least: Duration::ZERO };
+    let delayed = || Claim { aftermath, turn: QueuePolicy::Fifo, ..claim() };
+    assert!(holds(&store, &delayed()).await);
+    assert!(!holds(&store, &delayed()).await);
+    store.claim_all(&[Claim { name: LockName::parse("b").unwrap(), ..delayed() }]).await.unwrap();
+    let read = "SELECT group_concat(iif(level = 2, 'synced', 'not synced'), ', ') FROM audit";
+    let levels =
+        client.run(Op::Check, None, |db, _| Ok(db.connection.query_row(read, [], |row| row.get(0))?));
+    let levels: String = levels.await.unwrap();
+    assert_eq!(levels, "synced, not synced, synced");
 }
