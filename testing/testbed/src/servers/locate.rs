@@ -78,7 +78,7 @@ pub(super) fn remedy(missing: &str) -> String {
         "postgres" | "psql" => "postgresql",
         "script" => "bsdutils",
         "zookeeper-java" => "libzookeeper-java",
-        "pgbouncer" | "python3" | "redis-server" | "strace" => missing,
+        "lua5.4" | "pgbouncer" | "python3" | "redis-server" | "strace" => missing,
         _ if missing.contains(' ') => return "run the tests as root on Linux".to_owned(),
         _ => return format!("install {missing}"),
     };

@@ -1,5 +1,7 @@
 //! A proxy in front of real Redis servers that enforces the documented rules of other products.
 
+mod lua54;
+
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -10,6 +12,7 @@ use std::thread;
 use crc::{CRC_16_XMODEM, Crc};
 use leasehold_core::poison::IgnorePoison as _;
 
+use self::lua54::Interpreter;
 use super::redis::LOGIN;
 
 /// Lua that precedes each script. It passes every command to `refusal` first, and `pcall` cannot catch the result.
@@ -31,6 +34,8 @@ const REFUSE_TIME: &str = "local function refusal(name) \
 pub enum Rule {
     /// Scripts may use only the keys that they declare, as on Dragonfly.
     DeclaredKeys,
+    /// Also, they run in Lua 5.4, and get times and scores as numbers, as on Dragonfly. This needs `lua5.4`.
+    Lua54,
     /// Scripts may not call `TIME`.
     NoTimeInScripts,
     /// The keys of a script must be in the same slot, as behind Tair's proxy.
@@ -54,6 +59,9 @@ struct Shared {
     shards: Vec<SocketAddr>,
     /// The hash of each script that a client has sent, and the hash of what was passed on.
     hashes: Mutex<HashMap<Vec<u8>, Vec<u8>>>,
+    /// What runs the scripts, if the server does not.
+    interpreter: Option<Mutex<Interpreter>>,
+    has_split_keys: AtomicBool,
     stopped: AtomicBool,
 }
 
@@ -62,13 +70,22 @@ impl RedisProxy {
     ///
     /// # Errors
     ///
-    /// Fails if it cannot listen.
+    /// Fails if it cannot listen, or cannot start Lua.
     pub fn start(rule: Rule, shards: &[SocketAddr]) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let address = listener.local_addr()?;
         let shards = shards.to_vec();
-        let proxy =
-            Self(Arc::new(Shared { address, rule, shards, hashes: Mutex::default(), stopped: false.into() }));
+        let interpreter = (rule == Rule::Lua54).then(Interpreter::start).transpose()?.map(Mutex::new);
+        let hashes = Mutex::default();
+        let proxy = Self(Arc::new(Shared {
+            address,
+            rule,
+            shards,
+            hashes,
+            interpreter,
+            has_split_keys: false.into(),
+            stopped: false.into(),
+        }));
         let shared = proxy.0.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten().take_while(|_| !shared.stopped.load(Ordering::SeqCst))
@@ -84,6 +101,17 @@ impl RedisProxy {
     #[must_use]
     pub fn url(&self) -> String {
         format!("redis://{LOGIN}{}?timeout=30s", self.0.address)
+    }
+
+    /// Sets whether scripts with several keys are refused, as they are while a slot migrates.
+    pub fn split_keys(&self, are_split: bool) {
+        self.0.has_split_keys.store(are_split, Ordering::SeqCst);
+    }
+
+    /// Returns the source of each script that has run in Lua 5.4.
+    #[must_use]
+    pub fn scripts(&self) -> Vec<String> {
+        self.0.interpreter.as_ref().map(|lua| lua.lock().ignore_poison().scripts()).unwrap_or_default()
     }
 }
 
@@ -108,6 +136,10 @@ impl Shared {
                 client.write_all(format!("-ERR {error}\r\n").as_bytes())?;
                 continue;
             }
+            if keys_of(&words).len() > 1 && self.has_split_keys.load(Ordering::SeqCst) {
+                client.write_all(b"-TRYAGAIN Multiple keys request during rehashing of slot\r\n")?;
+                continue;
+            }
             self.guard_script(&mut words);
             let command = redis::Cmd::new().arg(&words).get_packed_command();
             if words[0] == b"AUTH" {
@@ -117,6 +149,11 @@ impl Shared {
                 }
             }
             let shard = &mut shards[keys_of(&words).first().map_or(0, |key| self.shard_of(key))];
+            if let Some(lua) = self.interpreter.as_ref().filter(|_| words[0].starts_with(b"EVAL")) {
+                let reply = lua.lock().ignore_poison().run(&words, shard)?;
+                client.write_all(&reply)?;
+                continue;
+            }
             shard.get_mut().write_all(&command)?;
             if words[0] == b"SUBSCRIBE" {
                 return relay(requests, shard.get_ref());
@@ -145,7 +182,7 @@ impl Shared {
 
     fn guard_script(&self, words: &mut [Vec<u8>]) {
         let refusal = match self.rule {
-            Rule::DeclaredKeys => REFUSE_UNDECLARED,
+            Rule::DeclaredKeys | Rule::Lua54 => REFUSE_UNDECLARED,
             Rule::NoTimeInScripts => REFUSE_TIME,
             Rule::OneSlot | Rule::ScriptCheck | Rule::FirstKey | Rule::FirstKeyWithoutTags => return,
         };
