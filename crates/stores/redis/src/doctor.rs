@@ -330,12 +330,12 @@ async fn check_persistence(node: &Node) -> Check {
     let aof = config(node, "appendfsync").await;
     match (is("aof_enabled", "1"), aof.as_deref()) {
         (true, Some("always")) => Check::ok(NAME, "AOF, synced with each command: a crash loses nothing"),
-        (true, Some("everysec")) => {
-            Check::ok(NAME, "AOF, synced each second: a machine crash loses locks granted in the last second")
-        }
+        (true, Some("everysec")) => Check::ok(
+            NAME,
+            "AOF, synced each second: a machine crash loses the locks and markers of the last second",
+        ),
         (true, Some(_)) => {
-            let says =
-                "AOF, synced by the operating system: a machine crash may lose locks granted in the last 30s";
+            let says = "AOF, synced by the operating system: a machine crash may lose the locks and markers of the last 30s";
             Check::warning(NAME, Code::VOLATILE, says, "CONFIG SET appendfsync everysec   (or always)")
         }
         (true, None) => {
@@ -343,13 +343,13 @@ async fn check_persistence(node: &Node) -> Check {
         }
         (false, _) => match config(node, "save").await.as_deref() {
             Some("") => {
-                let says = "no persistence: a restart loses all locks, and their holders find out \
-                            at their next renewal";
+                let says = "no persistence: a restart loses all locks and markers, so finished jobs can run \
+                            again and pauses end";
                 Check::warning(NAME, Code::VOLATILE, says, fix)
             }
             _ => {
-                let says = "snapshots only: a crash loses all locks granted since the last snapshot, and their \
-                            holders find out at their next renewal";
+                let says = "snapshots only: a crash loses all locks and markers since the last snapshot, so \
+                            finished jobs can run again and pauses end";
                 Check::warning(NAME, Code::VOLATILE, says, fix)
             }
         },

@@ -38,7 +38,7 @@ pub fn names(input: &[u8]) {
 fn keys_of(keys: &Keys) -> Vec<String> {
     let markers =
         [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.markers(kind.word()));
-    let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposal_counter()];
+    let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposal_counter(), keys.witness()];
     keys.queue_keys().into_iter().chain(own).chain(markers).collect()
 }
 

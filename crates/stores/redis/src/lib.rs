@@ -34,7 +34,7 @@
 //!   can then have two holders. `min_replicas=n` makes this less likely. The protected resource must check
 //!   the token.
 //! - A server without persistence loses all leases when it restarts. Holders find out when their connection
-//!   closes, which is too late to exclude the next holder. If every client
+//!   closes, which is too late to exclude the next holder, unless that was already waiting. If every client
 //!   sets `restart_delay=` to the longest TTL in use, nothing is granted until the old leases have expired.
 //! - Leases expire by the server's wall clock. A forward step ends them early. After a backward step, a
 //!   Leasehold lease is shortened again on the next claim for its lock.

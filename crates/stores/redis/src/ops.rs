@@ -10,6 +10,7 @@ mod persist;
 mod redisson;
 mod release;
 mod renew;
+mod renew_migrating;
 mod renew_native;
 mod replicas;
 mod wait;
@@ -33,6 +34,7 @@ use crate::schema::reply::Reply;
 use crate::state::contended::Contended;
 use crate::state::foreign_polls::ForeignPolls;
 use crate::state::unanswered::Unanswered;
+use crate::state::witnesses::Witnesses;
 use crate::watch::channels::Channels;
 use crate::watch::registry::Waiters;
 
@@ -48,6 +50,7 @@ pub(crate) struct Context {
     contended: Contended,
     foreign_polls: ForeignPolls,
     unanswered: Unanswered,
+    witnesses: Witnesses,
     /// Cleared for good once native renewals are refused, mostly miss, or meet a slow link.
     renews_natively: AtomicBool,
     blocking: Arc<Lender>,
@@ -78,6 +81,7 @@ impl Context {
             contended: Contended::default(),
             foreign_polls: ForeignPolls::default(),
             unanswered: Unanswered::default(),
+            witnesses: Witnesses::default(),
             renews_natively: AtomicBool::new(true),
             blocking: Arc::default(),
             latest_scan: LatestScan::default(),

@@ -5,6 +5,7 @@ pub(crate) mod contended;
 pub(crate) mod foreign_polls;
 pub(crate) mod redisson;
 pub(crate) mod unanswered;
+pub(crate) mod witnesses;
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -10,6 +10,7 @@ use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::store_support::hex_id;
 use leasehold_core::{ClaimId, Clock, StoreUrl};
 use leasehold_redis::RedisStore;
+use leasehold_testbed::servers::require;
 
 mod integration {
     pub(crate) mod support;
@@ -43,6 +44,8 @@ fn main() -> ExitCode {
         variant("a redis cluster, in one slot", "one_slot", Setup::OneSlot),
         variant("redis without ROLE, INFO, CONFIG, CLIENT and HELLO", "restricted", Setup::Restricted),
         variant("redis that refuses undeclared keys", "declared_keys", Setup::DeclaredKeys),
+        variant("redis with Lua 5.4", "lua_5_4", Setup::Lua54),
+        variant("redis with Lua 5.4 and layout=redisson", "redisson_lua_5_4", Setup::RedissonLua54),
         variant("a redis cluster behind one endpoint", "endpoint", Setup::Endpoint),
         variant("redis with the slot rule of Tair's proxy", "tair_proxy", Setup::TairProxy),
         variant("a redis cluster with layout=redisson-fenced", "redisson_cluster", Setup::RedissonCluster),
@@ -54,7 +57,9 @@ fn main() -> ExitCode {
 }
 
 fn suite(name: &str, setup: Setup) -> Suite {
-    Suite::new(name, move || async move { fixture(setup) }).unless(skip_reason()).as_one()
+    let needs_lua = matches!(setup, Setup::Lua54 | Setup::RedissonLua54);
+    let no_lua = || require("lua5.4").err().filter(|_| needs_lua).map(|error| error.to_string());
+    Suite::new(name, move || async move { fixture(setup) }).unless(skip_reason().or_else(no_lua)).as_one()
 }
 
 /// The server may be in use, so nothing is flushed. Each case has a random prefix, whose hash tag keeps its locks on one

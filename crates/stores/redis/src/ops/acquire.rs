@@ -31,9 +31,23 @@ impl Context {
         claim: &Claim,
         submission: Submission,
     ) -> Result<ClaimStatus> {
-        if self.is_redisson() {
-            return Box::pin(self.acquire_hash(claim, submission == Submission::Fresh)).await;
+        let held_back = || self.witnesses.held_back(claim.id, self.clock.now());
+        if let Some(status) = held_back() {
+            return Ok(status);
         }
+        let status = if self.is_redisson() {
+            Box::pin(self.acquire_hash(claim, submission == Submission::Fresh)).await?
+        } else {
+            self.submit(claim, submission).await?
+        };
+        if matches!(status.state, State::Waiting { .. } | State::Closed(_)) {
+            return Ok(held_back().unwrap_or(status));
+        }
+        self.witnesses.forget(claim.id);
+        Ok(status)
+    }
+
+    async fn submit(self: &Arc<Self>, claim: &Claim, submission: Submission) -> Result<ClaimStatus> {
         let keys = self.keys(&claim.name)?;
         let to_error = self.error_for(Op::Claim, Some(&claim.name));
         let mut route = self.router.route(keys.plain());
@@ -67,19 +81,23 @@ impl Context {
         inbox: Option<&Inbox>,
         submission: Submission,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
-        let mut call = CLAIM
-            .call(4 + rule.queue_suffixes().len() + claim.succeeds.iter().len(), 9 * keys.base.len() + 560);
+        let witness = (claim.turn != QueuePolicy::Now && rule != KeyRule::Any).then(|| keys.witness());
+        let key_count = 4 + rule.queue_suffixes().len() + witness.iter().len() + claim.succeeds.iter().len();
+        let mut call = CLAIM.call(key_count, 9 * keys.base.len() + 560);
         keys.append_to(&mut call);
         keys.append_tombstone(claim.id, &mut call);
         // Proposed tokens use a per-lock counter, so that proposals for different locks cannot reject each
         // other.
         call.arg(claim.proposed.map_or_else(|| keys.token_counter(rule), |_| keys.proposal_counter().into()));
         keys.append_queue(rule, &mut call);
+        call.arg(witness);
         claim.succeeds.iter().for_each(|id| keys.append_tombstone(*id, &mut call));
         append_fast_path(claim, submission == Submission::Fresh, &mut call);
         let channel = inbox.map_or("", |inbox| &inbox.channel);
-        append_claim(claim, channel, submission == Submission::Woken, &mut call);
-        ClaimReply::parse(claim, keys, attempt.run(&CLAIM, &call).await?)
+        let seen = self.witnesses.seen_by(claim);
+        append_claim(claim, channel, submission == Submission::Woken, seen.as_deref(), &mut call);
+        let value = attempt.run(&CLAIM, &call).await?;
+        ClaimReply::parse(claim, keys, self.witnesses.record(claim.id, value, self.clock.now())?)
     }
 
     /// Submits a claim to one server. Sets `executed` once the server has executed it, so that the caller knows
@@ -114,8 +132,9 @@ impl Context {
         };
         *executed = true;
         let pending = |reply: &ClaimReply| {
+            let is_queued = waits && matches!(reply.state, State::Waiting { .. } | State::Closed(_));
             reply.upgrade_pending
-                || (waits && matches!(reply.state, State::Waiting { .. } | State::Closed(_)))
+                || (is_queued && self.witnesses.held_back_until(claim.id, clock.now()).is_none())
         };
         // Subscribe only once a claim has to wait, because an immediate grant needs no notification. If
         // subscribing fails, the waiter polls, which is slower but still correct.

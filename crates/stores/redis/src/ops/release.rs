@@ -16,6 +16,7 @@ impl Context {
     /// Ends a claim and leaves a tombstone.
     pub(crate) async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         self.contended.set(name, true);
+        self.witnesses.forget(id);
         self.stop_batch_of(id).await.map_err(self.error_for(Op::Release, Some(name)))?;
         self.run_release(name, id, Some(mode)).await
     }

@@ -17,7 +17,7 @@ use crate::error::{self, Failure};
 use crate::schema::claim::{is_plain, millis};
 use crate::schema::keys::{Hex, KeyRule, Keys, hex};
 use crate::schema::reply::Reply;
-use crate::schema::script::{REDISSON_RENEW, RENEW, RENEW_QUEUED, RENEW_SINGLE, Script};
+use crate::schema::script::{REDISSON_RENEW, RENEW, RENEW_MIGRATING, RENEW_QUEUED, RENEW_SINGLE, Script};
 
 /// The maximum number of renewals per script call. More would block the server for too long.
 const MAX_PER_SCRIPT: usize = 100;
@@ -146,8 +146,11 @@ impl Context {
         match done {
             Ok(done) => done.into_iter().map(Ok).collect(),
             // The slot is migrating and its keys are split between two nodes, so renew one key at a time.
-            Err(failure) if plain && failure.is("TRYAGAIN") && !fault!("cluster_renews_two_keys") => {
+            Err(failure) if is_split(&failure) && plain => {
                 join_all(renews.iter().map(|renew| self.renew_single(renew))).await
+            }
+            Err(failure) if is_split(&failure) => {
+                Box::pin(join_all(renews.iter().map(|renew| self.renew_key_by_key(renew)))).await
             }
             Err(failure) => vec![Err(failure); renews.len()],
         }
@@ -238,6 +241,13 @@ impl Context {
         renewed.into_iter().next().ok_or_else(|| Failure::malformed("missing renewal result"))
     }
 
+    /// Renews one lease that is stored in the queue, with a request for each key.
+    async fn renew_key_by_key(&self, renew: &Renew) -> error::Result<Renewed> {
+        let call = self.renew_queue_keys(&renew.claim, &self.keys_of(renew)?).await?;
+        let renewed = self.renew_with(&RENEW_MIGRATING, &[renew], &call).await?;
+        renewed.into_iter().next().ok_or_else(|| Failure::malformed("missing renewal result"))
+    }
+
     async fn renew_queued(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
         let mut keys = Vec::with_capacity(2 * batch.len());
         let mut args = Vec::with_capacity(4 * batch.len());
@@ -273,6 +283,8 @@ impl Context {
                     Err(failure) => Renewed::Unconfirmed(failure.clone()),
                 },
                 b'2' => Renewed::OtherForm,
+                // A downgrade may have moved the lease into the queue between two steps.
+                b'3' => return Err(not_in_queue()),
                 b'0' if fault!("redis_ignores_lost_lease") => {
                     Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time })
                 }
@@ -289,8 +301,6 @@ impl Context {
         batch: &[&Renew],
         call: &Cmd,
     ) -> error::Result<(Attempt, Value)> {
-        let plain =
-            (self.is_redisson() || std::ptr::eq(script, &*RENEW)) && !fault!("cluster_renews_two_keys");
         let key = batch.first().map(|renew| self.plain_key(&renew.claim.name)).unwrap_or_default();
         let mut route = self.router.route(&key);
         loop {
@@ -302,7 +312,7 @@ impl Context {
             match response {
                 Ok(value) => return Ok((attempt, value)),
                 // The caller falls back to single-key renewals.
-                Err(failure) if plain && failure.is("TRYAGAIN") => return Err(failure),
+                Err(failure) if is_split(&failure) => return Err(failure),
                 Err(failure) => route.on_failure(&attempt, failure).await?,
             }
         }
@@ -323,6 +333,17 @@ impl Drop for DiscardIfUnanswered<'_> {
             self.conn.mark_dead();
         }
     }
+}
+
+/// Returns whether a script was refused because its slot is migrating, and some of its keys are not on this node.
+fn is_split(failure: &Failure) -> bool {
+    (failure.is("TRYAGAIN") || failure.is_key_migrated()) && !fault!("cluster_renews_two_keys")
+}
+
+fn not_in_queue() -> Failure {
+    Failure::new(StoreErrorKind::Unavailable, "the lease was not found while its slot is being moved").help(
+        "try again when the slot has moved; `redis-cli --cluster fix` completes an interrupted migration",
+    )
 }
 
 fn extends_tombstone(renew: &Renew) -> bool {

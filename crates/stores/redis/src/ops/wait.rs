@@ -16,6 +16,12 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 impl Context {
     /// Waits until the lock has changed in the way that the cursor describes.
     pub(crate) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
+        if let Some(Watch::Turn(id)) = Watch::parse(since)
+            && let Some(until) = self.witnesses.held_back_until(id, self.clock.now())
+        {
+            self.clock.sleep_until(until).await;
+            return Ok(());
+        }
         let keys = self.keys(name)?;
         let to_error = self.error_for(Op::Wait, Some(name));
         if self.is_redisson() {

@@ -15,7 +15,7 @@ use crate::schema::owner::{self, EncodedOwner};
 use crate::schema::reply::Reply;
 
 /// The maximum lock delay or `at_least` duration stored in a queue entry.
-const MAX_LOCK_DELAY: Duration = Duration::from_secs(40 * 24 * 3600);
+pub(crate) const MAX_LOCK_DELAY: Duration = Duration::from_secs(40 * 24 * 3600);
 
 /// The status of a claim, as reported by the server.
 #[derive(Debug)]
@@ -162,11 +162,18 @@ pub(crate) fn tombstone_millis(claim: &Claim) -> u64 {
     2 * u64::from(short_millis(claim.ttl)) + 9999
 }
 
-/// Appends the last arguments of the claim script: the full claim, and a flag if its waiter has just been woken.
-pub(crate) fn append_claim(claim: &Claim, channel: &str, is_woken: bool, call: &mut Cmd) {
+/// Appends the last arguments of the claim script: the full claim, a flag if its waiter has just been woken, and the
+/// witness that it has seen.
+pub(crate) fn append_claim(
+    claim: &Claim,
+    channel: &str,
+    is_woken: bool,
+    witness: Option<&str>,
+    call: &mut Cmd,
+) {
     call.write_arg_fmt(EncodedClaim { claim, channel });
-    if is_woken {
-        call.arg("woken");
+    if is_woken || witness.is_some() {
+        call.arg(if is_woken { "woken" } else { "" }).arg(witness);
     }
 }
 

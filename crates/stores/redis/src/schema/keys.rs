@@ -181,6 +181,11 @@ impl Keys {
         format!("{}:x:{}", self.base, hex(id))
     }
 
+    /// Returns the key by which waiters detect lost data.
+    pub(crate) fn witness(&self) -> String {
+        format!("{}:w", self.base)
+    }
+
     /// Returns the tombstone key of the batch that starts with this claim.
     pub(crate) fn batch_tombstone(&self, id: ClaimId) -> String {
         format!("{}:b:{}", self.base, Hex(id))

@@ -1,4 +1,7 @@
 //! The Lua scripts. Each is a concatenation of files in `lua/`.
+//!
+//! They must run in Lua 5.1, which Redis has, and in 5.4, which Dragonfly has. There, `math.max` does not convert strings,
+//! `%d` refuses a fraction, a float in a reply becomes text, and `TIME` and scores may be numbers instead of strings.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -26,8 +29,8 @@ macro_rules! scripts {
 scripts! {
     /// Submits a claim.
     CLAIM = [
-        "claim_free", "constants", "claim_busy", "claim_fast_queue", "claim_header", "declared", "counter", "queue",
-        "admission", "claim"
+        "witness", "claim_after_loss", "claim_free", "constants", "claim_busy", "claim_fast_queue", "claim_header",
+        "declared", "counter", "queue", "admission", "claim"
     ];
     /// Grants a free lock, and does nothing in any other case.
     CLAIM_FREE = ["claim_free"];
@@ -53,6 +56,8 @@ scripts! {
     RENEW_SINGLE = ["constants", "renew_plain", "renew_single"];
     /// Renews leases that are stored in the queue.
     RENEW_QUEUED = ["constants", "declared", "queue", "renew_queued"];
+    /// Renews one key of such a lease during a slot migration.
+    RENEW_MIGRATING = ["constants", "renew_migrating"];
     /// Ends a cooldown early.
     END_COOLDOWN = ["constants", "declared", "queue", "end_cooldown"];
     /// Reads the state of a lock.
@@ -80,7 +85,7 @@ scripts! {
     /// Returns the start of the value, the type and the TTL of each key.
     PROBE_KEYS = ["probe_keys"];
     /// Submits one or more claims in Redisson's layout.
-    REDISSON_CLAIM = ["redisson/channel", "redisson/lock", "counter", "redisson/claim"];
+    REDISSON_CLAIM = ["redisson/channel", "redisson/lock", "counter", "witness", "redisson/claim"];
     /// Grants free locks in Redisson's layout.
     REDISSON_CLAIM_BATCH = ["redisson/claim_batch"];
     /// Releases leases without a lock delay in Redisson's layout.

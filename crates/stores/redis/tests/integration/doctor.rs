@@ -51,3 +51,15 @@ async fn ping_returns_the_server_time() {
     wait::until_async("the server sees the step", async || ahead().await >= 3500).await;
     assert!(ahead().await <= 3600);
 }
+
+#[tokio::test]
+async fn snapshots_are_said_to_lose_markers() {
+    if let Some(reason) = skip_reason() {
+        return leasehold_testbed::servers::skip(reason);
+    }
+    let server = Server::start(&["--save", "3600", "1"]).unwrap();
+    let checks = store(&server).checkup().await;
+    let says = &checks.iter().find(|check| check.name == "persistence").unwrap().says;
+    assert!(says.starts_with("snapshots only") && says.contains("markers"), "{says}");
+    assert!(says.contains("finished jobs can run again"), "{says}");
+}

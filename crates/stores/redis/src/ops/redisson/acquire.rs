@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_core::store_support::check_distinct_names;
 use leasehold_core::{
-    BatchResult, Claim, ClaimStatus, Cursor, Grant, LockMode, Op, Rejection, Result, ServerTime, State,
-    Token, Unsupported, Watch,
+    BatchResult, Claim, ClaimStatus, Cursor, Grant, LockMode, Op, QueuePolicy, Rejection, Result, ServerTime,
+    State, Token, Unsupported, Watch,
 };
 use redis::{Cmd, Value};
 
@@ -49,6 +49,7 @@ impl Context {
         let to_error = self.error_for(Op::Claim, (mode != Mode::All).then_some(&claims[0].name));
         let call = |rule| self.claim_hashes_call(claims, &all_keys, mode, rule);
         let (attempt, value) = self.run_claims(&REDISSON_CLAIM, first.plain(), call, &to_error).await?;
+        let value = self.witnesses.record(claims[0].id, value, self.clock.now()).map_err(&to_error)?;
         let result = match parse_reply(claims, &all_keys, value).map_err(to_error)? {
             Ok(result) => result,
             Err((claim, rejection)) => return Err(rejection.into_error(&self.settings.label, claim)),
@@ -68,14 +69,17 @@ impl Context {
     ) -> Result<Cmd> {
         check_one_slot(all_keys, rule)?;
         let layout = self.settings.layout;
-        let mut call = REDISSON_CLAIM.call(4 * claims.len(), 500 * claims.len());
+        let waiter = claims.first().filter(|claim| mode != Mode::All && claim.turn != QueuePolicy::Now);
+        let mut call = REDISSON_CLAIM.call(4 * claims.len() + waiter.iter().len(), 500 * claims.len());
         for (claim, keys) in claims.iter().zip(all_keys) {
             append_claim_keys(claim, keys, layout, rule, &mut call);
         }
+        call.arg(waiter.and(all_keys.first()).map(Keys::witness));
         call.arg(self.cluster_flag()).arg(mode as u8);
         for claim in claims {
             call.arg(encode_claim(claim, layout));
         }
+        call.arg(waiter.and_then(|claim| self.witnesses.seen_by(claim)));
         Ok(call)
     }
 }

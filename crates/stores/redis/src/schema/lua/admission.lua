@@ -168,7 +168,7 @@ local function keep_waiting(claim, waiter_at)
   end
 end
 
-local function grant_reply(first, run, micros) return {'g', now, first, run, micros} end
+local function grant_reply(first, run, micros) return {'g', now, first, run, math.floor(micros)} end
 
 -- Returns an existing grant with its remaining TTL.
 local function repeat_grant(holder_at)

@@ -1,7 +1,13 @@
 local claim = parse_claim(ARGV[5], KEYS[2])
-claim.is_woken = ARGV[6]
+claim.is_woken = ARGV[6] == 'woken'
 local failure = load_lock(KEYS[1], KEYS[2])
 if failure then return failure end
-local reply = apply(claim, decide(claim))
+local verdict = decide(claim)
+local reply = apply(claim, verdict)
 if freed then wake() end
-return reply
+if verdict[1] ~= 'wait' or claim.policy == 'N' then return reply end
+local longest = plain and plain.ttl or 0
+-- A third-party lock shows only what is left of its TTL, and may have none.
+if foreign then longest = left > 0 and left * 1000 or claim.ttl end
+for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
+return with_witness(reply, BASE .. ':w', now, longest / 1000)

@@ -12,9 +12,8 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
     local receivers = channel and kind ~= '~' and kind ~= '{' and redis.pcall('PUBLISH', channel, first)
     return type(receivers) == 'number' and receivers > 0
   end
-  local eligible, position, left = true, 0, nil
+  local eligible, position, left, ttl = true, 0, nil, nil
   if current then
-    local ttl
     eligible = type(current) == 'string' and string.sub(current, 33, 33) == '|' and string.sub(current, 1, 32) ~= id
     if eligible then position, ttl = string.match(current, '^%x+|(%d+)|%d+|%d+|(%d+)|') end
     left = ttl and redis.call('PTTL', KEYS[1]) + 1
@@ -36,7 +35,7 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
         local last = redis.call('GETSET', KEYS[4], now)
         if not last or #last < 16 or (#last == 16 and last < now) then
           -- A waiter may have died unnoticed, so its first grant is short, unless it has just answered a wake-up.
-          local duration = not ARGV[6] and tonumber(ARGV[2]) > 1399 and '1399' or ARGV[2]
+          local duration = ARGV[6] ~= 'woken' and tonumber(ARGV[2]) > 1399 and '1399' or ARGV[2]
           redis.call('SET', KEYS[1], string.format(ARGV[1], now, now, now), 'PX', duration)
           redis.call('SET', KEYS[3], '1', 'PX', string.format('%d', duration + ARGV[2] + 10001))
           redis.call('ZREM', waiters_key, first)
@@ -57,7 +56,7 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
       end
       if joins then
         local ahead = last and redis.call('ZCARD', waiters_key) or 0
-        redis.call('ZADD', waiters_key, string.format('%d', math.max(last or 0, position) + 1),
+        redis.call('ZADD', waiters_key, string.format('%d', math.max(tonumber(last or 0), tonumber(position)) + 1),
           string.sub(ARGV[5], 1, 97) .. now)
         redis.call('ZADD', deadlines_key, string.format('%d%s', time[1] + 2, micros), id)
         local channel, rest = string.match(ARGV[5], '^|%d*|%d*|%d*|%d*|%x*|([^|]*)|(.*)$', 98)
@@ -70,7 +69,7 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
           for _, key in ipairs({waiters_key, deadlines_key, index}) do redis.call('PEXPIRE', key, '62000') end
         end
         if current then ahead, next_expiry_in = ahead + 1, math.min(next_expiry_in or left * 1000, left * 1000) end
-        return {'w', now_micros, ahead, next_expiry_in, 0}
+        return with_witness({'w', now_micros, ahead, next_expiry_in, 0}, base .. 'w', now_micros, tonumber(ttl or 0))
       end
     end
   end

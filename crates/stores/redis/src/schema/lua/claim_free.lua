@@ -7,7 +7,7 @@ if ARGV[1] ~= '' then
   if existing == 0 then
     local time = call('TIME')
     -- Padded to 16 digits, so that strings compare like numbers.
-    local now = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
+    local now = time[1] .. string.sub('00000' .. time[2], -6)
     if string.sub(args[4], 1, 16) < now and now <= string.sub(args[4], 17) then
       -- Scripts are atomic, so the counter can be set before checking that the clock is ahead of it.
       local last = call('GETSET', keys[4], now)

@@ -18,7 +18,7 @@ for run = 3, #ARGV, 5 do
   local to, ttl, tombstone_ttl, token = tonumber(ARGV[run]), ARGV[run + 2], ARGV[run + 3], ARGV[run + 4]
   local lease, proposed = string.format(ARGV[run + 1], token, now, token), tonumber(token)
   local is_timely = proposed <= now + HOUR and proposed >= now - HOUR
-  local counter_ttl = string.format('%d', (proposed + WEEK - now) / 1000)
+  local counter_ttl = string.format('%d', math.floor((proposed + WEEK - now) / 1000))
   for at = from, to do
     local granted = is_timely and (not counters[at] or (tonumber(counters[at]) or proposed) < proposed)
       and (all_new or call('EXISTS', keys[count + at], keys[2 * count + at]) == 0)

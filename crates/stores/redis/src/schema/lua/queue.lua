@@ -316,7 +316,7 @@ local function next_expiry(own)
     local expires = tonumber(earliest[at + 1]) - now
     if earliest[at] ~= own and (not first or expires < first) then first = expires end
   end
-  return first or -1
+  return math.floor(first or -1)
 end
 
 -- Notifies a client, and returns whether it is certain that no subscriber received it. In a cluster only a shard

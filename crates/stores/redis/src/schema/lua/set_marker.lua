@@ -37,6 +37,7 @@ local schedule = redis.call('HGET', KEYS[1], SCHEDULE)
 local due, writes, last = string.match(schedule or '', '^(%d+)|0|(%d+)|(%d+)$')
 if due and now < tonumber(due) and tonumber(writes) > 0 then
   writes = writes - 1
+  last = tonumber(last)
 else
   local count
   count, last = sweep()

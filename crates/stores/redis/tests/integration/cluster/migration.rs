@@ -1,6 +1,9 @@
 //! Slot migration while a lock in the slot is held.
 
+use leasehold_core::{LockDelay, LockMode};
+
 use crate::cluster::*;
+use crate::support::host::Host;
 
 #[tokio::test]
 async fn locks_work_on_every_node() {
@@ -67,4 +70,50 @@ async fn plain_lease_is_renewed_during_a_migration() {
     migration.finish().unwrap();
     assert_renewed(&store, &claim, token).await;
     assert_eq!(release(&store, &claim).await, Release::Released);
+}
+
+#[tokio::test]
+#[cfg_attr(xtask, tier(default))]
+async fn leases_in_the_queue_are_renewed_during_a_migration() {
+    let Ok(host) = Host::cluster(masters_only()).map_err(leasehold_testbed::servers::skip) else { return };
+    let Host::Cluster(cluster, _) = &host else { unreachable!() };
+    let clock = Clock::frozen();
+    let advance = |seconds| {
+        clock.advance(Duration::from_secs(seconds));
+        host.set_time(clock.wall_micros());
+    };
+    advance(0);
+    let store = store(cluster, "?timeout=10s");
+    let delay = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
+    let reader = Claim { share: LockMode::SHARED, ..claim("shared") };
+    // Each has a TTL of 30 s. They differ in whether the lock's own key moves last or first.
+    for (held, is_reversed) in [(reader, false), (Claim { aftermath: delay, ..claim("delayed") }, true)] {
+        let text = held.name.as_str();
+        let token = granted(&store, &held).await;
+        let (slot, _, to) = locate(cluster, text);
+        let migration = cluster.begin_migration(slot, to).unwrap();
+        let mut keys = migration.keys().unwrap();
+        keys.sort();
+        if is_reversed {
+            keys.reverse();
+        }
+        for key in &keys {
+            advance(20);
+            assert_renewed(&store, &held, token).await;
+            migration.move_key(key).unwrap();
+        }
+        advance(20);
+        assert_renewed(&store, &held, token).await;
+        let stranger = Claim { share: LockMode::SHARED, ..claim(text) };
+        assert!(!matches!(renew(&store, &stranger, token).await, Ok(Renewal::Kept { .. })));
+        migration.finish().unwrap();
+
+        let writer = || Claim { turn: QueuePolicy::Now, ..claim(text) };
+        advance(29);
+        assert!(matches!(store.claim(&writer()).await.unwrap().state, State::Waiting { .. }), "{text}");
+        assert_eq!(store.inspect(&held.name).await.unwrap().holders[0].id, held.id);
+        assert_eq!(command(cluster, to, &["EXISTS", &format!("lock:{text}")]), ":1\r\n");
+        advance(1 + held.aftermath.delay.as_secs());
+        granted(&store, &writer()).await;
+    }
 }

@@ -110,7 +110,8 @@ async fn ten_thousand_cancelled_acquires_leave_nothing() {
         granted(&store, &non_blocking(claim(text))).await;
     }
     let keys: Vec<String> = command(&server, &["KEYS", "*"]);
-    let left: Vec<_> = keys.iter().filter(|key| !key.contains(":x:") && !key.contains("tokens")).collect();
+    let is_lease = |key: &&String| !key.contains(":x:") && !key.ends_with(":w") && !key.contains("tokens");
+    let left: Vec<_> = keys.iter().filter(is_lease).collect();
     assert_eq!(left.len(), 2, "only the last two leases are left: {left:?}");
 }
 

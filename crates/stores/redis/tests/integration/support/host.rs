@@ -56,6 +56,7 @@ impl Host {
     pub(crate) fn url(&self, setup: Setup) -> String {
         match self {
             Self::Server(server) => setup.url(server),
+            Self::Proxied(_, proxy) if setup == Setup::RedissonLua54 => proxy.url() + "&layout=redisson",
             Self::Proxied(_, proxy) => proxy.url(),
             Self::Cluster(cluster, _) if setup == Setup::Endpoint => {
                 format!("tair://{}{}?timeout=10s", cluster.servers[0].login(), cluster.servers[0].address())

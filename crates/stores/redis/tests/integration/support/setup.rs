@@ -33,6 +33,10 @@ pub(crate) enum Setup {
     Restricted,
     /// A proxy that refuses undeclared keys in scripts.
     DeclaredKeys,
+    /// A proxy that also runs them in Lua 5.4.
+    Lua54,
+    /// The same with Redisson's layout.
+    RedissonLua54,
     /// A cluster of one node, addressed as a single server. The second client addresses it as a cluster.
     Endpoint,
     /// A proxy that requires all keys of a script to be in one slot.
@@ -66,6 +70,7 @@ impl Setup {
                 .iter()
                 .fold(Redis::default(), |redis, name| redis.line(format!("rename-command {name} \"\""))),
             Self::DeclaredKeys => return Host::proxied(Rule::DeclaredKeys),
+            Self::Lua54 | Self::RedissonLua54 => return Host::proxied(Rule::Lua54),
             Self::TairProxy => return Host::proxied(Rule::OneSlot),
         };
         Ok(Host::Server(Server::with_config(with_test_clock(redis)?)?))
@@ -85,6 +90,8 @@ impl Setup {
             | Self::OneSlot
             | Self::Endpoint
             | Self::DeclaredKeys
+            | Self::Lua54
+            | Self::RedissonLua54
             | Self::TairProxy
             | Self::RedissonCluster => {
                 unreachable!("{self:?} is not a single server")

@@ -1,5 +1,6 @@
 -- Grants all claims or none. KEYS: for each claim its lock, its tombstone, its token counter, and the tombstone of the
 -- lease that it takes over. ARGV: the cluster flag; '1' if the claims are a batch, or '2' for a fresh claim; each claim.
+-- A single claim that waits also has its lock's witness as a fifth key, and the value that it has last seen after it.
 -- Returns the server time, then 'granted' and the grants, or a verdict, the index of its claim, and its details.
 local TOKEN_LIMIT = 9007199254740992
 local HOUR, DAY, WEEK_MS = 3600000000, 86400000000, 604800000
@@ -76,11 +77,18 @@ local function grant(claim)
   return {lease.first, lease.run, lease.ttl}
 end
 
+local witness = #KEYS == 5 and KEYS[5]
+if witness and ARGV[4] and time_if_lost(witness, ARGV[4]) then return {'lost', {now, 'blocked', 0, {'free', 0, ''}}} end
+
 local claims, grants = {}, {}
 for at = 1, #KEYS / 4 do
   claims[at] = parse_claim(at)
   local verdict, details = decide(claims[at])
-  if verdict then return {now, verdict, at - 1, details} end
+  if verdict then
+    local reply, lock = {now, verdict, at - 1, details}, claims[at].lock
+    if not witness or verdict ~= 'blocked' or lock.kind == 'cooldown' then return reply end
+    return with_witness(reply, witness, now, lock.lease and lock.lease.ttl or lock.left)
+  end
 end
 for at, claim in ipairs(claims) do grants[at] = grant(claim) end
 return {now, 'granted', grants}
