@@ -189,6 +189,9 @@ impl<'a> Bookkeeper<'a> {
         if !self.is_allowed(started?) {
             return Ok(Start::Never);
         }
+        if let Some(warning) = self.attempt.pause_warning() {
+            self.printer.warn(warning);
+        }
         if self.plan.is_leader && self.plan.options.job.writes_history {
             self.record_term_start(client, lease).await;
         }

@@ -161,6 +161,7 @@ fn history_merges_the_records_of_all_nodes() {
 }
 
 #[test]
+#[cfg_attr(xtask, tier(default))]
 fn a_user_without_ledger_permissions_can_still_run() {
     let Some(mut quorum) = Quorum::start() else { return };
     quorum.on_every_node(RELEASED_ACL);
@@ -171,7 +172,8 @@ fn a_user_without_ledger_permissions_can_still_run() {
 
     quorum.on_every_node("ACL SETUSER locks -hgetall -zrevrangebyscore");
     let run = quorum.expect("run job -- echo ran", 0);
-    assert_eq!((run.stdout.as_str(), run.stderr.as_str()), ("ran\n", ""));
+    assert_eq!(run.stdout, "ran\n");
+    assert!(run.stderr.contains("job ignores pauses") && run.stderr.lines().count() == 1, "{}", run.stderr);
     assert!(quorum.runs("job --wait 1m"));
     quorum.expect("run job --once key -- true", 78);
     let doctor = quorum.expect("doctor", 1).stdout;

@@ -95,6 +95,8 @@ pub(super) struct State {
     pub(super) past: Option<PendingPast>,
     /// What its start has found, for its record to report.
     pub(super) start_warning: Option<Warning>,
+    /// Whether its start was not allowed to read the pauses.
+    pub(super) are_pauses_hidden: bool,
     pub(super) is_recorded: bool,
 }
 

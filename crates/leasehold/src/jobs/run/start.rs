@@ -51,6 +51,10 @@ impl Attempt {
         let read = self.read(client, LockState::Own(runner.token.get()));
         let (facts, entry, prepared) = join3(read, self.read_entry(client), prepare).await;
         let facts = facts?;
+        self.state().are_pauses_hidden = facts.are_pauses_hidden;
+        if let Some(warning) = self.pause_warning() {
+            tracing::warn!(target: "leasehold::job", "{warning}");
+        }
         let refusal = match self.decide(client, &facts) {
             Next::Skip(refusal) => Some(refusal),
             next => {
@@ -68,6 +72,14 @@ impl Attempt {
             Box::pin(self.list_start(client, runner, entry)).await?;
         }
         Ok(None)
+    }
+
+    /// Returns a warning if [`start`](Self::start) could not tell whether the job is paused.
+    pub fn pause_warning(&self) -> Option<String> {
+        let cause =
+            "the store does not let this user read them; leasehold doctor shows the missing permissions";
+        let are_hidden = self.state().are_pauses_hidden;
+        are_hidden.then(|| format!("{} ignores pauses: {cause}", self.name()))
     }
 
     /// Withdraws whatever [`start`](Self::start) may have stored, because the work has not begun.
