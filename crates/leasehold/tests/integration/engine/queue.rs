@@ -121,7 +121,7 @@ async fn lost_lease_is_not_handed_off() {
     drop(lease);
     let second = sim.until(waiters.remove(0)).await.unwrap().unwrap();
     let holders = sim.until(client.inspect("x")).await.unwrap().holders;
-    assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [second.token()]);
+    assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [Some(second.token())]);
 }
 
 #[tokio::test]
