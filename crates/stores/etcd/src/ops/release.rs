@@ -92,6 +92,9 @@ async fn delete_keys(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_
             if !deleted && result.retried {
                 return Err(Failure::lost_reply());
             }
+            if let Some(lease) = cx.claims.shared_lease(*id).filter(|_| deleted) {
+                cx.leases.vacate(lease);
+            }
             cx.claims.forget(*id);
             Ok(if deleted { Release::Released } else { Release::NotHeld })
         });

@@ -22,7 +22,7 @@ pub(crate) struct LocalClaim {
     /// Whether deferred cooldown leases may exist.
     pub(crate) has_deferred_leases: bool,
     pub(crate) position: Option<Position>,
-    /// The shared holders' lease to which the claim's key may have moved after a wake-up.
+    /// The shared holders' lease on which the claim's key was created, or to which it may have moved after a wake-up.
     pub(crate) shared_lease: Option<i64>,
     pub(crate) granted: Option<LocalGrant>,
 }
@@ -115,6 +115,10 @@ impl LocalClaims {
         all.get(&id).is_some_and(|local| {
             !local.has_lease && local.granted.as_ref().is_some_and(|granted| granted.fresh)
         })
+    }
+
+    pub(crate) fn shared_lease(&self, id: ClaimId) -> Option<i64> {
+        self.lock().get(&id)?.shared_lease
     }
 
     pub(crate) fn forget(&self, id: ClaimId) {

@@ -7,6 +7,7 @@ mod faults;
 mod fresh;
 mod handoff;
 mod job_requests;
+mod keys_per_lease;
 mod limits;
 mod mock;
 mod production;

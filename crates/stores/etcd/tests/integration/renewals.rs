@@ -90,7 +90,8 @@ async fn batches_shrink_to_the_limits_of_the_cluster() {
             assert_kept(&store, &renews).await;
         }
         let writes = raft_writes(&server, assert_kept(&store, &renews)).await;
-        assert!(writes <= max_writes, "{writes} writes with {limit}");
+        // Up to two more are leases for tombstones.
+        assert!(writes <= max_writes + 2, "{writes} writes with {limit}");
     }
 }
 

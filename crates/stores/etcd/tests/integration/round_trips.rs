@@ -42,10 +42,11 @@ async fn batch_of_free_locks_takes_one_transaction_each_way() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
     cycle(&store, 1).await;
-    for size in [1, 64, 1, 64, 64, 1] {
+    // The first batch that half fills the shared lease also requests its successor.
+    for (size, leases) in [(1, 0), (16, 0), (64, 1), (1, 0), (64, 0), (64, 0), (1, 0)] {
         let before = requests(&server).unwrap();
         cycle(&store, size).await;
-        assert_eq!(requests(&server).unwrap() - before, 2, "{size} locks");
+        assert_eq!(requests(&server).unwrap() - before, 2 + leases, "{size} locks");
     }
     assert_eq!(keys_from(&server, "lock/").unwrap(), [""; 0], "no tombstone is written");
 }
@@ -142,7 +143,7 @@ async fn woken_claim_takes_one_request_or_two_after_a_long_wait() {
 }
 
 #[tokio::test]
-async fn thousand_renewals_take_twenty_raft_writes() {
+async fn thousand_renewals_take_twenty_transactions_and_their_leases() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let (store, renews) = hold(&server, 1000).await;
     // The engine sends at most 100 at a time.
@@ -152,5 +153,7 @@ async fn thousand_renewals_take_twenty_raft_writes() {
         }
     };
     renew_all().await;
-    assert_eq!(raft_writes(&server, renew_all()).await, 20);
+    // 64 tombstones share a lease. Each is requested ahead, so one may fall on either side of the count.
+    let writes = raft_writes(&server, renew_all()).await;
+    assert!((20 + 14..=20 + 17).contains(&writes), "{writes}");
 }

@@ -145,11 +145,12 @@ async fn commit_batch(
     });
     let grants = futures_util::future::join_all(grants).await.into_iter().collect::<Result<Vec<_>>>()?;
     let longest = requests.iter().map(|request| request.claim.ttl).max().unwrap_or_default();
-    let tombstone_lease = leases.for_tombstone(tombstone_ttl(longest)).await?;
+    let tombstone_leases = requests.iter().map(|_| leases.for_tombstone(tombstone_ttl(longest)));
+    let tombstone_leases = futures_util::future::try_join_all(tombstone_leases).await?;
     let mut compare = Vec::new();
     let mut success = Vec::new();
-    for (((request, (plan, revision)), granted), guards) in
-        requests.iter().zip(plans).zip(&grants).zip(guards)
+    for ((((request, (plan, revision)), granted), guards), tombstone_lease) in
+        requests.iter().zip(plans).zip(&grants).zip(guards).zip(tombstone_leases)
     {
         let ClaimRequest { claim, keys, own, .. } = request;
         match plan {

@@ -89,35 +89,43 @@ async fn write(cx: &Context, requests: &[ClaimRequest<'_>], contended: bool) -> 
     let leases = &cx.leases;
     // A claim that waits briefly will need the holders' lease at its turn, when a request for it would delay the queue.
     let brief_wait = if contended { WAITER_WINDOW } else { Duration::ZERO };
-    let (holder_leases, waiter_lease) = tokio::try_join!(
-        try_join_all(requests.iter().map(|ClaimRequest { claim, .. }| async {
-            let lease = leases.for_holder(claim.ttl, brief_wait).await?;
-            // The test for a free lock scans the queue, including its deleted keys, and so does the read.
-            let only_joins = contended && cx.long_queue.is(&claim.name);
-            Result::Ok((!only_joins).then_some(lease))
-        })),
-        async { if contended { leases.for_waiter().await.map(Some) } else { Ok(None) } }
-    )?;
-    let each = requests.iter().zip(&holder_leases);
+    let key_leases = try_join_all(requests.iter().map(|ClaimRequest { claim, .. }| async {
+        let (holder, waiter) = tokio::try_join!(leases.for_holder(claim.ttl, brief_wait), async {
+            if contended { leases.for_waiter().await.map(Some) } else { Ok(None) }
+        })?;
+        // The test for a free lock scans the queue, including its deleted keys, and so does the read.
+        let only_joins = contended && cx.long_queue.is(&claim.name);
+        Result::Ok(((!only_joins).then_some(holder), waiter))
+    }))
+    .await?;
+    let each = requests.iter().zip(&key_leases);
     // One flat transaction costs etcd much less than a nested one for each lock.
     if !contended && cx.contention.is_rare() {
         let txn = TxnRequest {
             compare: requests.iter().flat_map(is_free).collect(),
-            success: each.clone().filter_map(|(request, lease)| Some(take(request, (*lease)?))).collect(),
+            success: each
+                .clone()
+                .filter_map(|(request, (holder, _))| Some(take(request, (*holder)?)))
+                .collect(),
             failure: Vec::new(),
         };
         let Some(result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
         if result.succeeded {
-            let attempt = |holder_lease| Attempt { result: result.outcome(), holder_lease, waiter_lease };
-            return Ok(Some(holder_leases.into_iter().map(attempt).collect()));
+            let attempt = |(holder_lease, waiter_lease)| Attempt {
+                result: result.outcome(),
+                holder_lease,
+                waiter_lease,
+            };
+            return Ok(Some(key_leases.into_iter().map(attempt).collect()));
         }
     }
     let txn = independent(
-        each.map(|(request, lease)| (&request.own.key[..], claim_txn(request, *lease, waiter_lease))),
+        each.map(|(request, (holder, waiter))| (&request.own.key[..], claim_txn(request, *holder, *waiter))),
     );
     let Some(mut result) = send(cx, txn, requests.len()).await? else { return Ok(None) };
-    let attempt = |holder_lease| Ok(Attempt { result: result.nested()?, holder_lease, waiter_lease });
-    holder_leases.into_iter().map(attempt).collect::<Result<_>>().map(Some)
+    let attempt =
+        |(holder_lease, waiter_lease)| Ok(Attempt { result: result.nested()?, holder_lease, waiter_lease });
+    key_leases.into_iter().map(attempt).collect::<Result<_>>().map(Some)
 }
 
 /// Sends a transaction for `count` claims. Returns `None` if the cluster refused it.
@@ -176,6 +184,7 @@ async fn finish(cx: &Context, request: &ClaimRequest<'_>, attempt: Attempt) -> R
     cx.contention.record(taken.is_none());
     if let Some(lease) = taken {
         let grant = record_grant(cx, request, result.revision, lease.ttl, false, lease.id)?;
+        cx.claims.update(id, |local| local.shared_lease = Some(lease.id));
         return Ok(Ok(claim_status(id, State::Granted(grant))));
     }
     if holder_lease.and(waiter_lease).is_some() {
