@@ -6,12 +6,14 @@
 //! | `versions/NAME` | launchers for another version of one server |
 //! | `debian/RELEASE` | private apt state, and the unpacked packages |
 //! | `conda/PACKAGE` | a conda-forge environment |
+//! | `go/NAME` | a server that is built from its Go module |
 //! | `clients` | third-party lock clients |
 
 mod catalog;
 mod clients;
 mod conda;
 mod debian;
+mod go;
 mod launcher;
 mod supervisor;
 mod system;
@@ -204,6 +206,9 @@ pub(crate) fn provide_version(name: &str, target: &Path) -> Result<PathBuf> {
         Origin::Debian { release, package } => Debian::new(&servers, release).and_then(|debian| {
             debian.provide_without_dependencies(package).map(|()| debian.root().join("usr/bin"))
         }),
+        Origin::Go { module, version: release } => {
+            go::provide(&servers.join("go").join(name), module, release)
+        }
     };
     let programs = programs.map_err(|error| format!("{name}, for the {} tests: {error}", version.store))?;
     let directory = servers.join("versions").join(name);

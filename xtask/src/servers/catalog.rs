@@ -99,6 +99,7 @@ pub(super) const PROGRAMS: &[Program] = &[
     tool("strace", Source::Debian(&["strace"]), &[]),
     tool("unshare", UTIL_LINUX, &[]),
     tool("java", Source::Debian(&["openjdk-17-jre-headless"]), &["zookeeper"]),
+    tool("lua5.4", Source::Debian(&["lua5.4"]), &["redis"]),
     tool("node", NODE, REDIS),
     tool("npm", NODE, REDIS),
     tool("python3", Source::Debian(&["python3"]), PYTHON),
@@ -143,6 +144,11 @@ pub(super) enum Origin {
         release: &'static str,
         package: &'static str,
     },
+    /// The main package of a Go module, which is built.
+    Go {
+        module: &'static str,
+        version: &'static str,
+    },
 }
 
 /// The versions of the full tier.
@@ -170,6 +176,12 @@ pub(crate) const VERSIONS: &[Version] = &[
         store: "etcd",
         origin: Origin::Debian { release: "trixie", package: "etcd-server" },
         program: ("etcd", "etcd"),
+    },
+    Version {
+        name: "etcd-3.6",
+        store: "etcd",
+        origin: Origin::Go { module: "go.etcd.io/etcd/server/v3", version: "v3.6.14" },
+        program: ("etcd", "server"),
     },
     Version {
         name: "postgres-18",
