@@ -32,7 +32,7 @@ use crate::schema::value::ClaimValue;
 /// A ZooKeeper session, which may span several connections.
 pub(crate) struct Session {
     client: Client,
-    /// The session timeout that the server granted.
+    /// The timeout that the session was created with.
     pub(crate) lifetime: Duration,
     /// Whether its leases last for all of it, whatever their TTL, as when the server has granted more than was asked.
     is_stretched: bool,
@@ -75,8 +75,11 @@ impl Session {
         self.client.session_id()
     }
 
+    /// Returns whether the session is of no more use. That includes one whose timeout a server has shortened, because it
+    /// may expire before the leases that it has granted. It stays connected for as long as a claim refers to it, which
+    /// protects their holders while they stop.
     pub(crate) fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire) || self.client.state().has_ended()
+        self.ended.load(Ordering::Acquire) || self.client.state().has_ended() || self.client.is_shortened()
     }
 
     /// Waits until the session has ended.
@@ -96,6 +99,9 @@ impl Session {
 
     /// Returns the time until which the recorded writes prove that the session lives.
     pub(crate) fn proven_until(&self) -> BootTime {
+        if self.client.is_shortened() {
+            return BootTime::default();
+        }
         self.heartbeats().counted_from().after(self.lifetime)
     }
 
@@ -118,6 +124,11 @@ impl Session {
     pub(crate) fn claim_value(&self, claim: &Claim) -> ClaimValue {
         let value = ClaimValue::new(claim, self.effective_ttl(claim.ttl));
         if self.waiters_only { value.waiting() } else { value }
+    }
+
+    /// Returns the value with which a claim joins the queue, before it knows whether it has to wait.
+    pub(crate) fn first_value(&self, claim: &Claim) -> ClaimValue {
+        ClaimValue { is_provisional: !self.waiters_only, ..self.claim_value(claim) }
     }
 
     /// Returns whether an ephemeral node belongs to this session.

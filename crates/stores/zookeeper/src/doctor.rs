@@ -122,16 +122,44 @@ async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
     futures_util::future::join_all(queries).await
 }
 
-/// Reports the minimum and maximum session timeout.
+/// Returns the `maxSessionTimeout` of each server that responds, if the URL has several.
+async fn longest_sessions(cx: &Context) -> Vec<(&Endpoint, Duration)> {
+    let connector = &cx.sessions.connector;
+    if connector.endpoints().count() == 1 {
+        return Vec::new();
+    }
+    let probes = connector.endpoints().map(|server| async move {
+        let only = connector.only(server);
+        let longest = cx.clock.within(connector.pace.request(), only.probe_timeout(LONG)).await?.ok()?;
+        Some((server, longest))
+    });
+    futures_util::future::join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// Reports the minimum and maximum session timeout, and warns if the servers disagree on the maximum.
 async fn check_sessions(cx: &Context) -> Check {
     const NAME: &str = "sessions";
+    let longest = longest_sessions(cx).await;
+    if longest.windows(2).any(|pair| pair[0].1 != pair[1].1) {
+        let each: Vec<_> = longest.iter().map(|(server, limit)| format!("{limit:.1?} on {server}")).collect();
+        let message = format!(
+            "maxSessionTimeout is {}: a long lease is lost if its session moves to a server with a lower limit",
+            each.join(", ")
+        );
+        return Check::warning(
+            NAME,
+            Code::FAILOVER,
+            message,
+            "set the same maxSessionTimeout on all servers",
+        );
+    }
     let limits = async {
-        let long = cx.sessions.probe_timeout(LONG).await?;
+        let long = cx.sessions.connector.probe_timeout(LONG).await?;
         // The client gives the handshake only as long as the session it asks for, which a busy server can
         // miss.
         let end = cx.clock.now().after(cx.sessions.connector.timeout);
         let short = loop {
-            match cx.sessions.probe_timeout(SHORT).await {
+            match cx.sessions.connector.probe_timeout(SHORT).await {
                 Err(_) if cx.clock.now() < end => tokio::time::sleep(SHORT).await,
                 granted => break granted?,
             }

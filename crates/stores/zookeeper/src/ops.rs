@@ -1,6 +1,7 @@
 //! The lock operations: acquire, renew, release, inspect and list.
 
 pub(crate) mod acquire;
+pub(crate) mod confirm;
 mod cooldown;
 mod expire;
 pub(crate) mod inspect;

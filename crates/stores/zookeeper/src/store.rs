@@ -19,6 +19,7 @@ use crate::ledger::{
     append_record, create_marker, delete_marker, read_marker, read_markers, read_records, sweep,
 };
 use crate::ops::acquire::submit_claim;
+use crate::ops::confirm::confirm_all;
 use crate::ops::inspect::read_snapshot;
 use crate::ops::list::{list_names, scan_names};
 use crate::ops::release::{end_cooldowns, release_claim};
@@ -157,6 +158,7 @@ impl Store for ZooKeeperStore {
     }
 
     async fn close(&self) -> Result<()> {
+        confirm_all(&self.0).await;
         self.0.sessions.close();
         Ok(())
     }

@@ -31,6 +31,8 @@ const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 pub struct ZooKeeper {
     /// Lines of its configuration, such as `maxSessionTimeout=5000`.
     pub lines: Vec<String>,
+    /// Further lines for the first member of an ensemble.
+    first_member_lines: Vec<String>,
     /// Java system properties, such as `jute.maxbuffer=4096`.
     pub properties: Vec<String>,
     /// Options of the JVM, which override those of the tests.
@@ -63,6 +65,13 @@ impl ZooKeeper {
     #[must_use]
     pub fn line(mut self, line: impl Into<String>) -> Self {
         self.lines.push(line.into());
+        self
+    }
+
+    /// Adds a configuration line that only the first member of an ensemble has.
+    #[must_use]
+    pub fn first_member_line(mut self, line: impl Into<String>) -> Self {
+        self.first_member_lines.push(line.into());
         self
     }
 
@@ -216,6 +225,7 @@ impl Recipe for ZooKeeper {
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self {
             lines,
+            first_member_lines,
             properties,
             java_options,
             host,
@@ -268,6 +278,9 @@ impl Recipe for ZooKeeper {
             all.push(format!("authProvider.sasl={AUTH}.SASLAuthenticationProvider"));
         }
         all.extend(lines.iter().cloned());
+        if *member == Some(1) {
+            all.extend(first_member_lines.iter().cloned());
+        }
         let file = folder.join("zookeeper.cfg");
         std::fs::write(&file, all.join("\n") + "\n")?;
         let mut command = Host::command_on(host.as_ref(), program);

@@ -53,6 +53,25 @@ impl Connector {
         }
     }
 
+    /// Returns a connector that uses only this server.
+    pub(crate) fn only(&self, server: &Endpoint) -> Self {
+        Self {
+            servers: Arc::new([Server::new(server.clone())]),
+            login: self.login.clone(),
+            tls: self.tls.clone(),
+            timeout: self.timeout,
+            pace: self.pace.clone(),
+            reached: AtomicBool::new(self.has_connected()),
+            full: Mutex::default(),
+            clock: self.clock.clone(),
+        }
+    }
+
+    /// Opens a temporary session to find the timeout that a server grants when asked for `lifetime`.
+    pub(crate) async fn probe_timeout(&self, lifetime: Duration) -> Result<Duration> {
+        Ok(self.connect(SessionOptions { timeout: lifetime, detached: false }).await?.session_timeout())
+    }
+
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.servers.iter().map(|server| &server.endpoint)
     }

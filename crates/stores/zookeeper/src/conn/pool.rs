@@ -188,15 +188,6 @@ impl SessionPool {
         Ok(session)
     }
 
-    /// Opens a temporary session to find the timeout that the server grants when asked for `lifetime`.
-    pub(crate) async fn probe_timeout(&self, lifetime: Duration) -> Result<Duration> {
-        Ok(self
-            .connector
-            .connect(SessionOptions { timeout: lifetime, detached: false })
-            .await?
-            .session_timeout())
-    }
-
     async fn connect(&self, purpose: Purpose) -> Result<Session> {
         let started = self.clock.now();
         // Dropping a detached client leaves its session open, so leases that may still be in use are not
@@ -287,12 +278,13 @@ async fn run_heartbeats(session: Arc<Session>, root: String, loss: Arc<LossSigna
                 SessionState::Ended(_) => break,
             }
         }
-        session.ended.store(true, Ordering::Release);
-        session.end.send_replace(true);
-        suspect_loss(SuspectedLoss::Replaced);
     };
     tokio::select! {
         () = heartbeating => {}
         () = watching => {}
+        () = session.client.shortened() => {}
     }
+    session.ended.store(true, Ordering::Release);
+    session.end.send_replace(true);
+    suspect_loss(SuspectedLoss::Replaced);
 }

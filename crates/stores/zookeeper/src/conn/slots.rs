@@ -63,6 +63,7 @@ impl Slots {
             .iter_mut()
             .filter_map(|guard| guard.as_mut())
             .filter(|pooled| pooled.session.client.state() == SessionState::Connected)
+            .filter(|pooled| !pooled.session.has_ended())
             .max_by_key(|pooled| (pooled.is_in_use(), !pooled.session.waiters_only, pooled.last_used))?;
         best.last_used = now;
         Some(best.session.clone())
@@ -84,7 +85,7 @@ impl Slots {
         self.lock().clear();
     }
 
-    /// Closes the sessions that have not been used for a while.
+    /// Closes the sessions that have not been used for a while, and leaves shortened ones to their claims.
     pub(super) fn close_idle(&self, now: BootTime) {
         let mut latest = BootTime::default();
         self.close_if(|_, pooled| {
@@ -92,7 +93,7 @@ impl Slots {
                 pooled.last_used = now;
             }
             latest = latest.max(pooled.last_used);
-            false
+            pooled.session.client.is_shortened()
         });
         self.close_if(|_, pooled| {
             now.since(pooled.last_used)

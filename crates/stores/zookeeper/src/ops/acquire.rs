@@ -21,6 +21,7 @@ use crate::ops::acquire::new_lock::create_with_directory;
 use crate::ops::acquire::no_wait::{
     MAX_SEQUENCE_RACES, create_with_number, next_number, read_queue_and_next_number,
 };
+use crate::ops::confirm::plan_confirmation;
 use crate::ops::cooldown::write_deferred_cooldown;
 use crate::ops::expire::{delete_own_nodes, start_expiry_task};
 use crate::ops::release::delete_claim_nodes;
@@ -137,7 +138,7 @@ fn mark_spent(cx: &Context, claim: &Claim) {
 }
 
 /// Submits a claim that has no known node.
-async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
+async fn submit_new(cx: &Arc<Context>, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
     let session = initial_session(cx, claim).await?;
     let is_try = claim.turn == QueuePolicy::Now;
     // A non-waiting claim checks first, so that it never appears in the queue if it cannot succeed.
@@ -185,7 +186,7 @@ async fn create_in_queue(
     let path = format!("{queue}/{}", node_prefix(claim.id, claim.share));
     let create_mode = CreateMode::EphemeralSequential.with_acls(session.acls());
     let client = session.client();
-    let data = session.claim_value(claim).to_bytes();
+    let data = session.first_value(claim).to_bytes();
     // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
     // so at least one sees the other.
     let created = match number {
@@ -207,7 +208,7 @@ async fn create_in_queue(
 
 /// Creates the claim's node, and evaluates the claim at that position.
 async fn enqueue(
-    cx: &Context,
+    cx: &Arc<Context>,
     claim: &Claim,
     session: &Arc<Session>,
     placement: Placement,
@@ -255,7 +256,9 @@ async fn enqueue(
     if session.waiters_only {
         return acquire_by_move(cx, claim, session, &node, started).await;
     }
-    record_grant(cx, claim, session, node, sent, started).await
+    let step = record_grant(cx, claim, session, node, sent, started).await?;
+    plan_confirmation(cx, claim);
+    Ok(step)
 }
 
 /// Deletes the nodes of a claim that was released before they were created.
@@ -347,19 +350,14 @@ async fn acquire_queued(
     // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
     // write.
     let sent = cx.clock.now();
-    if !fault!("zookeeper_grant_not_confirmed") && !confirm_turn(cx, claim, session, node).await? {
+    if !fault!("zookeeper_grant_not_confirmed") && !confirm_turn(claim, session, node).await? {
         return start_over(cx, claim);
     }
     record_grant(cx, claim, session, node.clone(), sent, started).await
 }
 
-/// Tests with a write whether a waiter's node exists. If the node is marked as a waiter's, that write removes the mark.
-async fn confirm_turn(cx: &Context, claim: &Claim, session: &Session, node: &Node) -> Result<bool> {
-    let is_marked =
-        cx.claims.get(claim.id).and_then(|local| local.value).is_some_and(|value| value.is_waiting());
-    if !is_marked {
-        return session.quorum_exists(&node.path).await;
-    }
+/// Gives a waiter's node the value of a holder. Returns whether the node exists.
+async fn confirm_turn(claim: &Claim, session: &Session, node: &Node) -> Result<bool> {
     let value = ClaimValue { token: Some(node.token), ..session.claim_value(claim) };
     session.write(&node.path, &value.to_bytes()).await
 }

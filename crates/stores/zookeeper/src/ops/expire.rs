@@ -2,7 +2,7 @@
 //!
 //! The client keeps a session alive whether or not its claims are in use. An unrenewed lease, or the queue
 //! entry of a future that is no longer polled, would therefore last as long as the process. A background task
-//! deletes them when they expire.
+//! deletes them when they expire. It also [confirms](crate::ops::confirm) grants.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,6 +11,7 @@ use leasehold_core::{ClaimId, TOMBSTONE_TTL, fault};
 use tokio::time::sleep;
 
 use crate::error::Result;
+use crate::ops::confirm::confirm_due;
 use crate::schema::node::is_node_of;
 use crate::state::Context;
 use crate::state::claims::LocalClaim;
@@ -24,7 +25,7 @@ pub(crate) fn start_expiry_task(cx: &Arc<Context>) {
         loop {
             sleep(CHECK_INTERVAL).await;
             let Some(cx) = weak.upgrade() else { return };
-            remove_expired(&cx).await;
+            tokio::join!(remove_expired(&cx), confirm_due(&cx, cx.clock.now()));
         }
     };
     cx.expiry_task.get_or_init(|| tokio::spawn(task(Arc::downgrade(cx))).abort_handle());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, try_join_all};
 use leasehold_core::store_support::foreign_owner;
-use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Snapshot, Verdict, Watch, admit};
+use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Snapshot, Verdict, WAITER_TTL, Watch, admit};
 
 use crate::conn::Session;
 use crate::conn::protocol::Stat;
@@ -131,13 +131,16 @@ fn to_entry(
     let session = stat.map_or(0, |stat| stat.ephemeral_owner);
     let foreign = ClaimValue {
         tenure: 0,
+        is_provisional: false,
         token: None,
         // A persistent node stays until it is deleted.
         ttl: if stat.is_some_and(|stat| stat.ephemeral_owner == 0) { Duration::MAX } else { Duration::ZERO },
         note: Note::NONE,
         owner: foreign_owner(format!("session {session:#x}")),
     };
-    let ClaimValue { tenure, token: _, ttl, note, owner } = value.unwrap_or(foreign);
+    let ClaimValue { tenure, is_provisional, token: _, ttl, note, owner } = value.unwrap_or(foreign);
+    // A holder would have confirmed its grant by now, so this is a waiter that died before it could mark its node.
+    let is_overdue = is_provisional && age >= WAITER_TTL;
     Ok(Entry {
         id: entry.id().filter(|_| ours).unwrap_or(foreign_id(session, entry.number)),
         owner,
@@ -146,7 +149,7 @@ fn to_entry(
         reshape: 0,
         note,
         token,
-        tenure: if holds { tenure } else { 0 },
+        tenure: if holds && !is_overdue { tenure } else { 0 },
         age,
         // Heartbeats are not recorded, so the time of the last renewal is unknown.
         renewed: age,

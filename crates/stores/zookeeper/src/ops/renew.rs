@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL, Verdict,
-    admit, fault,
+    BootTime, ClaimId, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL,
+    Verdict, admit, fault,
 };
 
 use crate::conn::Session;
@@ -25,10 +25,24 @@ const MAX_ATTEMPTS: usize = 8;
 
 pub(crate) async fn renew_lease(cx: &Arc<Context>, renew: &Renew) -> StoreResult<Renewal> {
     let Renew { claim, .. } = renew;
-    let renewed = extend_lease(cx, renew).await.map_err(cx.error_for(Op::Renew, Some(&claim.name)))?;
-    match renewed {
+    let renewed = tokio::select! {
+        biased;
+        // A renewal cannot take back time that it has granted. The loss is reported without a request, because the
+        // client may be cut off by now. The node stays until the lease is released or expires.
+        () = session_shortened(cx, claim.id) => Ok(None),
+        renewed = extend_lease(cx, renew) => renewed,
+    };
+    match renewed.map_err(cx.error_for(Op::Renew, Some(&claim.name)))? {
         Some(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
         None => Ok(Renewal::Lost),
+    }
+}
+
+/// Waits until a server has shortened the timeout of a claim's session.
+async fn session_shortened(cx: &Context, id: ClaimId) {
+    match cx.claims.session(id) {
+        Some(session) => session.client().shortened().await,
+        None => std::future::pending().await,
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) struct LocalClaim {
     pub(crate) first: Option<Token>,
     /// The grant, if the claim holds the lock.
     pub(crate) granted: Option<LocalGrant>,
+    /// When to confirm the grant, if its node still has a provisional value.
+    pub(crate) confirm_at: Option<BootTime>,
     /// When the claim was last submitted.
     pub(crate) submitted_at: BootTime,
     /// How long the queue entry lasts after that.
@@ -66,6 +68,7 @@ impl LocalClaim {
             blocker: None,
             first: None,
             granted: None,
+            confirm_at: None,
             submitted_at,
             entry_ttl: WAITER_TTL,
             sent: false,
@@ -139,6 +142,17 @@ impl LocalClaims {
 
     pub(crate) fn get(&self, id: ClaimId) -> Option<LocalClaim> {
         self.lock().active.get(&id).cloned()
+    }
+
+    pub(crate) fn session(&self, id: ClaimId) -> Option<Arc<Session>> {
+        self.lock().active.get(&id).map(|local| local.session.clone())
+    }
+
+    /// Returns the claims whose grants are to be confirmed by this time.
+    pub(crate) fn to_confirm(&self, by: BootTime) -> Vec<(ClaimId, LocalClaim)> {
+        let table = self.lock();
+        let due = table.active.iter().filter(|(_, local)| local.confirm_at.is_some_and(|at| at <= by));
+        due.map(|(id, local)| (*id, local.clone())).collect()
     }
 
     /// Sets a claim's state.

@@ -95,7 +95,6 @@ async fn mark_as_waiting(
     node: &Node,
 ) -> Result<bool> {
     let value = ClaimValue { token: Some(node.token), ..value.waiting() };
-    // Record the mark before sending it, so that the grant removes it even if the response is lost.
     let mut is_waiting = false;
     let _ = cx.claims.update(id, |local| {
         is_waiting = local.granted.is_none();

@@ -4,7 +4,9 @@
 mod foreign_rwlock;
 mod lock_delay;
 mod lost_watch;
+mod provisional;
 mod short_grant;
+mod shortened;
 mod takeover;
 mod waiter_session;
 mod watches;

@@ -89,10 +89,27 @@ impl ZooKeeper {
     ///
     /// Fails if ZooKeeper is not installed or the ensemble does not form.
     pub fn start(count: usize, isolable: bool) -> Result<Self, StartError> {
+        Self::start_with(count, isolable, zookeeper::ZooKeeper::default())
+    }
+
+    /// Starts three servers, of which only the first allows sessions of two minutes. The others have the default limit.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn start_with_other_limits() -> Result<Self, StartError> {
+        Self::start_with(
+            3,
+            false,
+            zookeeper::ZooKeeper::default().first_member_line("maxSessionTimeout=120000"),
+        )
+    }
+
+    fn start_with(count: usize, isolable: bool, config: zookeeper::ZooKeeper) -> Result<Self, StartError> {
         let users = NamedTempFile::new()?;
         write_users(&users, PASSWORD)?;
         // The values of `zoo_sample.cfg`, and a login whose password can be changed.
-        let config = zookeeper::ZooKeeper::default()
+        let config = config
             .without_login()
             .line("tickTime=2000")
             .line("initLimit=10")

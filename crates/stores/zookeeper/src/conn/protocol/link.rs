@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use leasehold_core::store_support::{Patience, TlsClient};
 use leasehold_core::{Secret, StoreErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::config::Login;
@@ -49,14 +50,18 @@ pub(super) struct Ticket {
     /// Zero until the session exists.
     pub(super) id: i64,
     password: Vec<u8>,
+    /// The timeout to ask for. Once the session exists, it is the shortest that any server has granted. A longer one
+    /// proves nothing, because a new leader uses the timeout that the session was created with.
     pub(super) timeout: Duration,
+    /// Whether a server has continued the session with a shorter timeout than it was created with.
+    pub(super) is_shortened: watch::Sender<bool>,
     /// The last transaction seen. A server that is behind it refuses the connection.
     pub(super) zxid: i64,
 }
 
 impl Ticket {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self { id: 0, password: vec![0; 16], timeout, zxid: 0 }
+        Self { id: 0, password: vec![0; 16], timeout, is_shortened: watch::Sender::new(false), zxid: 0 }
     }
 
     /// Returns the longest that a server may stay silent, whatever the request timeout. That leaves time to try
@@ -288,9 +293,16 @@ pub(super) fn accept_session(response: &[u8], ticket: &mut Ticket) -> Result<(),
     if version != 0 || read_only || (ticket.id != 0 && ticket.id != id) {
         return Err(Error::Malformed);
     }
+    let granted = Duration::from_millis(millis.unsigned_abs().into());
+    if ticket.id == 0 {
+        ticket.timeout = granted;
+    } else if granted < ticket.timeout {
+        // It is in effect already, even if the login then fails.
+        ticket.timeout = granted;
+        ticket.is_shortened.send_replace(true);
+    }
     ticket.id = id;
     ticket.password = password.to_vec();
-    ticket.timeout = Duration::from_millis(millis.unsigned_abs().into());
     Ok(())
 }
 

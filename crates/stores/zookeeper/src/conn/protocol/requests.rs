@@ -27,6 +27,7 @@ impl<T, F: Future<Output = Result<T, Error>> + Send> Response<T> for F {}
 pub(crate) struct Client {
     id: i64,
     timeout: Duration,
+    is_shortened: watch::Receiver<bool>,
     commands: mpsc::UnboundedSender<Command>,
     state: watch::Receiver<SessionState>,
     disconnect: Arc<Notify>,
@@ -50,7 +51,15 @@ impl Client {
         commands: mpsc::UnboundedSender<Command>,
         state: watch::Receiver<SessionState>,
     ) -> Self {
-        Self { id: ticket.id, timeout: ticket.timeout, commands, state, disconnect: Arc::default() }
+        let is_shortened = ticket.is_shortened.subscribe();
+        Self {
+            id: ticket.id,
+            timeout: ticket.timeout,
+            is_shortened,
+            commands,
+            state,
+            disconnect: Arc::default(),
+        }
     }
 
     /// Closes the connection for good, and leaves the session to expire.
@@ -62,9 +71,21 @@ impl Client {
         self.id
     }
 
-    /// Returns the timeout that the server granted.
+    /// Returns the timeout that the session was created with.
     pub(crate) fn session_timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// Returns whether a server has since granted less. Each applies its own limits when it continues a session.
+    pub(crate) fn is_shortened(&self) -> bool {
+        *self.is_shortened.borrow()
+    }
+
+    /// Waits until the session [is shortened](Self::is_shortened).
+    pub(crate) async fn shortened(&self) {
+        if self.is_shortened.clone().wait_for(|is_shortened| *is_shortened).await.is_err() {
+            std::future::pending::<()>().await;
+        }
     }
 
     pub(crate) fn state(&self) -> SessionState {

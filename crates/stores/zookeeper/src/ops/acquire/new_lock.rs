@@ -24,7 +24,7 @@ pub(super) async fn create_with_directory(
     let queue = cx.paths.queue(&claim.name);
     let prefix = node_prefix(claim.id, claim.share);
     let node = format!("{prefix}{:010}", 0);
-    let data = session.claim_value(claim).to_bytes();
+    let data = session.first_value(claim).to_bytes();
     let mut multi = session.client().new_multi_writer();
     multi.add_create(&queue, b"", &CreateMode::Container.with_acls(session.acls()));
     let sequential = CreateMode::EphemeralSequential.with_acls(session.acls());
