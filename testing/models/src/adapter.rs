@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use stateright::{Model, Property};
 
 pub use self::clocks::Clocks;
+use self::clocks::Renewed;
 
 const CLIENTS: usize = 2;
 const TTL: u8 = 2;
@@ -81,8 +82,10 @@ pub enum Mutant {
     NoMargin,
     /// They count only from the holder's time of renewal.
     StampIgnored,
-    /// They count only from the store's stamp.
+    /// They ignore the time of renewal, which is all that another program writes.
     RenewTimeIgnored,
+    /// The holder stores only its estimate of the store's time, so one slow server makes both times of renewal wrong.
+    HolderClockIgnored,
     /// Only the client's clock tells the present time.
     DateIgnored,
     /// Only the store's does.
@@ -91,7 +94,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::VersionRepeats,
         Self::GrantByCreate,
         Self::ReleaseWithoutWrite,
@@ -103,6 +106,7 @@ impl Mutant {
         Self::NoMargin,
         Self::StampIgnored,
         Self::RenewTimeIgnored,
+        Self::HolderClockIgnored,
         Self::DateIgnored,
         Self::OwnClockIgnored,
     ];
@@ -123,6 +127,8 @@ struct Holder {
     token: u8,
     renewals: u8,
     until: u8,
+    /// Only coarse clocks use it.
+    renewed: Renewed,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -132,7 +138,7 @@ struct Document {
     last_token: u8,
     written: u8,
     /// When the store executed the write. Only coarse clocks use it.
-    stamp: u8,
+    stamp: u16,
     is_spent: [bool; CLIENTS],
 }
 
@@ -189,7 +195,7 @@ pub struct World {
 /// One step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// The first step with coarse clocks: some of them are wrong.
+    /// The first step with coarse clocks: one of them is wrong.
     Skew(Clocks),
     /// Time passes.
     Tick,
@@ -218,6 +224,7 @@ impl Adapter {
             Mutant::NoMargin
             | Mutant::StampIgnored
             | Mutant::RenewTimeIgnored
+            | Mutant::HolderClockIgnored
             | Mutant::DateIgnored
             | Mutant::OwnClockIgnored => Timing::CoarseClock,
             _ => Timing::Observed,
@@ -242,8 +249,9 @@ impl Adapter {
             return world.now + u8::from(client == 1) >= holder.until;
         }
         let stamp = world.clients[client].copy.map_or(0, |copy| copy.stamp);
-        let is_long_over =
-            world.clocks.is_some_and(|it| it.is_long_over(world.now, stamp, holder.until - TTL, self.mutant));
+        let is_long_over = world
+            .clocks
+            .is_some_and(|it| it.is_long_over(client, world.now, stamp, holder.renewed, self.mutant));
         is_long_over || world.has_watched(client)
     }
 
@@ -267,6 +275,7 @@ impl Adapter {
         let expired = next.holder.take_if(|holder| self.has_expired(world, client, *holder));
         expired.into_iter().for_each(|holder| next.is_spent[holder.client] = true);
         let is_mine = next.holder.is_some_and(|holder| holder.client == client);
+        let renewed = world.clocks.map(|clocks| clocks.renewed(client, now)).unwrap_or_default();
         let holding = Phase::Holding { until: now + TTL };
         let awaits_orphan = me.missed.is_some_and(|at| now < at + TTL) && !self.is(Mutant::RemovalIgnored);
         let then = match (me.phase, &mut next.holder) {
@@ -284,6 +293,7 @@ impl Adapter {
                 world.reached.extend((me.phase == Phase::Claiming).then_some(FOUND_BY_REPEAT));
                 holder.renewals += 1;
                 holder.until = now + TTL;
+                holder.renewed = renewed;
                 holding
             }
             (Phase::Claiming, None) if next.is_spent[client] || awaits_orphan => return None,
@@ -295,7 +305,8 @@ impl Adapter {
             (Phase::Claiming, None) => {
                 let floor = if self.has_clock() { now * TOKENS_PER_TICK + 1 } else { next.version };
                 next.last_token = floor.max(next.last_token + 1);
-                next.holder = Some(Holder { client, token: next.last_token, renewals: 0, until: now + TTL });
+                next.holder =
+                    Some(Holder { client, token: next.last_token, renewals: 0, until: now + TTL, renewed });
                 world.reached.extend(expired.map(|_| TAKEN_OVER));
                 let is_unwatched = self.timing == Timing::CoarseClock && !world.has_watched(client);
                 world.reached.extend((expired.is_some() && is_unwatched).then_some(TAKEN_BY_CLOCKS));
@@ -318,7 +329,7 @@ impl Adapter {
         world.revision += 1;
         let own_count = write.previous.unwrap_or(0) + 1;
         let version = if self.is(Mutant::VersionRepeats) { own_count } else { world.revision };
-        let stamp = if self.timing == Timing::CoarseClock { world.now } else { 0 };
+        let stamp = world.clocks.map_or(0, |clocks| clocks.stamp(write.client, world.now));
         world.document = Some(Document { version, stamp, ..write.document });
         let holder_of = |document: Document| document.holder.map(|holder| (holder.client, holder.token));
         if let Some(holder) = write.document.holder
@@ -373,7 +384,8 @@ impl Model for Adapter {
         // These mutants need a long, calm run, which a random walk would rarely take.
         let is_calm = [Mutant::RenewalUnnoticed, Mutant::RepeatWithoutRenewal, Mutant::RemovalIgnored]
             .into_iter()
-            .any(|mutant| self.is(mutant));
+            .any(|mutant| self.is(mutant))
+            || self.timing == Timing::CoarseClock && self.mutant.is_some();
         let is_watched = world.clients.iter().any(|client| client.watch.is_some());
         events.extend((world.now < LAST_TICK && (is_watched || !is_calm)).then_some(Event::Tick));
         events.extend((self.may_delete(world) && !is_calm).then_some(Event::Delete));

@@ -28,6 +28,17 @@ pub trait Backend: fmt::Display + Send + Sync + 'static {
     ///
     /// Fails if the database is unreachable or refuses the login.
     async fn connect(&self) -> Result<Self::Connection>;
+
+    /// Implements [`Store::failover_ttl`](leasehold_core::Store::failover_ttl). The default is `None`.
+    fn failover_ttl(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Explains why requests get no response, if that is known without a request. The default is `None`, and the error
+    /// then points to the server and the network.
+    fn timeout_cause(&self) -> Option<Failure> {
+        None
+    }
 }
 
 /// The requests to a database. Each runs as a task of its own, which is dropped only at its timeout.
@@ -106,7 +117,8 @@ pub enum Timing {
     /// The database's clock, which each response reports to the millisecond. All lock modes work, and waiters queue.
     StoreClock,
     /// A client's own watch: it ends a lease after seeing it unrenewed for a whole TTL. Locks are exclusive, and there is
-    /// no queue. The reported time may be off by a second or two. It dates cooldowns, markers and history.
+    /// no queue. The reported time may be off by a second or two. It dates history. Cooldowns and markers last
+    /// until they have ended by both that time and the clients' own clocks.
     Observed,
     /// Like `Observed`, but a new client need not watch a lease that is long over. It has ended once its TTL and
     /// [`Profile::margin`] have passed since both its [stamp](Connection::stamp) and its holder's time of renewal, by both the

@@ -82,6 +82,11 @@ impl<B: Backend> Link<B> {
         self.is_used.load(Ordering::Relaxed)
     }
 
+    /// Returns the average duration of recent requests.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.state().round_trip
+    }
+
     /// Returns how much longer a call of several requests may take. It is zero unless slow responses keep arriving.
     pub(crate) fn extra_time(&self) -> Duration {
         let state = self.state();
@@ -171,7 +176,7 @@ impl<B: Backend> Link<B> {
             result = &mut response => result,
             waited = self.give_up(connecting, sent) => {
                 self.listen_for_late(sent, response);
-                Err(silent(waited).unknown())
+                Err(self.backend.timeout_cause().unwrap_or_else(|| silent(waited)).unknown())
             }
         };
         let value = result.inspect_err(|failure| {

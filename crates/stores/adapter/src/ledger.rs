@@ -4,9 +4,12 @@ pub(crate) mod history;
 pub(crate) mod scan;
 pub(crate) mod sweep;
 
+use std::time::Duration;
+
 use leasehold_core::{BootTime, LockName, Marker, MarkerKind, MarkerOutcome};
 
 use crate::backend::{Backend, Key, Kind, Write};
+use crate::clocks::MAX_LAG;
 use crate::conn::Lane;
 use crate::error::{Failure, Result};
 use crate::schema::{self, ledger::StoredMarker};
@@ -20,9 +23,15 @@ fn key(kind: MarkerKind, name: &LockName) -> Key {
 }
 
 /// Returns the unexpired markers, and the number of the others.
-fn load<V>(loaded: &Loaded<V>) -> Result<(Vec<StoredMarker>, usize)> {
+fn load<V>(key: &Key, loaded: &Loaded<V>) -> Result<(Vec<StoredMarker>, usize)> {
     let (mut markers, _) = schema::decode::<Vec<StoredMarker>>(loaded.text())?;
     let stored = markers.len();
+    if let Some(now) = loaded.reading() {
+        // The marker of finished work blocks only that work, so it may outlast any error.
+        let is_once = key.name.split('/').next() == Some(MarkerKind::Once.word());
+        let limit = if is_once { Duration::MAX } else { MAX_LAG };
+        markers.iter_mut().for_each(|marker| marker.prolong(now, limit));
+    }
     markers.retain(|marker| marker.is_live(loaded.now));
     let expired = stored - markers.len();
     Ok((markers, expired))
@@ -39,12 +48,12 @@ fn save<T>(markers: &Vec<StoredMarker>, now: BootTime, result: T) -> Step<T> {
 pub(crate) async fn mark<B: Backend>(client: &Client<B>, marker: &Marker) -> Result<MarkerOutcome> {
     let key = key(marker.kind, &marker.name);
     let updated = client.update(&key, Lane::Ordinary, |loaded| {
-        let (mut markers, _) = load(loaded)?;
+        let (mut markers, _) = load(&key, loaded)?;
         if let Some(existing) = markers.iter().find(|existing| existing.key == marker.key) {
             let existing = existing.to_marker(marker.kind, &marker.name, loaded.now);
             return Ok(Step::Keep(MarkerOutcome::Already(Box::new(existing))));
         }
-        markers.push(StoredMarker::new(marker, loaded.now));
+        markers.push(StoredMarker::new(marker, loaded.now, loaded.reading()));
         Ok(save(&markers, loaded.now, MarkerOutcome::Made))
     });
     Ok(updated.await?.0)
@@ -55,9 +64,9 @@ pub(crate) async fn make_room<B: Backend>(client: &Client<B>, wanted: &[Marker])
     let Some(first) = wanted.first() else { return Ok(()) };
     let key = key(first.kind, &first.name);
     let loaded = client.read(&key, Lane::Ordinary, true).await?;
-    let (mut markers, _) = load(&loaded)?;
+    let (mut markers, _) = load(&key, &loaded)?;
     let stored = markers.len();
-    markers.extend(wanted.iter().map(|marker| StoredMarker::new(marker, loaded.now)));
+    markers.extend(wanted.iter().map(|marker| StoredMarker::new(marker, loaded.now, loaded.reading())));
     let size = schema::encode(&markers, loaded.now).len() + SPARE_BYTES;
     let limit = client.link.profile.max_bytes;
     if size > limit {
@@ -77,8 +86,9 @@ pub(crate) async fn marks<B: Backend>(
     kind: MarkerKind,
     name: &LockName,
 ) -> Result<Vec<Marker>> {
-    let loaded = client.read(&key(kind, name), Lane::Ordinary, false).await?;
-    Ok(load(&loaded)?.0.iter().rev().map(|marker| marker.to_marker(kind, name, loaded.now)).collect())
+    let key = key(kind, name);
+    let loaded = client.read(&key, Lane::Ordinary, false).await?;
+    Ok(load(&key, &loaded)?.0.iter().rev().map(|marker| marker.to_marker(kind, name, loaded.now)).collect())
 }
 
 pub(crate) async fn unmark<B: Backend>(
@@ -89,7 +99,7 @@ pub(crate) async fn unmark<B: Backend>(
 ) -> Result<bool> {
     let key = key(kind, name);
     let updated = client.update(&key, Lane::Ordinary, |loaded| {
-        let (mut markers, _) = load(loaded)?;
+        let (mut markers, _) = load(&key, loaded)?;
         let Some(index) = markers.iter().position(|marker| marker.key == which) else {
             return Ok(Step::Keep(false));
         };

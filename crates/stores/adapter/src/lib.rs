@@ -11,6 +11,9 @@
 #![forbid(unsafe_code)]
 
 mod backend;
+// For the Kubernetes store and the model.
+#[doc(hidden)]
+pub mod clocks;
 mod conn;
 mod doctor;
 mod error;

@@ -17,7 +17,7 @@ use crate::backend::{Backend, Key, Kind, Timing, Write};
 use crate::conn::Lane;
 use crate::schema::lock::Lock;
 use crate::schema::{self, micros};
-use crate::state::conflicts::Writer;
+use crate::state::conflicts::{Contender, Writer};
 use crate::state::observed::Evidence;
 use crate::state::view::View;
 use crate::state::{Client, Source, Step};
@@ -91,13 +91,18 @@ async fn change<B: Backend, T>(
             return Ok(Step::Refresh(waiter, (result, view, None, loaded.source, loaded.sent)));
         }
         let write = view.to_write(is_forced, loaded.refreshed());
+        let contender = Contender {
+            writer: effect.writer(),
+            written: view.written,
+            has_long_holder: view.has_long_holder(),
+        };
         let result = (result, view, renewed, loaded.source, loaded.sent);
         Ok(match write {
             // A creation could arrive after any number of deletions, with a token that is too low.
             Some(_) if renewed.is_some() && loaded.document.is_none() => {
                 Step::Prepare(Write::of(schema::encode(&Lock::default(), loaded.now)))
             }
-            Some(write) => Step::Contend(effect.writer(), write, result),
+            Some(write) => Step::Contend(contender, write, result),
             None => Step::Keep(result),
         })
     });
@@ -276,7 +281,7 @@ pub(crate) async fn release<B: Backend>(
     // The write makes any claim fail that is still in flight.
     let apply = |view: &mut View| {
         let release = view.queue.release(view.at.boot, id, mode.clone());
-        let effect = if matches!(release, Release::Withdrawn) { Effect::Withdraw } else { Effect::Force };
+        let effect = if release == Release::Released { Effect::Force } else { Effect::Withdraw };
         (release, effect)
     };
     Ok(change(client, name, Op::Release, apply).await?.0)

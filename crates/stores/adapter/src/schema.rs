@@ -1,4 +1,5 @@
-//! The format of documents: JSON with a format version. Times are microseconds since 1970, on the store's clock.
+//! The format of documents: JSON with a format version. Times are microseconds since 1970, on the store's clock
+//! unless a field's name begins with `own_`.
 
 pub(crate) mod ledger;
 pub(crate) mod lock;

@@ -15,10 +15,11 @@ use leasehold_core::store_support::hex_id;
 use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
 use tokio::sync::Semaphore;
 
-use self::conflicts::{Conflicts, Writer};
+use self::conflicts::{Conflicts, Contender, Writer};
 use self::observed::Observations;
 use self::turns::Turns;
 use crate::backend::{Backend, Connection, Document, Key, Kind, Query, Read, Write};
+use crate::clocks::Reading;
 use crate::conn::{Lane, Link, MAX_REQUESTS, Timed};
 use crate::error::{Failure, Result};
 use crate::schema;
@@ -46,15 +47,17 @@ pub(crate) struct Loaded<V> {
     pub(crate) source: Source,
     /// The store's time.
     pub(crate) now: BootTime,
+    /// The client's wall clock when the response arrived, unless the store's clock decides alone.
+    own: Option<BootTime>,
     /// The times of the request, on the client's clock.
     pub(crate) sent: BootTime,
     pub(crate) received: BootTime,
 }
 
 impl<V> Loaded<V> {
-    fn of(read: Read<V>, sent: BootTime, received: BootTime) -> Self {
-        let source = if read.may_be_stale { Source::Stale } else { Source::Current };
-        Self { document: read.document, source, now: schema::time(read.now.as_micros()), sent, received }
+    /// Returns the present time by both clocks, unless the store's decides alone.
+    pub(crate) fn reading(&self) -> Option<Reading> {
+        self.own.map(|own| Reading { store: self.now, own })
     }
 
     pub(crate) fn text(&self) -> &str {
@@ -71,7 +74,7 @@ pub(crate) enum Step<T> {
     Keep(T),
     Write(Write, T),
     /// A write to a lock. The writer decides how long it gives way after a conflict.
-    Contend(Writer, Write, T),
+    Contend(Contender, Write, T),
     /// Only this waiter's entry has to last longer.
     Refresh(ClaimId, T),
     Delete(T),
@@ -122,13 +125,26 @@ impl<B: Backend> Client<B> {
         move |failure| failure.into_error(op, name, &self.label)
     }
 
+    fn loaded(&self, read: Read<Version<B>>, sent: BootTime, received: BootTime) -> Loaded<Version<B>> {
+        let source = if read.may_be_stale { Source::Stale } else { Source::Current };
+        let now = schema::time(read.now.as_micros());
+        Loaded { document: read.document, source, now, own: self.own_time(received), sent, received }
+    }
+
+    /// Returns what this host's wall clock showed at a recent time of its boot clock, unless the store's clock decides alone.
+    fn own_time(&self, at: BootTime) -> Option<BootTime> {
+        let clock = &self.link.clock;
+        let is_needed = self.link.profile.timing.is_observed();
+        is_needed.then(|| schema::time(clock.wall_micros()).before(clock.now().since(at)))
+    }
+
     pub(crate) async fn read(&self, key: &Key, lane: Lane, may_be_stale: bool) -> Result<Loaded<Version<B>>> {
         let request = |connection: Arc<B::Connection>| {
             let key = key.clone();
             async move { connection.read(&key, may_be_stale).await }
         };
         let Timed { value, sent, received } = self.link.read(lane, request).await?;
-        let mut loaded = Loaded::of(value, sent, received);
+        let mut loaded = self.loaded(value, sent, received);
         *self.sample.lock().ignore_poison() = Some((loaded.now, sent));
         if !may_be_stale {
             loaded.source = Source::Current;
@@ -147,7 +163,7 @@ impl<B: Backend> Client<B> {
         };
         let Timed { value: page, sent, received } = self.link.read(Lane::Ordinary, request).await?;
         let load =
-            |(name, read)| (name, Loaded { source: Source::Stale, ..Loaded::of(read, sent, received) });
+            |(name, read)| (name, Loaded { source: Source::Stale, ..self.loaded(read, sent, received) });
         let documents = page.documents.into_iter().filter(|(name, _)| name.starts_with(&query.prefix));
         Ok((documents.map(load).collect(), page.next))
     }
@@ -167,7 +183,7 @@ impl<B: Backend> Client<B> {
         let Timed { value, sent, received } = self.link.write(lane, request).await?;
         let Some(written) = value else { return Ok(None) };
         let document = Document::new(arguments.2.text.clone(), written.version);
-        let loaded = Loaded::of(
+        let loaded = self.loaded(
             Read { document: Some(document), now: written.now, may_be_stale: false },
             sent,
             received,
@@ -220,8 +236,11 @@ impl<B: Backend> Client<B> {
             };
             let previous = loaded.document.as_ref().map(|document| document.version.clone());
             let step = step(&loaded);
-            let writer = if let Ok(Step::Contend(writer, ..)) = step { writer } else { Writer::Other };
+            let contender = if let Ok(Step::Contend(contender, ..)) = step { Some(contender) } else { None };
+            let writer = contender.map_or(Writer::Other, |contender| contender.writer);
+            let gives_way = conflicts.gives_way(contender, &loaded, self.link.round_trip());
             let (write, result) = match (step, &previous) {
+                (Ok(Step::Contend(_, _, result)), _) if gives_way => (None, Some(result)),
                 (Ok(Step::Write(write, result) | Step::Contend(_, write, result)), _) => {
                     (Some(write), Some(result))
                 }
@@ -242,8 +261,7 @@ impl<B: Backend> Client<B> {
                     continue;
                 }
             };
-            let mut unwritten = None;
-            if let Some(write) = write {
+            let unwritten = if let Some(write) = write {
                 self.check_size(key, lane, &loaded, &write)?;
                 let is_remembered = key.kind == Kind::Lock
                     && is_quiet
@@ -263,12 +281,14 @@ impl<B: Backend> Client<B> {
                         next = Some(written);
                         continue;
                     }
-                    (None, result) => unwritten = result,
+                    (None, result) => result,
                 }
-            }
+            } else {
+                result
+            };
             // A copy of a lock that others change would only cost a failed write.
             is_quiet = false;
-            may_be_stale = true;
+            may_be_stale = !conflicts.needs_current_read(writer);
             if loaded.source == Source::Guess {
                 continue;
             }
@@ -315,6 +335,7 @@ impl<B: Backend> Client<B> {
             document,
             source: Source::Guess,
             now,
+            own: self.own_time(local),
             sent: local,
             received: local,
         })

@@ -82,6 +82,10 @@ impl<B: Backend> Store for Adapter<B> {
         }
     }
 
+    fn failover_ttl(&self) -> Option<Duration> {
+        self.client().link.backend.failover_ttl()
+    }
+
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         ops::claim(self.client(), claim, ClaimKind::Ordinary).await
     }
@@ -152,7 +156,12 @@ impl<B: Backend> Store for Adapter<B> {
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
-        (!self.client().link.is_used()).then(|| never_connected(op, name, &self.client().label))
+        let link = &self.client().link;
+        let Some(cause) = link.backend.timeout_cause() else {
+            return (!link.is_used()).then(|| never_connected(op, name, &self.client().label));
+        };
+        let cause = if link.is_used() { cause.unknown() } else { cause.not_executed() };
+        Some(self.client().error(op, name)(cause))
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -12,6 +12,7 @@ use futures_util::future::join;
 use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
+use leasehold_adapter::clocks::estimate;
 use leasehold_adapter::{Failure, Result};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Backoff, BootTime, Clock, ServerTime, StoreErrorKind};
@@ -195,7 +196,8 @@ impl Api {
     async fn receive(&self, sent: BootTime, response: Response<Body>) -> Result<Reply> {
         let (head, body) = response.into_parts();
         let date = head.headers.get(DATE).and_then(|date| parse_date(date.to_str().ok()?));
-        let now = estimate(date, self.clock.wall_micros(), self.clock.now().since(sent));
+        let own = ServerTime::from_micros(self.clock.wall_micros());
+        let now = estimate(date, own, self.clock.now().since(sent));
         let body = body.collect_bytes().await.map_err(error::transport)?;
         let body = serde_json::from_slice(&body).unwrap_or_default();
         Ok(Reply { code: head.status, body, now, is_dated: date.is_some() })
@@ -207,12 +209,6 @@ fn parse_date(date: &str) -> Option<ServerTime> {
     u64::try_from(date.as_microsecond()).ok().map(ServerTime::from_micros)
 }
 
-/// Returns this host's time, corrected as far as the server's `Date` proves it wrong. That header has whole seconds.
-fn estimate(earliest: Option<ServerTime>, own: u64, round_trip: Duration) -> ServerTime {
-    let own = ServerTime::from_micros(own);
-    earliest.map_or(own, |earliest| own.clamp(earliest, earliest.after(round_trip + Duration::from_secs(1))))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,7 +216,7 @@ mod tests {
     #[test]
     fn a_wrong_clock_is_corrected_by_the_date() {
         let date = parse_date("Thu, 01 Jan 1970 00:01:40 GMT");
-        let at = |own| estimate(date, own, Duration::from_millis(5)).as_micros();
+        let at = |own| estimate(date, ServerTime::from_micros(own), Duration::from_millis(5)).as_micros();
         assert_eq!([at(100_400_000), at(0), at(u64::MAX)], [100_400_000, 100_000_000, 101_005_000]);
     }
 }

@@ -22,6 +22,8 @@ use crate::schema::{self, Lease, object_name};
 
 /// An object's annotations may have 256 KiB.
 const MAX_BYTES: usize = 240 << 10;
+/// A write that is under way when etcd loses its leader fails after 7 s, and a dead connection is replaced sooner.
+const FAILOVER_TTL: Duration = Duration::from_secs(30);
 /// The responses to a write whose condition has failed.
 const CONFLICTS: [StatusCode; 2] = [StatusCode::CONFLICT, StatusCode::NOT_FOUND];
 
@@ -54,6 +56,10 @@ impl Backend for Kubernetes {
 
     async fn connect(&self) -> Result<Api> {
         Api::connect(&self.settings, &self.clock).await
+    }
+
+    fn failover_ttl(&self) -> Option<Duration> {
+        Some(FAILOVER_TTL)
     }
 }
 

@@ -1,5 +1,6 @@
 //! A Kubernetes API server for tests, with its etcd. Clients are service accounts that have only the shipped Role.
 
+mod clocks;
 mod plugin;
 
 use std::io::{self, Read as _, Write as _};
@@ -15,6 +16,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
+pub use self::clocks::OtherClocks;
 pub use self::plugin::LoginPlugin;
 use super::certificates::{Certificates, HOST, authority};
 use super::etcd::Etcd;
@@ -261,6 +263,24 @@ fn request(
     path: &str,
     body: &str,
 ) -> io::Result<String> {
+    let reply = exchange(folder, address, token, method, path, body)?;
+    match reply.split_once("\r\n\r\n") {
+        Some((head, body)) if head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')) => {
+            Ok(body.to_owned())
+        }
+        _ => Err(io::Error::other(reply)),
+    }
+}
+
+/// Returns the whole response, whatever its status.
+fn exchange(
+    folder: &Path,
+    address: SocketAddr,
+    token: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> io::Result<String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::from_pem_file(Certificates::of(folder).ca));
     let config =
@@ -280,10 +300,5 @@ fn request(
     stream.write_all(request.as_bytes())?;
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;
-    match reply.split_once("\r\n\r\n") {
-        Some((head, body)) if head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')) => {
-            Ok(body.to_owned())
-        }
-        _ => Err(io::Error::other(reply)),
-    }
+    Ok(reply)
 }

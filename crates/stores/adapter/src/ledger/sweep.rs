@@ -80,7 +80,7 @@ async fn sweep_markers<B: Backend>(
     loaded: &Loaded<Version<B>>,
     dry_run: bool,
 ) -> Result<u64> {
-    let Ok((markers, expired)) = super::load(loaded) else { return Ok(0) };
+    let Ok((markers, expired)) = super::load(key, loaded) else { return Ok(0) };
     if let Some(document) = loaded.document.as_ref().filter(|_| markers.is_empty() && expired == 0) {
         let (_, written) = schema::decode::<Vec<StoredMarker>>(&document.text)?;
         let is_unused = loaded.now.since(written) >= KEEP_EMPTY;
@@ -90,7 +90,7 @@ async fn sweep_markers<B: Backend>(
         return Ok(expired as u64);
     }
     let updated = client.update(key, Lane::Ordinary, |loaded| {
-        Ok(match super::load(loaded)? {
+        Ok(match super::load(key, loaded)? {
             (_, 0) => Step::Keep(0),
             (markers, expired) => super::save(&markers, loaded.now, expired as u64),
         })

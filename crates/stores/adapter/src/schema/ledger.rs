@@ -1,9 +1,12 @@
 //! The documents of markers and history.
 
+use std::time::Duration;
+
 use leasehold_core::{BootTime, LockName, Marker, MarkerKind, Record, RecordId, RecordKind};
 use serde::{Deserialize, Serialize};
 
 use super::{micros, time};
+use crate::clocks::Reading;
 
 /// One marker. A document has a list of them, oldest first.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -13,27 +16,41 @@ pub(crate) struct StoredMarker {
     text: String,
     created: u64,
     until: u64,
+    /// `created` by its writer's own clock, if that differs. Released versions ignore it, and drop it when they write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    own_created: Option<u64>,
+    /// How much longer the marker lasts for this reader.
+    #[serde(skip)]
+    lag: Duration,
 }
 
 impl StoredMarker {
-    pub(crate) fn new(marker: &Marker, now: BootTime) -> Self {
+    pub(crate) fn new(marker: &Marker, now: BootTime, reading: Option<Reading>) -> Self {
         let Marker { key, by, text, lasting, .. } = marker.clone();
-        Self { key, by, text, created: micros(now), until: micros(now.after(lasting)) }
+        let until = micros(now.after(lasting));
+        let own_created = reading.filter(|reading| reading.is_disputed()).map(|reading| micros(reading.own));
+        Self { key, by, text, created: micros(now), until, own_created, lag: Duration::ZERO }
+    }
+
+    /// Makes the marker last until it has ended by the clients' clocks too, if that is within `limit`.
+    pub(crate) fn prolong(&mut self, now: Reading, limit: Duration) {
+        let own = time(self.own_created.unwrap_or(self.created));
+        self.lag = now.lag(Reading { store: time(self.created), own }, limit);
     }
 
     pub(crate) fn is_live(&self, now: BootTime) -> bool {
-        time(self.until) > now
+        time(self.until).after(self.lag) > now
     }
 
     pub(crate) fn to_marker(&self, kind: MarkerKind, name: &LockName, now: BootTime) -> Marker {
-        let Self { key, by, text, created, until } = self.clone();
+        let Self { key, by, text, created, until, own_created: _, lag } = self.clone();
         Marker {
             kind,
             name: name.clone(),
             key,
             by,
             text,
-            lasting: time(until).since(now.max(time(created))),
+            lasting: time(until).since(now.before(lag).max(time(created))),
             age: now.since(time(created)),
         }
     }

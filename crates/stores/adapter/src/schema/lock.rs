@@ -24,6 +24,13 @@ pub(crate) struct Lock {
     claims: Vec<Claim>,
     cooldown: Option<Cooldown>,
     spent: Vec<(String, u64)>,
+    /// When the holder was granted or last renewed, by the clock of the client that did so. It is only stored if clients end
+    /// leases. Released versions ignore it, and drop it when they write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) own_renewed: Option<u64>,
+    /// When the cooldown ends, by the clock of the client that started it. The same applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) own_cooldown_end: Option<u64>,
 }
 
 /// The host, user, process id, program and tag.
@@ -86,7 +93,15 @@ impl Lock {
             claims: members.iter().map(Claim::of).collect(),
             cooldown: shut.as_ref().map(cooldown),
             spent: tombstones.iter().skip(excess).map(|(id, until)| (hex_id(id), micros(until))).collect(),
+            own_renewed: None,
+            own_cooldown_end: None,
         }
+    }
+
+    /// Identifies the first holder's last grant or renewal.
+    pub(crate) fn renewal(&self) -> Option<(&str, u32)> {
+        let holder = self.claims.first()?;
+        Some((&holder.id, holder.grant.as_ref()?.renewals))
     }
 
     pub(crate) fn to_queue(&self) -> Result<(Queue, Counter)> {

@@ -1,6 +1,7 @@
 //! A loaded lock as a [`Queue`], and back.
 
 mod expiry;
+mod own_times;
 
 use std::time::Duration;
 
@@ -8,18 +9,20 @@ use leasehold_core::store_support::foreign_entry;
 use leasehold_core::{BootTime, ClaimId, Counter, LockName, Moment, Queue, QueueEntry, ServerTime, Snapshot};
 
 use self::expiry::version_offset;
+use self::own_times::OwnTimes;
 use super::{Client, Loaded, Version};
 use crate::backend::{Backend, Holder, Timing, Write};
+use crate::clocks::CLOCK_TOLERANCE;
 use crate::error::Result;
 use crate::schema::lock::Lock;
 use crate::schema::{self, micros};
 
-/// How far a stored time may be ahead of the store's clock before that counts as a step back.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 /// A waiter with less time left rewrites the lock, so that no refresh revives an entry that others saw expire.
 const MIN_REFRESH_TIME: Duration = Duration::from_millis(300);
 /// How many waiters may change the lifetimes of their entries at one time.
 const REWRITERS: usize = 4;
+/// After a lease has lasted this long, the queue counts as standing still. Until then waiters must keep up with it.
+const LONG_HOLD: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct View {
@@ -36,6 +39,7 @@ pub(crate) struct View {
     is_rewound: bool,
     timing: Timing,
     stored: Lock,
+    own_times: Option<OwnTimes>,
     foreign: Option<ClaimId>,
 }
 
@@ -55,6 +59,7 @@ impl View {
         let (mut queue, counter) = stored.to_queue()?;
         let is_rewound = written > limit;
         queue.rewind(&mut written, limit);
+        let own_times = loaded.reading().map(|now| OwnTimes::load(now, &stored, &mut queue));
         let at = Moment { boot: now, wall: ServerTime::from_micros(micros(now)) };
         let timing = client.link.profile.timing;
         let mut view = Self {
@@ -67,6 +72,7 @@ impl View {
             is_rewound,
             timing,
             stored,
+            own_times,
             foreign: None,
         };
         if timing.is_observed() {
@@ -91,7 +97,10 @@ impl View {
                 .map(|held| held.token.get())
                 .fold(self.stored.token, u64::max);
         }
-        let mut lock = Lock::of(&queue, counter);
+        let mut lock = match &self.own_times {
+            Some(own_times) => own_times.save(&mut queue, counter, &self.stored),
+            None => Lock::of(&queue, counter),
+        };
         if lock == self.stored && !is_forced {
             return None;
         }
@@ -124,6 +133,11 @@ impl View {
         let entry = self.queue.members.iter().find(|entry| entry.id == id && entry.held.is_none())?;
         let is_in_time = entry.until.since(self.at.boot) >= MIN_REFRESH_TIME;
         (is_in_time && !self.is_rewound).then(|| self.lifetime_of(id))
+    }
+
+    pub(crate) fn has_long_holder(&self) -> bool {
+        let mut leases = self.queue.members.iter().flat_map(|entry| &entry.held);
+        leases.any(|held| self.at.boot.since(held.since) >= LONG_HOLD)
     }
 
     /// Returns how many waiters are ahead of this one.

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold_adapter::Timing;
-use leasehold_core::{Claim, QueuePolicy, ReleaseMode, State, Store as _};
-use tokio::time::Instant;
+use leasehold_core::{Claim, Clock, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::flawed::Flawed;
 use super::slow::client;
@@ -63,4 +64,41 @@ async fn only_a_few_waiters_of_a_long_queue_rewrite_it_for_a_longer_entry() {
         client.claim_with_allowance(waiter, 10 * SECOND).await.unwrap();
     }
     assert_eq!(revision() - before, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn impatient_waiters_starve_neither_a_renewal_nor_the_release() {
+    for timing in [Timing::StoreClock, Timing::Observed] {
+        let mut database = Flawed::new(timing);
+        let start = Instant::now();
+        database.map.clock = Clock::kept(move || start.elapsed());
+        let holder = database.client();
+        let held = claim();
+        let token = granted(&holder, &held).await.token;
+        database.flaws.lock().unwrap().delay = SECOND / 10;
+        let come_and_go = async |index: u32| {
+            let client = database.client();
+            sleep(SECOND * index / 31).await;
+            loop {
+                let waiter = waiter();
+                client.claim(&waiter).await.unwrap();
+                sleep(SECOND / 2).await;
+                let withdrawal = client.release(&waiter.name, waiter.id, ReleaseMode::Open);
+                timeout(8 * SECOND, withdrawal).await.expect("the withdrawal ends").unwrap();
+            }
+        };
+        let hold = async {
+            for _ in 0..4 {
+                sleep(2 * SECOND).await;
+                let renewed = timeout(SECOND, holder.renew(&[Renew::first(&held, token)])).await;
+                assert!(matches!(renewed.expect("the renewal goes first")[..], [Ok(Renewal::Kept { .. })]));
+            }
+            let release = holder.release(&held.name, held.id, ReleaseMode::Open);
+            timeout(SECOND, release).await.expect("the release goes first").unwrap();
+        };
+        tokio::select! {
+            () = hold => {}
+            _ = join_all((0..32).map(come_and_go)) => unreachable!("they go on for ever"),
+        }
+    }
 }

@@ -36,9 +36,17 @@ pub(crate) struct Flaws {
     pub(crate) is_stamp_frozen: bool,
     /// How far the time in a response is ahead.
     pub(crate) date_ahead: Duration,
+    /// How many microseconds the server's clock is ahead, in both stamps and responses.
+    pub(crate) clock_error: i64,
     pub(crate) ignores_conditions: bool,
     /// How many of the next writes fail, as if another client had been first.
     pub(crate) conflicts: u32,
+}
+
+impl Flaws {
+    fn on_server(self, time: ServerTime) -> ServerTime {
+        ServerTime::from_micros(time.as_micros().saturating_add_signed(self.clock_error))
+    }
 }
 
 type Version = (u64, ServerTime);
@@ -76,7 +84,7 @@ impl Flawed {
             let stamp = self.stamps.lock().unwrap()[usize::try_from(version).unwrap() - 1];
             Document { text, version: (version, stamp), foreign, refreshed }
         });
-        Read { document, now: read.now.after(flaws.date_ahead), may_be_stale: false }
+        Read { document, now: flaws.on_server(read.now).after(flaws.date_ahead), may_be_stale: false }
     }
 }
 
@@ -127,6 +135,7 @@ impl Connection for Flawed {
         let Some(Written { version, now }) = self.map.write(key, previous.as_ref(), write).await? else {
             return Ok(None);
         };
+        let now = flaws.on_server(now);
         let mut stamps = self.stamps.lock().unwrap();
         let stamp = stamps.first().copied().filter(|_| flaws.is_stamp_frozen).unwrap_or(now);
         stamps.push(stamp);

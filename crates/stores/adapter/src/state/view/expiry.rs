@@ -9,8 +9,9 @@ use leasehold_core::{
     Token,
 };
 
-use super::{CLOCK_TOLERANCE, View};
+use super::View;
 use crate::backend::{Backend, Connection as _, Foreign, Timing};
+use crate::clocks::{CLOCK_TOLERANCE, LeaseTimes, MAX_LAG, Reading};
 use crate::error::{Failure, Result};
 use crate::schema;
 use crate::state::observed::{Evidence, Observation, Renewal};
@@ -52,6 +53,7 @@ impl View {
         };
         if self.is_long_over(client, loaded) {
             // Its stored end is in the past, so the queue counts it as expired.
+            self.postpone_lock_delay();
             observations.forget(name, loaded.sent);
             return Ok(());
         }
@@ -60,9 +62,11 @@ impl View {
         Ok(())
     }
 
-    /// Returns whether both clocks say that the lease ended more than the margin ago, by both times of its renewal.
+    /// Returns whether both clocks say that the lease ended more than the margin ago, by all times of its renewal.
     fn is_long_over<B: Backend>(&self, client: &Client<B>, loaded: &Loaded<Version<B>>) -> bool {
-        let (Some(document), Some(holder)) = (&loaded.document, self.queue.members.first()) else {
+        let (Some(document), Some(holder), Some(now)) =
+            (&loaded.document, self.queue.members.first(), loaded.reading())
+        else {
             return false;
         };
         let is_dated = document.foreign.as_ref().is_none_or(|foreign| foreign.renewed.is_some());
@@ -70,9 +74,31 @@ impl View {
         let Some(stamp) = stamp.filter(|_| is_dated && self.timing == Timing::CoarseClock) else {
             return false;
         };
-        let renewed = holder.renewed.max(schema::time(stamp.as_micros()));
-        let now = loaded.now.min(schema::time(client.link.clock.wall_micros()));
-        now.since(renewed) > holder.ttl.saturating_add(client.link.profile.margin)
+        let wall = |time| ServerTime::from_micros(schema::micros(time));
+        let times = LeaseTimes {
+            stamp,
+            renewed: wall(holder.renewed),
+            own_renewed: self.own_renewed().map(wall),
+            now: wall(now.store),
+            own_now: wall(now.own),
+        };
+        times.is_long_over(holder.ttl, client.link.profile.margin)
+    }
+
+    /// Returns the time of renewal by the holder's own clock, unless another program has replaced that holder.
+    fn own_renewed(&self) -> Option<BootTime> {
+        self.stored.own_renewed.filter(|_| self.foreign.is_none()).map(schema::time)
+    }
+
+    /// Moves the times of a lease that has ended to where the clients' clocks put them, if that is later.
+    fn postpone_lock_delay(&mut self) {
+        let Some(own) = self.own_renewed() else { return };
+        let (Some(own_times), Some(holder)) = (&self.own_times, self.queue.members.first_mut()) else {
+            return;
+        };
+        let lag = own_times.now.lag(Reading { store: holder.renewed, own }, MAX_LAG);
+        holder.until = holder.until.after(lag);
+        holder.held.iter_mut().for_each(|held| held.since = held.since.after(lag));
     }
 
     /// Keeps the lock busy for the holder of a deleted lock, who has not noticed yet.
@@ -140,8 +166,11 @@ impl View {
 
     /// Sets the end of the lease. It is in the past only if the client has watched it for a whole TTL.
     fn expire(&mut self, seen: Option<Observation>, local: BootTime) {
-        let (now, Some(holder)) = (self.at.boot, self.queue.members.first_mut()) else { return };
         let watched = seen.map_or(Duration::ZERO, |seen| local.since(seen.latest));
+        if self.queue.members.first().is_some_and(|holder| watched >= holder.ttl) {
+            self.postpone_lock_delay();
+        }
+        let (now, Some(holder)) = (self.at.boot, self.queue.members.first_mut()) else { return };
         let Some(at_most) = holder.ttl.checked_sub(watched).filter(|left| !left.is_zero()) else {
             // A lock delay counts from the earlier time, so that a short-lived client sees its end.
             holder.until = holder.until.min(now.before(watched - holder.ttl));
