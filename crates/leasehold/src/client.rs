@@ -466,6 +466,13 @@ impl Leasehold {
         &self.client.capabilities
     }
 
+    /// Returns the least TTL with which a running command survives a failover of the store's servers, if they have their
+    /// default settings. It is `None` for a store that does not fail over by itself, which may show only after a request.
+    #[must_use]
+    pub fn failover_ttl(&self) -> Option<Duration> {
+        self.client.store.failover_ttl()
+    }
+
     /// Returns the store's URL for display, without secrets.
     #[must_use]
     pub fn store(&self) -> &str {

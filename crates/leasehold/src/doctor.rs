@@ -86,7 +86,8 @@ impl Leasehold {
         match self.sample(clock).await {
             Ok(samples) => {
                 let trips = RoundTrips::of(&samples);
-                checks.extend([trips.check(), trips.check_ttl(ttl), check_clock(&samples, self.reach())]);
+                let ttl = trips.check_ttl(ttl, self.failover_ttl());
+                checks.extend([trips.check(), ttl, check_clock(&samples, self.reach())]);
             }
             Err(error) => checks.push(Check::inconclusive("round_trip", &error)),
         }
@@ -252,9 +253,21 @@ impl RoundTrips {
         Check::ok("round_trip", format!("p50 {}, p99 {} over {count} requests", millis(*p50), millis(*p99)))
     }
 
-    fn check_ttl(&self, ttl: Duration) -> Check {
+    fn check_ttl(&self, ttl: Duration, failover_ttl: Option<Duration>) -> Check {
         const NAME: &str = "ttl";
         let min_ttl = self.p50.saturating_mul(MIN_ROUND_TRIPS);
+        // Of the limits that the TTL misses, this reports the highest.
+        if let Some(least) = failover_ttl.filter(|least| ttl < *least && *least > min_ttl.max(MIN_TTL)) {
+            return Check::warning(
+                NAME,
+                Code::SHORT_TTL,
+                format!(
+                    "a lease of {} may not survive a failover, if the servers have their default settings",
+                    exact(ttl)
+                ),
+                format!("--ttl {} or more", exact(least)),
+            );
+        }
         if ttl < min_ttl {
             return Check::warning(
                 NAME,
@@ -373,12 +386,25 @@ mod tests {
     #[test]
     fn ttl_of_few_round_trips_warns() {
         let trips = RoundTrips::of(&[sample(400, None), sample(400, None), sample(900, None)]);
-        assert_eq!(trips.check_ttl(Duration::from_secs(30)).health, Health::Ok);
-        let check = trips.check_ttl(Duration::from_secs(7));
+        assert_eq!(trips.check_ttl(Duration::from_secs(30), None).health, Health::Ok);
+        let check = trips.check_ttl(Duration::from_secs(7), None);
         assert_eq!((check.health, check.code), (Health::Warning, Some(Code::SHORT_TTL)), "{check:?}");
         let near = RoundTrips::of(&[sample(1, None)]);
-        assert_eq!(near.check_ttl(Duration::from_secs(2)).health, Health::Warning);
-        assert_eq!(near.check_ttl(Duration::from_secs(5)).health, Health::Ok);
+        assert_eq!(near.check_ttl(Duration::from_secs(2), None).health, Health::Warning);
+        assert_eq!(near.check_ttl(Duration::from_secs(5), None).health, Health::Ok);
+    }
+
+    #[test]
+    fn ttl_that_a_failover_outlasts_warns() {
+        let failover_ttl = Some(Duration::from_secs(60));
+        let fix = |millis, seconds| {
+            RoundTrips::of(&[sample(millis, None)]).check_ttl(Duration::from_secs(seconds), failover_ttl).fix
+        };
+        assert_eq!(fix(1, 60), None);
+        for (millis, seconds) in [(1, 30), (1, 2), (400, 7)] {
+            assert_eq!(fix(millis, seconds).unwrap(), "--ttl 1m or more");
+        }
+        assert_eq!(fix(4000, 30).unwrap(), "--ttl 81s or more");
     }
 
     #[test]

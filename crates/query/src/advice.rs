@@ -61,6 +61,16 @@ impl Advice {
         (durations.len() >= MIN_RUNS).then_some(Self { runs: durations.len(), p99, ttl, at_most })
     }
 
+    /// Returns the suggestion with a TTL that survives a failover of the client's store, and that the store allows.
+    #[must_use]
+    pub fn for_store(self, client: &Leasehold) -> Self {
+        self.within(client.failover_ttl(), *client.capabilities().ttl.end())
+    }
+
+    fn within(self, least: Option<Duration>, most: Duration) -> Self {
+        Self { ttl: self.ttl.max(least.unwrap_or_default()).min(most), ..self }
+    }
+
     /// Formats the suggestion for `status`.
     pub fn text(&self) -> String {
         let Self { runs, p99, ttl, at_most } = self;
@@ -105,6 +115,15 @@ mod tests {
         assert_eq!(advice(seconds(40_000)), Some((seconds(1200), seconds(2 * DAY))));
         assert_eq!(Advice::of(&[ms(300); 4]), None);
         assert_eq!(Advice::of(&[]), None);
+    }
+
+    #[test]
+    fn suggested_ttl_survives_a_failover_and_is_allowed() {
+        let ttl = |took, least| Advice::of(&[seconds(took); 5]).unwrap().within(least, seconds(600)).ttl;
+        assert_eq!(ttl(1, None), seconds(5));
+        assert_eq!(ttl(1, Some(seconds(60))), seconds(60));
+        assert_eq!(ttl(60, Some(seconds(60))), seconds(300));
+        assert_eq!(ttl(3600, None), seconds(600));
     }
 
     #[test]

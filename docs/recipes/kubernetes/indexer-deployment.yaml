@@ -27,7 +27,7 @@ spec:
       containers:
         - name: indexer
           image: registry.example.org/indexer:1
-          command: ["leasehold", "lead", "indexer", "--ttl", "15s", "--note", "on $(NODE_NAME)",
+          command: ["leasehold", "lead", "indexer", "--ttl", "30s", "--note", "on $(NODE_NAME)",
                     "--signal-scope", "main", "--stop-grace", "60s", "--", "/opt/app/indexer", "--serve"]
           env:
             - name: NODE_NAME

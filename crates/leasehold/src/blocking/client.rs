@@ -86,6 +86,7 @@ impl Leasehold {
         block_owned close_within(within: Duration) -> Result<()>;
         block liveness_fd() -> Result<Option<LivenessHandle>>;
         getter capabilities() -> &Capabilities;
+        getter failover_ttl() -> Option<Duration>;
         getter store() -> &str;
         getter owner() -> &Owner;
         getter namespace() -> &str;

@@ -142,6 +142,11 @@ impl Store for EtcdStore {
         list_names(&self.0, prefix, after).await.map_err(self.0.error_for(Op::List, None))
     }
 
+    /// An election takes up to 2 s, and two requests may time out before one reaches the new leader.
+    fn failover_ttl(&self) -> Option<Duration> {
+        Some(Duration::from_secs(20))
+    }
+
     async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
