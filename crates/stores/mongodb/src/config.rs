@@ -1,6 +1,7 @@
 //! Parses a store URL into settings.
 
 mod handshake;
+mod members;
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use mongodb::options::ConnectionString;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub(crate) use self::handshake::Handshake;
+pub(crate) use self::members::{Members, takes_writes};
 
 /// The default database, and the default collection.
 const DEFAULT_NAME: &str = "leasehold";
@@ -54,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) patience: Duration,
     /// All connections of the store share it.
     pub(crate) handshake: Handshake,
+    /// They share this too.
+    pub(crate) members: Members,
     /// The name of the store in error messages.
     pub(crate) label: String,
 }
@@ -140,6 +144,7 @@ impl Settings {
             timeout: url.timeout()?,
             patience,
             handshake: Handshake::default(),
+            members: Members::default(),
             label,
         })
     }

@@ -18,8 +18,8 @@ use self::dialer::{Dialer, Session};
 use self::heartbeats::Heartbeats;
 pub(crate) use self::heartbeats::Router;
 pub(crate) use self::slow_start::SlowStart;
-use crate::config::Settings;
-use crate::error::classify;
+use crate::config::{Members, Settings};
+use crate::error::{classify, is_timeout};
 
 /// Enough for the adapter's concurrent requests and change streams.
 const MAX_CONNECTIONS: u32 = 32;
@@ -37,6 +37,7 @@ pub(crate) struct Server {
     pub(crate) index: tokio::sync::OnceCell<()>,
     /// The ids of the documents that were read with a router's time, and not written since.
     pub(crate) timed_by_router: Mutex<HashSet<String>>,
+    members: Members,
     heartbeats: Heartbeats,
     dialer: Dialer,
 }
@@ -74,6 +75,7 @@ impl Server {
                 time_limit,
                 index: Default::default(),
                 timed_by_router: Mutex::default(),
+                members: settings.members.clone(),
                 heartbeats,
                 dialer,
             })
@@ -101,6 +103,7 @@ impl Server {
     }
 
     pub(crate) fn failure(&self, error: &mongodb::error::Error) -> Failure {
-        classify(error, &self.collection.namespace().db)
+        let cause = self.members.timeout_cause().filter(|_| is_timeout(error));
+        cause.map_or_else(|| classify(error, &self.collection.namespace().db), Failure::unknown)
     }
 }

@@ -18,6 +18,8 @@ const DUPLICATE_KEY: i32 = 11000;
 const WRONG_NAME: [i32; 3] = [73, 166, 13297];
 /// `OutOfDiskSpace`, and Atlas's error for an exceeded quota.
 const FULL: [i32; 2] = [14031, 8000];
+/// `MaxTimeMSExpired`, `WriteConcernTimeout` and `LinearizableReadConcernError`.
+const TIMEOUTS: [i32; 3] = [50, 64, 187];
 
 fn code_and_message(error: &Error) -> Option<(i32, &str)> {
     match &*error.kind {
@@ -29,6 +31,14 @@ fn code_and_message(error: &Error) -> Option<(i32, &str)> {
 
 pub(crate) fn is_duplicate(error: &Error) -> bool {
     code_and_message(error).is_some_and(|(code, _)| code == DUPLICATE_KEY)
+}
+
+/// Returns whether the server has given up a request that may have been waiting for a majority.
+pub(crate) fn is_timeout(error: &Error) -> bool {
+    match &*error.kind {
+        ErrorKind::Write(WriteFailure::WriteConcernError(error)) => TIMEOUTS.contains(&error.code),
+        _ => code_and_message(error).is_some_and(|(code, _)| TIMEOUTS.contains(&code)),
+    }
 }
 
 /// Returns whether the server has refused a write for a reason that leaves reads working.

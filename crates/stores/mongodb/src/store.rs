@@ -7,6 +7,7 @@ mod list;
 mod shard;
 
 use std::fmt;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -51,6 +52,14 @@ impl Backend for MongoDb {
 
     async fn connect(&self) -> Result<Server> {
         Server::connect(&self.0).await
+    }
+
+    fn failover_ttl(&self) -> Option<Duration> {
+        self.0.members.failover_ttl()
+    }
+
+    fn timeout_cause(&self) -> Option<Failure> {
+        self.0.members.timeout_cause()
     }
 }
 

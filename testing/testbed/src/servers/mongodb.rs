@@ -32,6 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 pub struct Config {
     /// The size of the replica set.
     pub members: usize,
+    /// Whether its last member is an arbiter.
+    pub has_arbiter: bool,
     /// Whether elections take one second instead of ten, for tests with short leases.
     pub has_quick_elections: bool,
     /// Whether the server also accepts TLS.
@@ -43,6 +45,8 @@ pub struct Config {
 pub struct MongoDb {
     /// The `mongod` processes.
     pub servers: Vec<Server>,
+    /// How many of them have data. They come first.
+    with_data: i32,
 }
 
 impl MongoDb {
@@ -63,10 +67,12 @@ impl MongoDb {
     pub fn start(config: Config) -> Result<Self, StartError> {
         let servers = start_all(vec![config; config.members.max(1)], Server::start)?;
         let first = servers[0].address();
-        let this = Self { servers };
+        let with_data = i32::try_from(servers.len()).unwrap_or(1) - i32::from(config.has_arbiter);
+        let this = Self { servers, with_data };
         if config.members > 0 {
-            let member =
-                |(id, server): (i32, &Server)| doc! {"_id": id, "host": server.address().to_string()};
+            let member = |(id, server): (i32, &Server)| {
+                doc! {"_id": id, "host": server.address().to_string(), "arbiterOnly": id >= with_data}
+            };
             let members: Vec<_> = (0..).zip(&this.servers).map(member).collect();
             let quick = doc! {"electionTimeoutMillis": 1000, "heartbeatIntervalMillis": 250, "catchUpTimeoutMillis": 1000};
             let settings = if config.has_quick_elections {
@@ -92,7 +98,7 @@ impl MongoDb {
     ///
     /// Fails if it exists.
     pub fn add_user(&self, name: &str, password: &str, role: &str) -> io::Result<()> {
-        let everywhere = doc! {"w": i32::try_from(self.servers.len()).unwrap_or(1)};
+        let everywhere = doc! {"w": self.with_data};
         self.admin(
             DATABASE,
             doc! {"createUser": name, "pwd": password, "roles": [role], "writeConcern": everywhere},

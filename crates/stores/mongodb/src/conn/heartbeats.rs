@@ -15,7 +15,7 @@ use mongodb::event::sdam::{SdamEvent, ServerHeartbeatSucceededEvent, TopologyDes
 use mongodb::options::{ClientOptions, ServerAddress};
 use tokio::sync::watch;
 
-use crate::config::Settings;
+use crate::config::{Settings, takes_writes};
 use crate::error;
 
 /// A router of a sharded cluster, at its last response.
@@ -58,10 +58,12 @@ impl Heartbeats {
         let handshake = (!settings.patience.is_zero()).then(|| settings.handshake.clone());
         let state = Arc::new(watch::Sender::new(State::default()));
         let sender = state.clone();
+        let members = settings.members.clone();
         let set = options.repl_set_name.clone();
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
             let (address, seen) = match event {
                 SdamEvent::ServerHeartbeatSucceeded(event) => {
+                    members.record(&event.server_address, Some(&event.reply));
                     if let Some(handshake) = handshake.as_ref().filter(|_| is_greeting_of_primary(&event)) {
                         handshake.record(event.duration);
                     }
@@ -70,6 +72,7 @@ impl Heartbeats {
                     (event.server_address, seen)
                 }
                 SdamEvent::ServerHeartbeatFailed(event) => {
+                    members.record(&event.server_address, None);
                     let reason = format!("{}: {}", event.server_address, event.failure.kind);
                     let failure = error::unreachable(&reason);
                     let is_outage = !error::is_tls_refusal(&reason);
@@ -146,8 +149,7 @@ impl Heartbeats {
 
 /// Returns whether a server that takes writes has responded as soon as it could. Later heartbeats wait for a change.
 fn is_greeting_of_primary(event: &ServerHeartbeatSucceededEvent) -> bool {
-    let says = |field: &str| event.reply.get_bool(field).is_ok_and(|is| is);
-    !event.awaited && (says("isWritablePrimary") || says("ismaster"))
+    !event.awaited && takes_writes(&event.reply)
 }
 
 fn router(event: &ServerHeartbeatSucceededEvent) -> Option<Router> {

@@ -51,7 +51,7 @@ impl AdapterEnv {
             let set = MongoDb::start(Config {
                 members: if has_proxies { 1 } else { 3 },
                 has_quick_elections: true,
-                has_tls: false,
+                ..Config::default()
             })?;
             let address = set.servers[0].address();
             (Store::MongoDb(set), address)

@@ -1,6 +1,7 @@
 //! MongoDB through the real command, with a login.
 
-use leasehold::Leasehold;
+use leasehold::config::DEFAULT_TTL;
+use leasehold::{Code, Leasehold};
 use leasehold_harness::servers::mongodb::{Config, DATABASE, MongoDb, doc};
 use leasehold_harness::servers::or_skip;
 use leasehold_testbed::wait;
@@ -110,4 +111,34 @@ async fn a_listing_has_every_page_and_waiters_use_a_change_stream() {
     wait::until_async("a change stream is open", is_watched).await;
     leases.pop().unwrap().release().await.unwrap();
     waiter.await.unwrap().unwrap().release().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_arbiters_set_needs_a_longer_ttl_and_errors_name_its_dead_secondary() {
+    let config = Config { members: 3, has_arbiter: true, ..Config::default() };
+    let Some(mut set) = or_skip(MongoDb::start(config)) else { return };
+    let client = Leasehold::builder().timeout(wait::TIMEOUT).connect(&set.url()).await.unwrap();
+    let checks = client.checkup(DEFAULT_TTL).await.unwrap();
+    let ttl = checks.into_iter().find(|check| check.name == "ttl").unwrap();
+    assert_eq!((ttl.code, ttl.fix.unwrap().as_str()), (Some(Code::SHORT_TTL), "--ttl 1m or more"));
+
+    let secondary = 1 - set.primary().unwrap();
+    set.servers[secondary].kill();
+    for is_read in [true, false] {
+        let client = Leasehold::connect(&set.url()).await.unwrap();
+        let error = match is_read {
+            true => client.inspect("a").await.unwrap_err(),
+            false => client.lock("a").try_acquire().await.unwrap_err(),
+        };
+        assert!(error.to_string().contains("a secondary is down or lags, and an arbiter"), "{error}");
+        assert!(error.help().unwrap().contains("votes and priority to 0"), "{error:?}");
+    }
+
+    let reply = set.admin("admin", doc! {"replSetGetConfig": 1}).unwrap();
+    let mut config = reply.get_document("config").unwrap().clone();
+    config.insert("version", config.get_i32("version").unwrap() + 1);
+    let member = config.get_array_mut("members").unwrap()[secondary].as_document_mut().unwrap();
+    member.extend(doc! {"votes": 0, "priority": 0});
+    set.admin("admin", doc! {"replSetReconfig": config}).unwrap();
+    client.lock("b").acquire().await.unwrap().release().await.unwrap();
 }
