@@ -13,7 +13,7 @@ use leasehold_core::{
     ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
 };
 
-use crate::config::Settings;
+use crate::config::{Settings, Topology};
 use crate::conn::dial::{Dial, Dialer};
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Router;
@@ -153,6 +153,15 @@ impl Store for RedisStore {
 
     async fn scan(&self, prefix: &str, from: Option<&Cursor>) -> Result<(Vec<LockName>, Option<Cursor>)> {
         self.0.scan(prefix, from).await.map_err(self.0.error_for(Op::List, None))
+    }
+
+    /// By default, `down-after-milliseconds` is 30 s and `cluster-node-timeout` 15 s. An election follows.
+    fn failover_ttl(&self) -> Option<Duration> {
+        match self.0.settings.topology {
+            Topology::Fixed(_) => None,
+            Topology::Sentinel(_) => Some(Duration::from_secs(90)),
+            Topology::Cluster(_) => Some(Duration::from_secs(60)),
+        }
     }
 
     async fn anchor(&self) -> Result<Option<LivenessHandle>> {

@@ -29,6 +29,7 @@ use crate::state::surveys::Surveys;
 /// What the operations of one store share.
 pub(crate) struct Context {
     pub(crate) label: String,
+    pub(crate) failover_ttl: Option<std::time::Duration>,
     pub(crate) paths: Paths,
     pub(crate) sessions: SessionPool,
     pub(crate) multi_read: MultiRead,
@@ -52,6 +53,7 @@ impl Context {
         let paths = Paths::new(&settings.root);
         let sessions = SessionPool::new(&settings, &paths, &clock);
         Self {
+            failover_ttl: (settings.servers.len() > 1).then(|| settings.tick * 20),
             label: settings.label,
             paths,
             sessions,

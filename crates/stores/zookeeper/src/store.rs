@@ -133,6 +133,11 @@ impl Store for ZooKeeperStore {
         scan_names(&self.0, prefix, from).await.map_err(self.0.error_for(Op::List, None))
     }
 
+    /// The usual `syncLimit` gives a hung leader five ticks before the election. Servers grant up to twenty by default.
+    fn failover_ttl(&self) -> Option<Duration> {
+        self.0.failover_ttl
+    }
+
     async fn anchor(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
