@@ -42,7 +42,7 @@ impl Written {
     }
 
     /// Checks that a new client respects all three, and gets the lock after its release.
-    async fn is_respected_through(self, url: &str) {
+    async fn check_through(self, url: &str) {
         let Self { name, client, lease } = self;
         let rival = Leasehold::connect(url).await.unwrap();
         let held = rival.lock(format!("held-{name}"));
@@ -79,11 +79,11 @@ async fn kubernetes() {
     let right = &servers.urls[1];
     for (error, case) in [(-ERROR, "slow"), (ERROR, "fast")] {
         servers.set(0, error);
-        Written::through(wrong, format!("{case}-writer")).await.is_respected_through(right).await;
-        Written::through(right, format!("{case}-reader")).await.is_respected_through(wrong).await;
+        Written::through(wrong, format!("{case}-writer")).await.check_through(right).await;
+        Written::through(right, format!("{case}-reader")).await.check_through(wrong).await;
         let written = Written::through(wrong, format!("{case}-corrected")).await;
         servers.set(0, 0);
-        written.is_respected_through(wrong).await;
+        written.check_through(wrong).await;
     }
 
     // The proxies do change both times: a holder that is as slow as its server loses its lock, as documented.
@@ -115,8 +115,8 @@ async fn mongodb_sharded() {
     let [wrong, right] = [0, 1].map(|index| Sharded::url_at(cluster.routers[index].address()));
     for (error, case) in [(-ERROR, "slow"), (ERROR, "fast")] {
         set_error(&cluster.routers[0], error);
-        Written::through(&wrong, format!("{case}-writer")).await.is_respected_through(&right).await;
-        Written::through(&right, format!("{case}-reader")).await.is_respected_through(&wrong).await;
+        Written::through(&wrong, format!("{case}-writer")).await.check_through(&right).await;
+        Written::through(&right, format!("{case}-reader")).await.check_through(&wrong).await;
     }
 }
 
@@ -132,7 +132,7 @@ async fn redis_cluster() {
     for (error, case) in [(-ERROR, "slow"), (ERROR, "fast")] {
         set_error(&cluster.servers[0], error);
         for number in 0..6 {
-            Written::through(&url, format!("{case}-{number}")).await.is_respected_through(&url).await;
+            Written::through(&url, format!("{case}-{number}")).await.check_through(&url).await;
         }
     }
 }
@@ -147,6 +147,6 @@ async fn redlock() {
         set_error(&nodes.servers[0], before);
         let written = Written::through(&url, format!("from{before}to{after}")).await;
         set_error(&nodes.servers[0], after);
-        written.is_respected_through(&url).await;
+        written.check_through(&url).await;
     }
 }
