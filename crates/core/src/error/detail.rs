@@ -29,4 +29,6 @@ pub enum ErrorDetail {
     Unreleased,
     /// The server responds, but another session has locked the store's tables, as a backup may.
     TableLock,
+    /// The server responds, but another session's open transaction has locked some of the store's rows.
+    RowLock,
 }

@@ -2,21 +2,27 @@
 
 mod encode;
 mod guard;
+mod role;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
-use leasehold_core::{Secret, StoreErrorKind};
-use leasehold_sql::{Cell, Connection, Failure, Hosts, Pace, Recovery, Result, Row, Statement};
+use futures_util::future::BoxFuture;
+use leasehold_core::{Check, Clock, Secret, StoreErrorKind, StoreUrl, UrlError};
+use leasehold_sql::{
+    Answer, Cell, Connection, Failure, Hosts, Pace, Precedence, Recovery, Result, Row, Standing, Statement,
+};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
 
 use self::encode::encode_batch;
 use self::guard::{GUARD, TRIPPED, commit_index, guarded, is_guard};
+use self::role::Role;
 use crate::config::{Server, Settings};
 use crate::dialect::WAKE_PREFIX;
-use crate::error::{INTERRUPTED, LOCK_WAIT_TIMEOUT, classify, is_outage, number, table_lock};
+use crate::error::{INTERRUPTED, LOCK_WAIT_TIMEOUT, classify, is_outage, number, row_lock, table_lock};
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
@@ -25,9 +31,10 @@ const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_
 const SET_DEFAULTS: &str = "SET SESSION autocommit = 1, completion_type = 'NO_CHAIN', sql_safe_updates = 0, \
                             sql_big_selects = 1, sql_select_limit = 18446744073709551615, \
                             character_set_results = 'utf8mb4'";
-/// Makes the server stop waiting for a row soon after the client has timed out. A much shorter timeout would cost the
-/// request its place in the row's lock queue. The wait for a table is short, so that the server gets to report it.
+/// Limits the waits for a row and for a table, so that the server gets to report them.
 const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = 1";
+/// The shortest [wait for a row](row_wait). It outlasts the wait for a table, which gives the same error.
+const MIN_ROW_WAIT: Duration = Duration::from_secs(2);
 /// The isolation level for statements outside an explicit transaction.
 const SET_ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 /// Identifies the server. After a failover, the host name, port or replication id differs.
@@ -48,45 +55,88 @@ pub struct MySqlLink {
     address: String,
     /// Whether the server accepts the [guard].
     has_guard: bool,
+    /// Whether the set-up has found `read_only` on.
+    is_read_only: bool,
 }
 
-/// Connects to the first writable server.
-pub(crate) async fn connect(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
-    let Settings { servers, timeout, connect_timeout, .. } = settings;
-    if let [server] = &servers[..] {
-        let opening = Box::pin(MySqlLink::open(server, *timeout, hosts.pace()));
-        return in_time(settings, server, hosts.pace(), opening).await;
-    }
-    let mut attempts = Vec::with_capacity(servers.len());
-    for server in servers {
-        attempts.push(MySqlLink::open(server, *timeout, hosts.pace()));
-    }
-    let head_start = *timeout / u32::try_from(servers.len()).unwrap_or(1).max(1);
-    // End just before the pool's own deadline, which would report a refused login as an outage.
-    Ok(hosts.connect(attempts, head_start, *connect_timeout * 19 / 20).await?.1)
+/// Opens connections to the primary.
+#[derive(Debug)]
+pub(crate) struct Connector {
+    pub(crate) settings: Settings,
+    pub(crate) pace: Arc<Pace>,
+    /// `None` if there is no host to choose.
+    pub(crate) hosts: Option<Arc<Hosts>>,
 }
 
-/// Like [`connect`]. If there is no server to choose, the first batch sets up the session and checks the server.
-pub(crate) async fn log_in(settings: &Settings, hosts: &Hosts) -> Result<MySqlLink> {
-    let pace = hosts.pace();
-    match &settings.servers[..] {
-        [server] => {
-            in_time(settings, server, pace, Box::pin(MySqlLink::log_in(server, settings.timeout, pace))).await
+impl Connector {
+    pub(crate) fn new(url: &StoreUrl) -> Result<Self, UrlError> {
+        let settings = Settings::parse(url)?;
+        let pace = Arc::new(Pace::for_url(url));
+        let names = settings.servers.iter().map(|server| server.name.clone()).collect();
+        let hosts =
+            Hosts::new(names, Precedence::Url, settings.timeout, settings.connect_timeout, pace.clone());
+        Ok(Self { settings, pace, hosts })
+    }
+
+    /// Connects to the first writable server that is no replica.
+    pub(crate) async fn connect(self: &Arc<Self>) -> Result<MySqlLink> {
+        let Settings { servers, timeout, .. } = &self.settings;
+        match &self.hosts {
+            Some(hosts) => hosts.connect(&|index| self.clone().dial(index)).await,
+            None => self.in_time(Box::pin(MySqlLink::open(&servers[0], *timeout, &self.pace))).await,
         }
-        _ => connect(settings, hosts).await,
     }
-}
 
-async fn in_time(
-    settings: &Settings,
-    server: &Server,
-    pace: &Pace,
-    opening: impl Future<Output = Result<MySqlLink>>,
-) -> Result<MySqlLink> {
-    pace.within(settings.connect_timeout, opening).await.map_err(|limit| {
-        Failure::disconnected(format!("no response from {} within {limit:?}", server.name))
-            .help("check the server and the network")
-    })?
+    /// Like [`connect`](Self::connect). If there is no server to choose, the first batch sets up the session and checks
+    /// the server.
+    pub(crate) async fn log_in(self: &Arc<Self>) -> Result<MySqlLink> {
+        if self.hosts.is_some() {
+            return self.connect().await;
+        }
+        let Settings { servers, timeout, .. } = &self.settings;
+        self.in_time(Box::pin(MySqlLink::log_in(&servers[0], *timeout, &self.pace))).await
+    }
+
+    pub(crate) fn survey(self: &Arc<Self>) {
+        if let Some(hosts) = &self.hosts {
+            hosts.survey(&|index| self.clone().dial(index));
+        }
+    }
+
+    /// Returns `doctor`'s verdict on the hosts, if there are several.
+    pub(crate) async fn check_hosts(self: &Arc<Self>) -> Option<Check> {
+        Some(self.hosts.as_ref()?.check(&|index| self.clone().dial(index)).await)
+    }
+
+    /// Connects to one of several hosts, and asks for its standing.
+    fn dial(self: Arc<Self>, index: usize) -> BoxFuture<'static, Result<Answer<MySqlLink>>> {
+        Box::pin(async move {
+            let Settings { servers, timeout, .. } = &self.settings;
+            let mut link = MySqlLink::log_in(&servers[index], *timeout, &self.pace).await?;
+            // A read-only host is asked too, because it matters whether all hosts are replicas.
+            if let Err(failure) = link.run(&[]).await
+                && !link.is_read_only
+            {
+                return Err(failure);
+            }
+            let Role { refuses_writes, replication } = Role::of(&mut link).await?;
+            if link.is_read_only || refuses_writes {
+                return Ok(Answer::ReadOnly(replication, link.read_only()));
+            }
+            let standing =
+                Standing { server: link.server.clone(), started: None, timeline: None, replication };
+            Ok(Answer::Writable(standing, link))
+        })
+    }
+
+    /// Limits a login to the only host.
+    async fn in_time(&self, opening: impl Future<Output = Result<MySqlLink>>) -> Result<MySqlLink> {
+        let Settings { servers, connect_timeout, .. } = &self.settings;
+        self.pace.within(*connect_timeout, opening).await.map_err(|limit| {
+            Failure::disconnected(format!("no response from {} within {limit:?}", servers[0].name))
+                .help("check the server and the network")
+        })?
+    }
 }
 
 impl MySqlLink {
@@ -108,7 +158,7 @@ impl MySqlLink {
         let mut set_up = vec![
             SET_SQL_MODE.into(),
             SET_DEFAULTS.into(),
-            lock_wait_timeout(timeout + Duration::from_secs(1)),
+            lock_wait_timeout(row_wait(timeout)),
             SET_ISOLATION.into(),
         ];
         set_up.extend(PROBES.map(Statement::from));
@@ -120,6 +170,7 @@ impl MySqlLink {
             database,
             address: server.name.clone(),
             has_guard: false,
+            is_read_only: false,
         })
     }
 
@@ -131,6 +182,7 @@ impl MySqlLink {
         // An outage is no refusal: a missing identity would look like a failover.
         let is_refused = |index, number| probes.contains(&index) && !is_outage(number) && number != TRIPPED;
         let mut results = Vec::with_capacity(all.len());
+        let sent = Clock::system().now();
         let outcome = self.run_tolerating(&all, is_refused, &mut results).await;
         let has_tripped = outcome.as_ref().is_err_and(|error| is_tripped(all.get(results.len()), error));
         let rows = results.split_off(probes.end.min(results.len()));
@@ -140,10 +192,11 @@ impl MySqlLink {
         let database = text();
         // If the server does not say, its first refused write does.
         if answers.next().flatten().is_some_and(is_on) || has_tripped {
+            self.is_read_only = true;
             return Err(self.read_only());
         }
         self.has_guard = answers.next().flatten().is_some();
-        outcome.map_err(|error| classify_in(batch, error))?;
+        outcome.map_err(|error| classify_in(batch, error, Clock::system().now().since(sent)))?;
         self.server = identity.unwrap_or_else(|| self.server.clone());
         self.database = database.unwrap_or_else(|| self.database.clone());
         Ok(rows)
@@ -160,13 +213,20 @@ fn is_tripped(failed: Option<&&Statement>, error: &Error) -> bool {
     failed.is_some_and(|statement| is_guard(statement)) && number(error) == Some(TRIPPED)
 }
 
-/// Classifies the error of a batch.
-fn classify_in(batch: &[Statement], error: Error) -> Failure {
-    // Row and table locks give the same error, but a wait for a row outlasts the request unless it is shortened.
-    if number(&error) == Some(LOCK_WAIT_TIMEOUT) && batch.iter().all(|it| &*it.text != SET_LOCK_TIMEOUTS) {
-        return table_lock().because(error);
+/// Classifies the error of a batch that `took` this long.
+fn classify_in(batch: &[Statement], error: Error, took: Duration) -> Failure {
+    if number(&error) != Some(LOCK_WAIT_TIMEOUT) {
+        return classify(error);
     }
-    classify(error)
+    // Row and table locks give the same error, but a wait for a row is longer unless the batch shortens it.
+    let is_table = took < MIN_ROW_WAIT && batch.iter().all(|it| &*it.text != SET_LOCK_TIMEOUTS);
+    if is_table { table_lock() } else { row_lock() }.because(error)
+}
+
+/// Returns how long a statement waits for a row. The server has to report the lock before the client times out, and MySQL
+/// looks only once a second. A shorter wait would needlessly cost the request its place in the row's lock queue.
+pub(crate) fn row_wait(timeout: Duration) -> Duration {
+    timeout.saturating_sub(Duration::from_secs(1)).max(MIN_ROW_WAIT)
 }
 
 /// Returns a statement that limits how long later statements wait for a row lock, in whole seconds.
@@ -234,6 +294,7 @@ impl Connection for MySqlLink {
         // The connection to kill may be gone or belong to another user. The earlier statements are committed by then.
         let is_wake_up = |index: usize, _| all.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
         let mut results = Vec::with_capacity(all.len());
+        let sent = Clock::system().now();
         let Err(error) = self.run_tolerating(&all, is_wake_up, &mut results).await else {
             let own = all.iter().zip(results).filter(|(statement, _)| !is_guard(statement));
             return Ok(own.map(|(_, rows)| rows).collect());
@@ -245,7 +306,7 @@ impl Connection for MySqlLink {
         let failure = if is_tripped(all.get(failed), &error) {
             self.read_only().with_recovery(Recovery::Away)
         } else {
-            classify_in(batch, error)
+            classify_in(batch, error, Clock::system().now().since(sent))
         };
         Err(if may_have_committed { failure.with_recovery(Recovery::Away).unknown() } else { failure })
     }

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Check, StoreErrorKind, StoreUrl, UrlError};
+use leasehold_core::{Check, Health, StoreErrorKind, StoreUrl, UrlError};
 use leasehold_sql::{
     Database, Dialect, Failure, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement,
 };
 
-use crate::config::Settings;
-use crate::conn::{self, MySqlLink, lock_wait_timeout};
+use crate::conn::{Connector, MySqlLink, lock_wait_timeout, row_wait};
 use crate::dialect::{DIALECT, SHORTCUTS, TABLES};
 use crate::doctor;
 
@@ -20,8 +19,7 @@ const MAX_IDLE: Duration = Duration::from_secs(25);
 /// The MySQL and MariaDB back end, with its connection settings.
 #[derive(Debug, Clone)]
 pub struct MySql {
-    settings: Settings,
-    hosts: Arc<Hosts>,
+    connector: Arc<Connector>,
 }
 
 #[async_trait]
@@ -41,23 +39,31 @@ impl Database for MySql {
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        Ok(Self { settings: Settings::parse(url)?, hosts: Arc::new(Hosts::for_url(url)) })
+        Ok(Self { connector: Arc::new(Connector::new(url)?) })
     }
 
     fn label(&self) -> &str {
-        &self.settings.label
+        &self.connector.settings.label
     }
 
     fn timeout(&self) -> Duration {
-        self.settings.timeout
+        self.connector.settings.timeout
     }
 
     fn connect_timeout(&self) -> Duration {
-        self.settings.connect_timeout
+        self.connector.settings.connect_timeout
     }
 
     fn pace(&self) -> Arc<Pace> {
-        self.hosts.pace().clone()
+        self.connector.pace.clone()
+    }
+
+    fn hosts(&self) -> Option<&Hosts> {
+        self.connector.hosts.as_deref()
+    }
+
+    fn survey(&self) {
+        self.connector.survey();
     }
 
     fn tables(&self) -> &str {
@@ -65,7 +71,7 @@ impl Database for MySql {
     }
 
     fn shedlock(&self) -> Option<String> {
-        self.settings.shedlock.then(|| "shedlock".to_owned())
+        self.connector.settings.shedlock.then(|| "shedlock".to_owned())
     }
 
     fn max_idle(&self) -> Option<Duration> {
@@ -73,18 +79,17 @@ impl Database for MySql {
     }
 
     fn with_short_lock_waits(&self, mut batch: Vec<Statement>) -> Vec<Statement> {
-        let second = Duration::from_secs(1);
-        batch.insert(0, lock_wait_timeout(second));
-        batch.push(lock_wait_timeout(self.settings.timeout + second));
+        batch.insert(0, lock_wait_timeout(Duration::from_secs(1)));
+        batch.push(lock_wait_timeout(row_wait(self.timeout())));
         batch
     }
 
     async fn connect(&self) -> Result<MySqlLink> {
-        conn::connect(&self.settings, &self.hosts).await
+        self.connector.connect().await
     }
 
     async fn log_in(&self) -> Result<MySqlLink> {
-        conn::log_in(&self.settings, &self.hosts).await
+        self.connector.log_in().await
     }
 
     async fn hear(&self, _listener_id: &str, _callback: ListenCallback<'_>) -> Result<()> {
@@ -92,14 +97,20 @@ impl Database for MySql {
     }
 
     async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {
-        doctor::describe(&self.settings, connection).await
+        doctor::describe(&self.connector.settings, connection).await
     }
 
     async fn checkup(&self, connection: &mut MySqlLink) -> Vec<Check> {
-        doctor::checkup(&self.settings, connection).await
+        let mut checks = doctor::checkup(&self.connector.settings, connection).await;
+        if let Some(hosts) = self.connector.check_hosts().await {
+            // One server's settings cannot show that it is the only writer.
+            checks.retain(|it| it.name != "writers" || it.health != Health::Ok || hosts.health == Health::Ok);
+            checks.push(hosts);
+        }
+        checks
     }
 
     fn warnings(&self) -> Vec<Check> {
-        self.settings.warning.iter().cloned().collect()
+        self.connector.settings.warning.iter().cloned().chain(self.hosts().and_then(Hosts::warning)).collect()
     }
 }

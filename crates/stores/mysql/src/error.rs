@@ -64,6 +64,16 @@ pub(crate) fn table_lock() -> Failure {
         .help("dump with --single-transaction; SHOW PROCESSLIST lists the other sessions")
 }
 
+/// Returns the error for a statement that gave up waiting for a row.
+pub(crate) fn row_lock() -> Failure {
+    let message =
+        "another transaction has locked Leasehold's rows, as an INSERT .. SELECT from its tables does";
+    Failure::new(StoreErrorKind::Unavailable, message)
+        .with_recovery(Recovery::Again)
+        .detail(ErrorDetail::RowLock)
+        .help("end that transaction, and copy the tables at READ COMMITTED; information_schema.INNODB_TRX lists the open ones")
+}
+
 /// Returns whether a server's error means that it cannot serve requests just now.
 pub(crate) fn is_outage(number: u16) -> bool {
     matches!(server_error(number, "").recovery(), Recovery::Away | Recovery::Again)
@@ -87,10 +97,25 @@ fn server_error(number: u16, cause: &str) -> Failure {
         4031 => classified(Unavailable, Recovery::Again, "raise wait_timeout of the server"),
         // The server is shutting down or cut off from its cluster, or an administrator killed the session.
         1047 | 1053 | 1927 | 3169 => classified(Unavailable, Recovery::Away, "check the server's log"),
+        // The server has no thread for the session, or the network has failed on its side.
+        1080 | 1135 | 1152 | 1158..=1161 => classified(Unavailable, Recovery::Away, "check the server's log"),
+        // MySQL 9 has further numbers, for the reason and the user.
+        3032 | 6400 | 6401 => {
+            classified(Unavailable, Recovery::Away, "retry once the server's offline_mode is off again")
+        }
+        // The cluster has refused a commit, or the member is leaving its group or catching up as the new primary.
+        1180 | 3100 | 3101 | 3781..=3783 | 3796..=3799 => {
+            classified(Unavailable, Recovery::Away, "check the state of the server in its group or cluster")
+        }
         _ if TOO_MANY_CONNECTIONS.contains(&number) => {
             classified(Unavailable, Recovery::Final, "raise max_connections of the server, or of the user")
         }
-        1290 | 1792 | 1836 => classified(Unavailable, Recovery::Away, READ_ONLY_HELP),
+        // The server, the transaction, InnoDB or the database is read-only.
+        1036 | 1290 | 1792 | 1836 | 1874 | 1881 | 3989 => {
+            classified(Unavailable, Recovery::Away, READ_ONLY_HELP)
+        }
+        // With `innodb_read_only`, MySQL reports that it cannot lock a file, and gives the engine's number.
+        1015 if cause.contains("165") => classified(Unavailable, Recovery::Away, READ_ONLY_HELP),
         1146 => classified(Protocol, Recovery::Missing, "run `leasehold init` to create the tables"),
         3159 => classified(Denied, Recovery::Final, "leave ssl-mode=disabled out of the URL"),
         1406 => classified(
@@ -135,4 +160,16 @@ fn root_cause(error: &Error) -> String {
         last = next;
     }
     last.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offline_mode_and_refusals_of_a_group_are_outages() {
+        for number in [3032, 6400, 3100, 3101] {
+            assert_eq!(server_error(number, "").recovery(), Recovery::Away, "{number}");
+        }
+    }
 }

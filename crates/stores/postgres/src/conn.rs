@@ -8,16 +8,18 @@ mod tls;
 
 use std::error::Error as StdError;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{FutureExt, join, poll_immediate};
+use futures_util::future::{BoxFuture, FutureExt, join, poll_immediate};
 use leasehold_core::store_support::TlsClient;
-use leasehold_core::{Secret, StoreUrl, UrlError};
-use leasehold_sql::{Cell, Connection, Failure, Hosts, Pace, Recovery, Result, Row, Statement, Value};
+use leasehold_core::{Check, Endpoint, Secret, StoreUrl, UrlError};
+use leasehold_sql::{
+    Answer, Cell, Connection, Failure, Hosts, Pace, Precedence, Recovery, Replication, Result, Row, Standing,
+    Statement, Value,
+};
 use tokio::sync::Mutex;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{ToSql, Type};
@@ -26,7 +28,7 @@ use tokio_postgres::{Client, Config};
 use self::alerts::{Alerts, drive};
 use self::direct::is_served_by;
 use self::prepared::Prepared;
-use self::probe::{Probes, ServerInfo};
+use self::probe::{Probes, ServerInfo, is_subscriber};
 use self::tls::MakeTls;
 use crate::config::Settings;
 use crate::config::tls::TlsMode;
@@ -63,16 +65,36 @@ impl PostgresLink {
         }
     }
 
-    /// Fails unless the server can hold locks.
-    fn accept(&mut self, info: ServerInfo) -> Result<()> {
-        let ServerInfo { identity, is_standby, is_read_only, encoding, process } = info;
-        if is_standby {
+    /// Takes the payloads of the connection's notifications, which end when it closes.
+    pub(crate) fn take_payloads(&mut self) -> Result<UnboundedReceiver<String>> {
+        // The listener that took them has stopped, and the next one needs a new connection.
+        self.payloads.take().ok_or_else(|| Failure::disconnected("the connection has had a listener"))
+    }
+
+    /// Fails if the server refuses writes.
+    fn check_writable(&self, info: &ServerInfo) -> Result<()> {
+        if info.is_standby {
             return Err(server_error("25006", "the server is a read-only standby"));
         }
         // A demoted primary is often made read-only. If it is the only host, it can still be inspected.
-        if is_read_only && !self.is_only_host {
+        if info.is_read_only && !self.is_only_host {
             return Err(server_error("25006", "the server is read-only"));
         }
+        Ok(())
+    }
+
+    /// Fails unless the server can hold locks.
+    fn accept(&mut self, info: ServerInfo) -> Result<()> {
+        self.check_writable(&info)?;
+        let ServerInfo {
+            identity,
+            timeline: _,
+            started: _,
+            is_standby: _,
+            is_read_only: _,
+            encoding,
+            process,
+        } = info;
         if let Some(encoding) = encoding.filter(|encoding| encoding != "UTF8") {
             let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
             let message = format!("invalid database encoding {encoding}: expected UTF8");
@@ -134,83 +156,98 @@ impl Drop for PostgresLink {
 /// Opens connections to the primary.
 #[derive(Debug)]
 pub(crate) struct Connector {
+    pub(crate) settings: Settings,
+    pub(crate) pace: Arc<Pace>,
+    /// `None` if there is no host to choose.
+    pub(crate) hosts: Option<Arc<Hosts>>,
     tls: TlsClient,
-    probes: Arc<Probes>,
-    hosts: Hosts,
-    /// The index of the host that was the primary last time. It is tried first.
-    primary: AtomicUsize,
+    /// One for each host.
+    probes: Vec<Arc<Probes>>,
 }
 
 impl Connector {
-    pub(crate) fn new(url: &StoreUrl, settings: &Settings) -> Result<Self, UrlError> {
+    pub(crate) fn new(url: &StoreUrl) -> Result<Self, UrlError> {
+        let settings = Settings::parse(url)?;
+        let pace = Arc::new(Pace::for_url(url));
+        let name =
+            |(host, port): &(String, u16)| Endpoint { host: host.clone(), port: Some(*port) }.to_string();
+        let names = settings.hosts.iter().map(name).collect();
         Ok(Self {
+            hosts: Hosts::new(
+                names,
+                Precedence::Current,
+                settings.timeout,
+                settings.connect_timeout,
+                pace.clone(),
+            ),
             tls: TlsClient::new(settings.tls.options.clone())?,
-            probes: Arc::default(),
-            hosts: Hosts::for_url(url),
-            primary: AtomicUsize::new(0),
+            probes: settings.hosts.iter().map(|_| Arc::default()).collect(),
+            settings,
+            pace,
         })
     }
 
-    pub(crate) fn pace(&self) -> &Arc<Pace> {
-        self.hosts.pace()
-    }
-
-    /// Connects to the primary. The payloads of the connection's notifications go to `notifications`.
-    pub(crate) async fn connect(
-        &self,
-        settings: &Settings,
-        notifications: Option<UnboundedSender<String>>,
-    ) -> Result<PostgresLink> {
-        let count = settings.hosts.len();
-        if count == 1 {
-            return self.connect_to(settings, 0, notifications).await;
+    /// Connects to the primary.
+    pub(crate) async fn connect(self: &Arc<Self>) -> Result<PostgresLink> {
+        if let Some(hosts) = &self.hosts {
+            return hosts.connect(&|index| self.clone().dial(index)).await;
         }
-        let first = self.primary.load(Ordering::Relaxed);
-        let mut attempts = Vec::with_capacity(count);
-        for index in (first..count).chain(0..first) {
-            attempts.push(self.connect_to(settings, index, notifications.clone()));
-        }
-        let head_start = settings.timeout / u32::try_from(count).unwrap_or(1).max(1);
-        // End just before the pool's own deadline, which would report a refused login as an outage.
-        let (index, conn) =
-            self.hosts.connect(attempts, head_start, settings.connect_timeout * 19 / 20).await?;
-        self.primary.store((first + index) % count, Ordering::Relaxed);
-        Ok(conn)
-    }
-
-    /// Connects to the primary. If there is no host to choose, the first batch checks the server.
-    pub(crate) async fn log_in(&self, settings: &Settings) -> Result<PostgresLink> {
-        if settings.hosts.len() > 1 {
-            return self.connect(settings, None).await;
-        }
-        let mut conn = self.open(settings, 0, None).await?;
-        conn.unchecked = Some(self.probes.clone());
-        Ok(conn)
-    }
-
-    /// Connects to one host. Fails unless it can hold locks.
-    async fn connect_to(
-        &self,
-        settings: &Settings,
-        index: usize,
-        notifications: Option<UnboundedSender<String>>,
-    ) -> Result<PostgresLink> {
-        let mut conn = self.open(settings, index, notifications).await?;
-        let info = self.probes.run(&conn.client).await?;
+        let mut conn = self.open(0).await?;
+        let info = self.probes[0].run(&conn.client).await?;
         conn.accept(info)?;
         Ok(conn)
     }
 
-    async fn open(
-        &self,
-        settings: &Settings,
-        index: usize,
-        notifications: Option<UnboundedSender<String>>,
-    ) -> Result<PostgresLink> {
+    /// Connects to the primary. If there is no host to choose, the first batch checks the server.
+    pub(crate) async fn log_in(self: &Arc<Self>) -> Result<PostgresLink> {
+        if self.hosts.is_some() {
+            return self.connect().await;
+        }
+        let mut conn = self.open(0).await?;
+        conn.unchecked = Some(self.probes[0].clone());
+        Ok(conn)
+    }
+
+    pub(crate) fn survey(self: &Arc<Self>) {
+        if let Some(hosts) = &self.hosts {
+            hosts.survey(&|index| self.clone().dial(index));
+        }
+    }
+
+    /// Returns `doctor`'s verdict on the hosts, if there are several.
+    pub(crate) async fn check_hosts(self: &Arc<Self>) -> Option<Check> {
+        Some(self.hosts.as_ref()?.check(&|index| self.clone().dial(index)).await)
+    }
+
+    /// Connects to one of several hosts, and asks for its standing.
+    fn dial(self: Arc<Self>, index: usize) -> BoxFuture<'static, Result<Answer<PostgresLink>>> {
+        Box::pin(async move {
+            let mut conn = self.open(index).await?;
+            let subscription = is_subscriber(&conn.client, &self.settings.tables);
+            let (info, is_subscriber) = join(self.probes[index].run(&conn.client), subscription).await;
+            let info = info?;
+            let replication =
+                if is_subscriber? || info.is_standby { Replication::Connected } else { Replication::Off };
+            if let Err(refusal) = conn.check_writable(&info) {
+                return Ok(Answer::ReadOnly(replication, refusal));
+            }
+            let standing = Standing {
+                server: info.identity.clone(),
+                started: info.started.clone(),
+                timeline: info.timeline.clone(),
+                replication,
+            };
+            conn.accept(info)?;
+            Ok(Answer::Writable(standing, conn))
+        })
+    }
+
+    async fn open(&self, index: usize) -> Result<PostgresLink> {
+        let settings = &self.settings;
         let (host, port) = &settings.hosts[index];
         let attempt = |password| async move {
             let config = driver_config(settings, host, *port, password);
-            let opened = self.pace().measure(config.connect(MakeTls(&self.tls))).await;
+            let opened = self.pace.measure(config.connect(MakeTls(&self.tls))).await;
             opened.map_err(|error| classify(&error, &format!("{host}:{port}")))
         };
         let password = settings.password_for(host, *port);
@@ -218,7 +255,7 @@ impl Connector {
             Box::pin(Failure::log_in(password.as_ref(), settings.timeout, attempt)).await?;
         let (sender, payloads) = unbounded_channel();
         let alerts = Arc::<Alerts>::default();
-        let task = tokio::spawn(drive(connection, notifications.unwrap_or(sender), alerts.clone()));
+        let task = tokio::spawn(drive(connection, sender, alerts.clone()));
         Ok(PostgresLink {
             client: Arc::new(client),
             task: Some(task),
@@ -228,7 +265,7 @@ impl Connector {
             payloads: Some(payloads),
             alerts,
             is_only_host: settings.hosts.len() == 1,
-            pace: self.pace().clone(),
+            pace: self.pace.clone(),
         })
     }
 }
@@ -284,11 +321,7 @@ impl Connection for PostgresLink {
             return Ok(None);
         }
         self.run(&[format!("LISTEN \"{CHANNEL}{listener_id}\"").as_str().into()]).await?;
-        // The listener that took the payloads has stopped, and the next one needs a new connection.
-        self.payloads
-            .take()
-            .map(Some)
-            .ok_or_else(|| Failure::disconnected("the connection has had a listener"))
+        self.take_payloads().map(Some)
     }
 
     fn server(&self) -> &str {

@@ -6,17 +6,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, ListenCallback, Pace, Result, Shortcuts, Statement};
+use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Pace, Result, Shortcuts, Statement};
 
-use crate::config::Settings;
 use crate::conn::{Connector, PostgresLink};
 use crate::dialect::{CHANNEL, DIALECT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
 pub struct Postgres {
-    settings: Settings,
-    connector: Connector,
+    connector: Arc<Connector>,
 }
 
 #[async_trait]
@@ -39,37 +37,43 @@ impl Database for Postgres {
     );
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        let settings = Settings::parse(url)?;
-        let connector = Connector::new(url, &settings)?;
-        Ok(Self { settings, connector })
+        Ok(Self { connector: Arc::new(Connector::new(url)?) })
     }
 
     fn label(&self) -> &str {
-        &self.settings.label
+        &self.connector.settings.label
     }
 
     fn timeout(&self) -> Duration {
-        self.settings.timeout
+        self.connector.settings.timeout
     }
 
     fn connect_timeout(&self) -> Duration {
-        self.settings.connect_timeout
+        self.connector.settings.connect_timeout
     }
 
     fn pace(&self) -> Arc<Pace> {
-        self.connector.pace().clone()
+        self.connector.pace.clone()
+    }
+
+    fn hosts(&self) -> Option<&Hosts> {
+        self.connector.hosts.as_deref()
+    }
+
+    fn survey(&self) {
+        self.connector.survey();
     }
 
     fn tables(&self) -> &str {
-        &self.settings.tables
+        &self.connector.settings.tables
     }
 
     fn shedlock(&self) -> Option<String> {
-        self.settings.shedlock.clone()
+        self.connector.settings.shedlock.clone()
     }
 
     fn create_schema(&self) -> Option<String> {
-        self.settings.create_schema.clone()
+        self.connector.settings.create_schema.clone()
     }
 
     fn with_short_lock_waits(&self, mut batch: Vec<Statement>) -> Vec<Statement> {
@@ -78,15 +82,15 @@ impl Database for Postgres {
     }
 
     async fn connect(&self) -> Result<PostgresLink> {
-        self.connector.connect(&self.settings, None).await
+        self.connector.connect().await
     }
 
     async fn log_in(&self) -> Result<PostgresLink> {
-        self.connector.log_in(&self.settings).await
+        self.connector.log_in().await
     }
 
     async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
-        watch::listen(&self.settings, &self.connector, &format!("{CHANNEL}{listener_id}"), callback).await
+        watch::listen(&self.connector, &format!("{CHANNEL}{listener_id}"), callback).await
     }
 
     async fn greet(&self, conn: &mut PostgresLink) -> Result<String> {
@@ -94,16 +98,25 @@ impl Database for Postgres {
     }
 
     async fn checkup(&self, conn: &mut PostgresLink) -> Vec<Check> {
-        doctor::checkup(conn, &self.settings).await
+        let mut checks = doctor::checkup(conn, &self.connector.settings).await;
+        checks.extend(self.connector.check_hosts().await);
+        checks
     }
 
     fn warnings(&self) -> Vec<Check> {
-        self.settings.tls.warnings.clone()
+        self.connector
+            .settings
+            .tls
+            .warnings
+            .iter()
+            .cloned()
+            .chain(self.hosts().and_then(Hosts::warning))
+            .collect()
     }
 }
 
 impl fmt::Debug for Postgres {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Postgres").field("settings", &self.settings).finish_non_exhaustive()
+        f.debug_struct("Postgres").field("settings", &self.connector.settings).finish_non_exhaustive()
     }
 }

@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::io;
 
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{ErrorDetail, StoreErrorKind};
 use leasehold_sql::{Failure, Recovery};
 use tokio_postgres::Error;
 
@@ -16,6 +16,7 @@ struct ErrorClass {
 }
 
 const TOO_MANY_CONNECTIONS: &str = "53300";
+const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 const LOGIN_HELP: &str =
     "check user and password: postgres://user@host/database?password_file=/path; and pg_hba.conf";
@@ -39,7 +40,7 @@ const ERROR_CLASSES: &[ErrorClass] = &[
         help: "try again",
     },
     ErrorClass {
-        state: "55P03",
+        state: LOCK_NOT_AVAILABLE,
         kind: StoreErrorKind::Unavailable,
         recovery: Recovery::Again,
         help: "an open transaction has locked Leasehold's rows or tables: check pg_stat_activity",
@@ -170,7 +171,11 @@ pub(crate) fn server_error(state: &str, message: &str) -> Failure {
         return Failure::new(StoreErrorKind::Unexpected, format!("{message} (SQLSTATE {state})"));
     };
     let failure = Failure::new(*kind, message).with_recovery(*recovery).help(*help);
-    if state == TOO_MANY_CONNECTIONS { failure.server_full() } else { failure }
+    match state {
+        TOO_MANY_CONNECTIONS => failure.server_full(),
+        LOCK_NOT_AVAILABLE => failure.detail(ErrorDetail::RowLock),
+        _ => failure,
+    }
 }
 
 #[cfg(test)]

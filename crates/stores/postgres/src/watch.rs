@@ -1,12 +1,11 @@
 //! The notification listener: a dedicated connection that runs `LISTEN`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_sql::{Connection as _, Failure, ListenCallback, Result};
-use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::timeout;
 
-use crate::config::Settings;
 use crate::conn::Connector;
 
 /// How long the connection may be quiet before it is tested. A proxy that has stopped forwarding still answers TCP's
@@ -15,22 +14,25 @@ const MAX_QUIET: Duration = Duration::from_secs(10);
 
 /// Listens on a channel of the primary until the connection closes or goes silent.
 pub(crate) async fn listen(
-    settings: &Settings,
-    connector: &Connector,
+    connector: &Arc<Connector>,
     channel: &str,
     callback: ListenCallback<'_>,
 ) -> Result<()> {
-    let (sender, mut payloads) = unbounded_channel();
+    let settings = &connector.settings;
     let subscribe = async {
-        let mut conn = connector.connect(settings, Some(sender)).await?;
+        let mut conn = connector.connect().await?;
         conn.run(&[format!("LISTEN \"{channel}\"").as_str().into()]).await?;
         Ok::<_, Failure>(conn)
     };
-    let subscribed = connector.pace().within(settings.connect_timeout + settings.timeout, subscribe).await;
+    let subscribed = connector.pace.within(settings.connect_timeout + settings.timeout, subscribe).await;
     let silent = || Failure::disconnected("the server does not respond to the listener");
     let mut conn = subscribed.map_err(|_| silent())??;
+    let mut payloads = conn.take_payloads()?;
     callback(None);
     loop {
+        if connector.hosts.as_ref().is_some_and(|hosts| hosts.is_outdated(conn.server())) {
+            return Err(Failure::disconnected("the listener's server is no longer the primary"));
+        }
         match timeout(MAX_QUIET, payloads.recv()).await {
             Ok(Some(payload)) => callback(Some(&payload)),
             Ok(None) => return Err(Failure::disconnected("the connection ended")),

@@ -25,6 +25,8 @@ use crate::schema::sweep::SweepQueries;
 
 /// The delay before retrying after a conflict.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// A request does not wait for a locked row again with less time left. Its caller would time out and never learn the cause.
+const LEAST_ROW_WAIT: Duration = Duration::from_millis(1500);
 /// A connection that has been idle for this long may have been closed unnoticed.
 const TEST_AFTER: Duration = Duration::from_secs(1);
 
@@ -203,7 +205,8 @@ pub(crate) struct RetryDeadline {
 impl RetryDeadline {
     /// Sleeps before the next attempt. Returns `failure` if it is not retryable or the deadline has passed.
     pub(crate) async fn sleep_or_fail(self, failure: Failure) -> Result<()> {
-        if failure.recovery() != Recovery::Again || Clock::system().now() >= self.until {
+        let needed = if failure.is_row_lock() { LEAST_ROW_WAIT } else { Duration::ZERO };
+        if failure.recovery() != Recovery::Again || Clock::system().now().after(needed) >= self.until {
             return Err(failure);
         }
         tokio::time::sleep(RETRY_DELAY.mul_f64(0.5 + fastrand::f64())).await;

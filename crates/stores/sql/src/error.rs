@@ -64,6 +64,10 @@ impl Failure {
         self.source.as_ref().is_some_and(|source| source.is::<ServerFull>())
     }
 
+    pub(crate) fn is_row_lock(&self) -> bool {
+        self.detail.as_deref() == Some(&ErrorDetail::RowLock)
+    }
+
     /// Stops the retries after a table lock, for a caller that would time out in them and never learn the cause.
     pub(crate) fn final_if_table_lock(self) -> Self {
         let is_table_lock = self.detail.as_deref() == Some(&ErrorDetail::TableLock);

@@ -41,7 +41,9 @@ mod watch;
 pub use config::{TIMEOUT, aliased, connect_timeout, invalid_option, shares_shedlock};
 pub use conn::database::{Connection, Database, ListenCallback};
 #[doc(hidden)]
-pub use conn::hosts::Hosts;
+pub use conn::hosts::standing::{Replication, Standing, Timeline};
+#[doc(hidden)]
+pub use conn::hosts::{Answer, Dial, Hosts, Precedence};
 #[doc(hidden)]
 pub use conn::pace::Pace;
 pub use error::{Failure, Recovery, Result};

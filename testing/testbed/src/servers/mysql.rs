@@ -14,6 +14,9 @@ pub use super::postgres::{LOGIN, PASSWORD};
 use super::raw_client::stdout_of;
 use super::{Recipe, Server, StartError, clock, replica, require, template};
 
+/// An option, and the name of the file in a server's directory that turns it on.
+const INNODB_READ_ONLY: &str = "innodb-read-only";
+
 /// Which of the two servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flavor {
@@ -181,7 +184,11 @@ impl Recipe for Mysqld {
             format!("port = {port}"),
             // A source and its replica need different ids.
             format!("server-id = {port}"),
-            format!("init-file = {}", init.display()),
+            if folder.join(INNODB_READ_ONLY).exists() {
+                INNODB_READ_ONLY.to_owned()
+            } else {
+                format!("init-file = {}", init.display())
+            },
         ];
         all.extend(small);
         if *tls {
@@ -278,6 +285,17 @@ fn client(server: &Server) -> io::Result<Command> {
     });
     client.args(["--no-defaults", "--database=locks", "--default-character-set=utf8mb4"]);
     Ok(client)
+}
+
+/// Restarts the server with `innodb_read_only`, as Aurora's readers have it. `read_only` stays off.
+///
+/// # Errors
+///
+/// When it does not exit or does not come back.
+pub fn restart_with_innodb_read_only(server: &mut Server) -> Result<(), StartError> {
+    server.stop(rustix::process::Signal::TERM)?;
+    std::fs::write(server.folder().join(INNODB_READ_ONLY), "")?;
+    server.restart()
 }
 
 /// Kills all connections of the user `locks`.

@@ -21,6 +21,7 @@ macro_rules! on_both_servers {
 mod deployments;
 mod faults;
 mod handoff;
+mod hosts;
 mod latency;
 mod pipeline;
 mod probes;

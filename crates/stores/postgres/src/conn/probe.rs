@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use leasehold_sql::{Failure, Recovery, Result};
+use leasehold_sql::{Failure, Recovery, Result, Timeline};
 use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, Severity};
 
@@ -26,6 +26,8 @@ const PROBES: [&str; 7] = [
 pub(super) struct ServerInfo {
     /// Changes in a failover, as far as the server lets that be seen.
     pub(super) identity: String,
+    pub(super) timeline: Option<Timeline>,
+    pub(super) started: Option<String>,
     pub(super) is_standby: bool,
     pub(super) is_read_only: bool,
     pub(super) encoding: Option<String>,
@@ -54,9 +56,13 @@ impl Probes {
                 .map_err(|_| Failure::invalid_data("the server did not identify itself"))?;
         let is_read_only = read_only.as_deref() == Some("on");
         // The start time also changes in a harmless restart, so it is only the fallback.
-        let epoch = timeline.or(started).unwrap_or_default();
+        let epoch = timeline.as_deref().or(started.as_deref()).unwrap_or_default();
+        let identity = format!("{}/{epoch}", system.as_deref().unwrap_or_default());
+        let number = timeline.and_then(|digits| u32::from_str_radix(&digits, 16).ok());
         Ok(ServerInfo {
-            identity: format!("{}/{epoch}", system.unwrap_or_default()),
+            identity,
+            timeline: system.zip(number).map(|(system, number)| Timeline { system, number }),
+            started,
             is_standby: in_recovery.map_or(is_read_only, |answer| answer == "true"),
             is_read_only,
             encoding,
@@ -73,6 +79,16 @@ impl Probes {
         }
         Ok(answers)
     }
+}
+
+/// Returns whether the server receives Leasehold's `tables` by logical replication now. Every user may see that by default.
+pub(super) async fn is_subscriber(client: &Client, tables: &str) -> Result<bool> {
+    let probe = format!(
+        "EXISTS (SELECT FROM pg_catalog.pg_stat_subscription s
+                 JOIN pg_catalog.pg_subscription_rel r ON r.srsubid = s.subid
+                 WHERE r.srrelid = to_regclass('{tables}claim') AND s.received_lsn IS NOT NULL)"
+    );
+    Ok(select(client, &[&probe]).await?.is_some_and(|row| row == [Some("true".to_owned())]))
 }
 
 /// Evaluates expressions as text. Returns `None` if the server refuses the query.

@@ -7,6 +7,7 @@ mod deployments;
 mod faults;
 mod handoff;
 mod history;
+mod hosts;
 mod migration;
 mod pipeline;
 mod pool;

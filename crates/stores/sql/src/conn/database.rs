@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::conn::hosts::Hosts;
 use crate::conn::pace::Pace;
 use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
@@ -70,6 +71,16 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     fn pace(&self) -> Arc<Pace> {
         Arc::default()
     }
+
+    /// Returns the choice among the URL's hosts, if it has several. Not a stable interface.
+    #[doc(hidden)]
+    fn hosts(&self) -> Option<&Hosts> {
+        None
+    }
+
+    /// Starts a [survey](Hosts::survey) of the hosts, if there are several. Not a stable interface.
+    #[doc(hidden)]
+    fn survey(&self) {}
 
     /// Returns the prefix of Leasehold's table names, including the schema if there is one.
     fn tables(&self) -> &str;

@@ -32,6 +32,8 @@ const MAX_KEPT: usize = MAX_CONNECTIONS + MAX_URGENT_CONNECTIONS + MAX_RENEWAL_C
 const UNANSWERED_DIVISOR: u32 = 16;
 /// How long after a full server's refusal requests share the open connections without asking for another.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
+/// How often a client that makes requests asks whether its server is outdated. Each renewal of a default lease does.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(8);
 
 /// The priority of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +88,8 @@ pub(crate) struct Pool<D: Database> {
     second_logins: AtomicUsize,
     /// The identity of the server that the last connection reached.
     server: Mutex<Option<String>>,
+    /// When the hosts were last surveyed, or the first request was made.
+    surveyed: Mutex<Option<BootTime>>,
     /// Whether the last connection attempt failed.
     unreachable: AtomicBool,
     /// Serializes connection attempts while `unreachable` is set.
@@ -113,6 +117,7 @@ impl<D: Database> Pool<D> {
             spare_logins: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             second_logins: AtomicUsize::new(0),
             server: Mutex::default(),
+            surveyed: Mutex::default(),
             unreachable: AtomicBool::new(false),
             connect_lock: tokio::sync::Mutex::default(),
             loss: Mutex::default(),
@@ -184,6 +189,7 @@ impl<D: Database> Pool<D> {
             // This client may hold a lease, and must not have to compete for a connection.
             self.keep_connection(true);
         }
+        self.survey_if_due();
         let (connection, idle_since) = self.find_connection(set_up).await?;
         let others_in_use = self.in_use.fetch_add(1, Ordering::SeqCst);
         if priority == Priority::Renewal && others_in_use == 0 {
@@ -255,7 +261,7 @@ impl<D: Database> Pool<D> {
         loop {
             let Idle { connection, used, is_suspect } = self.idle.lock().ignore_poison().pop()?;
             let is_old = self.database.max_idle().is_some_and(|max| self.clock.now().since(used) >= max);
-            if connection.is_closed() {
+            if connection.is_closed() || self.is_outdated(&connection) {
                 self.suspect_loss(SuspectedLoss::Cut);
             } else if is_old || is_suspect {
                 stale.get_or_insert((connection, Some(used)));
@@ -290,6 +296,23 @@ impl<D: Database> Pool<D> {
         timed_out(&format!("no response from {}", self.database.label()), limit)
     }
 
+    fn survey_if_due(&self) {
+        if self.database.hosts().is_none() {
+            return;
+        }
+        let now = self.clock.now();
+        let mut surveyed = self.surveyed.lock().ignore_poison();
+        if now.since(*surveyed.get_or_insert(now)) >= SURVEY_INTERVAL {
+            *surveyed = Some(now);
+            drop(surveyed);
+            self.database.survey();
+        }
+    }
+
+    fn is_outdated(&self, connection: &D::Connection) -> bool {
+        self.database.hosts().is_some_and(|hosts| hosts.is_outdated(connection.server()))
+    }
+
     fn note_server(&self, server: &str) {
         let before = self.server.lock().ignore_poison().replace(server.to_owned());
         if before.is_some_and(|before| before != server) {
@@ -311,7 +334,13 @@ impl<D: Database> Pool<D> {
             if let Some(loss) = self.loss.lock().ignore_poison().take() {
                 return loss;
             }
-            self.loss_signal.notified().await;
+            match self.database.hosts() {
+                None => self.loss_signal.notified().await,
+                Some(hosts) => tokio::select! {
+                    () = self.loss_signal.notified() => {}
+                    () = hosts.outdated() => return SuspectedLoss::Replaced,
+                },
+            }
         }
     }
 
@@ -368,7 +397,11 @@ impl<D: Database> PooledConnection<'_, D> {
         let timed_out = response.is_err();
         in_flight.sent.take_if(|_| !timed_out);
         drop(in_flight);
-        match response.flatten() {
+        let response = match response.flatten() {
+            Ok(_) if self.pool.is_outdated(&connection) => Err(outdated()),
+            response => response,
+        };
+        match response {
             Ok(rows) => {
                 self.pool.pace.record(Clock::system().now().since(sent));
                 if self.set_up == SetUp::WithFirstBatch && self.idle_since.is_none() {
@@ -445,6 +478,10 @@ impl<D: Database> Drop for InFlight<'_, D> {
 
 fn closed() -> Failure {
     Failure::new(StoreErrorKind::Unavailable, "the store was closed")
+}
+
+fn outdated() -> Failure {
+    Failure::disconnected("the server that responded is no longer the primary").help("try again").unknown()
 }
 
 fn timed_out(message: &str, limit: Duration) -> Failure {

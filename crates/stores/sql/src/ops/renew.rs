@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use leasehold_core::{Backoff, Clock, LockName, Op, Queue, Renew, Renewal, StoreErrorKind};
+use leasehold_core::{Backoff, Clock, ErrorDetail, LockName, Op, Queue, Renew, Renewal, StoreErrorKind};
 
 use crate::conn::database::Database;
 use crate::conn::pool::Priority;
@@ -135,6 +135,7 @@ fn apply(group: &[(usize, &Renew)], loaded: &Loaded, queue: &mut Queue) -> Renew
 
 fn row_locked() -> Failure {
     Failure::new(StoreErrorKind::Unavailable, "another transaction has locked the lease's row")
+        .detail(ErrorDetail::RowLock)
         .help("keep transactions that use KEEP_LEASE shorter than half of the TTL")
         .unknown()
 }
