@@ -1,8 +1,9 @@
 //! Opens and closes the store, and converts its errors.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::config::{Config, Origin, Pattern, Scope, StoreChoice, exact};
 use leasehold::{
     Builder, Clock, Code, Error, ErrorDetail, Leasehold, Reach, Result, Scheme, StoreError, StoreErrorKind,
@@ -120,9 +121,21 @@ async fn open_for(
             if choice.is_default() { "; set LEASEHOLD_STORE to share locks with others" } else { "" };
         printer.notice("", format_args!("created {file}; it locks on this machine only{advice}"));
     }
-    leasehold::bindings::store_warnings(&client).into_iter().for_each(|warning| printer.warn(warning));
+    warn_about_store(&client, printer);
     check_scope(scope, Some(client.capabilities().reach), client.store())?;
     Ok(client)
+}
+
+/// Prints each of the store's warnings once. Some arise only when the client has connected.
+pub(crate) fn warn_about_store(client: &Leasehold, printer: Printer) {
+    static PRINTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let mut printed = PRINTED.lock().ignore_poison();
+    for warning in leasehold::bindings::store_warnings(client) {
+        if !printed.contains(&warning) {
+            printer.warn(&warning);
+            printed.push(warning);
+        }
+    }
 }
 
 /// Returns the store's reach if the URL alone determines it.
@@ -144,6 +157,7 @@ fn check_scope(scope: Option<Scope>, reach: Option<Reach>, store: &str) -> Resul
 /// Finishes pending releases and closes the store, within `timeout` but given at least a second. Warns if
 /// a lock may remain.
 pub(crate) async fn close(client: Leasehold, timeout: Duration, printer: Printer) {
+    warn_about_store(&client, printer);
     // A store that is known to be down has had its timeout.
     let timeout = if store_activity::is_failing() {
         Duration::ZERO
@@ -177,8 +191,8 @@ pub(crate) fn failure(error: &Error, effect: &str, during_run: bool) -> Failure 
         };
         if during_run && failure.code == Code::UNREACHABLE {
             // A file may be there, and locked by another writer.
-            let is_locked =
-                error.store.starts_with("sqlite:") || error.detail == Some(ErrorDetail::TableLock);
+            let is_locked = error.store.starts_with("sqlite:")
+                || matches!(error.detail, Some(ErrorDetail::TableLock | ErrorDetail::RowLock));
             let verb = if is_locked { "use" } else { "reach" };
             failure.message = format!("cannot {verb} the store {} ({})", error.store, without_errno(reason));
         }

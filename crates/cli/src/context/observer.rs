@@ -32,8 +32,8 @@ pub(crate) struct ObservedState {
     pub(crate) renewal_error: Option<String>,
     /// Whether that renewal failed because the store was unreachable.
     pub(crate) unreachable: bool,
-    /// Whether that renewal failed because the store's tables were locked.
-    pub(crate) table_locked: bool,
+    /// What else is known about that failure.
+    pub(crate) renewal_detail: Option<ErrorDetail>,
 }
 
 impl ClientObserver {
@@ -88,7 +88,7 @@ impl Observer for ClientObserver {
                 let mut state = self.lock();
                 state.renewal_error = None;
                 state.unreachable = false;
-                state.table_locked = false;
+                state.renewal_detail = None;
                 drop(state);
                 printer.trace(format_args!("{name}: renewed, {} left", humanize(*remaining)));
             }
@@ -98,7 +98,7 @@ impl Observer for ClientObserver {
                 let mut state = self.lock();
                 state.renewal_error = Some(message);
                 state.unreachable = unreachable;
-                state.table_locked = error.detail() == Some(&ErrorDetail::TableLock);
+                state.renewal_detail = error.detail().cloned();
                 drop(state);
                 printer.trace(format_args!("{name}: renewal failed, {} left: {error}", humanize(*remaining)));
             }

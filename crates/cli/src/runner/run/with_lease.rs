@@ -4,7 +4,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use leasehold::config::OnceAfter;
-use leasehold::{Error, Lease, Leasehold, Lost, Reach, Token};
+use leasehold::{Error, ErrorDetail, Lease, Leasehold, Lost, Reach, Token};
 use leasehold_query::format::{self, humanize};
 
 use super::errors::lost_failure;
@@ -32,6 +32,7 @@ impl Run<'_> {
             drop(lease.unused());
             return Some(Ok(exit::signalled(signal)));
         }
+        connect::warn_about_store(client, self.printer);
         let checks = async {
             self.warn_about_capped_ttl(client, &lease).await;
             self.bookkeeper.may_start(client, &lease).await
@@ -115,7 +116,12 @@ impl Run<'_> {
                 StopReason::Lost(reason) => {
                     self.broken_by(client, &tokens).await.unwrap_or_else(|| reason.to_string())
                 }
-                _ if self.observer.state().table_locked => {
+                _ if self.observer.state().renewal_detail == Some(ErrorDetail::RowLock) => {
+                    "another transaction's locks blocked its renewal; end long transactions on Leasehold's tables, \
+                     which on MySQL include an INSERT .. SELECT from them"
+                        .to_owned()
+                }
+                _ if self.observer.state().renewal_detail == Some(ErrorDetail::TableLock) => {
                     "a table lock blocked its renewal; dump with --single-transaction".to_owned()
                 }
                 _ if unreachable => "store unreachable".to_owned(),
