@@ -138,6 +138,23 @@ pub trait Switchable: Deployment {
     fn switch_over(&mut self) -> io::Result<()>;
 }
 
+/// A store whose primary can die, be replaced, and then boot again with its old data and settings.
+pub trait Returning: Deployment {
+    /// Kills the primary, and waits until another server has taken over.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none does.
+    fn lose_primary(&mut self) -> io::Result<()>;
+
+    /// Boots the former primary. Nobody tells it of its successor.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it does not start.
+    fn bring_back(&mut self) -> Result<(), super::StartError>;
+}
+
 /// A store that can run out of memory, disk space or quota.
 pub trait Exhaustible: Deployment {
     /// Makes the store refuse new data.
@@ -161,6 +178,11 @@ fn proxies_for(targets: Vec<SocketAddr>) -> io::Result<Vec<Proxy>> {
 
 fn addresses_of(servers: &[super::Server]) -> Vec<SocketAddr> {
     servers.iter().map(super::Server::address).collect()
+}
+
+/// Restarts the servers that were killed.
+fn restart_dead(servers: &mut [super::Server]) -> Result<(), super::StartError> {
+    servers.iter_mut().try_for_each(|server| if server.is_running() { Ok(()) } else { server.restart() })
 }
 
 /// Stops or kills a server.

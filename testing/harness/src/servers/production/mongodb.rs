@@ -8,7 +8,8 @@ use leasehold::config::DEFAULT_TTL;
 use leasehold_testbed::wait;
 
 use super::{
-    Deployment, Exhaustible, Failure, PASSWORD, Redundant, Role, Switchable, addresses_of, fail_process,
+    Deployment, Exhaustible, Failure, PASSWORD, Redundant, Returning, Role, Switchable, addresses_of,
+    fail_process, restart_dead,
 };
 use crate::servers::StartError;
 use crate::servers::mongodb::{self, DATABASE, doc};
@@ -93,6 +94,16 @@ impl Switchable for MongoDb {
         self.0.admin("admin", doc! {"replSetStepDown": 60})?;
         wait::try_until("another member is the primary", || Ok(self.0.primary()? != old))?;
         self.write_to_majority()
+    }
+}
+
+impl Returning for MongoDb {
+    fn lose_primary(&mut self) -> io::Result<()> {
+        self.fail(Role::Leader, Failure::Refusing)
+    }
+
+    fn bring_back(&mut self) -> Result<(), StartError> {
+        restart_dead(&mut self.0.servers)
     }
 }
 

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use leasehold_testbed::wait;
 
 use super::{
-    Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Role, Switchable, addresses_of,
-    fail_process, proxies_for,
+    Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Returning, Role, Switchable,
+    addresses_of, fail_process, proxies_for, restart_dead,
 };
 use crate::BoxError;
 use crate::faults::proxy::Proxy;
@@ -241,6 +241,30 @@ impl Switchable for Cluster {
     fn switch_over(&mut self) -> io::Result<()> {
         (3..self.0.servers.len()).try_for_each(|replica| self.0.fail_over(replica, None))?;
         self.0.wait_until_stable()
+    }
+}
+
+impl Returning for Sentinel {
+    fn lose_primary(&mut self) -> io::Result<()> {
+        self.fail(Role::Leader, Failure::Refusing)
+    }
+
+    /// Its sentinel returns too, and still names it as the master.
+    fn bring_back(&mut self) -> Result<(), StartError> {
+        restart_dead(&mut self.0.servers)?;
+        set_password(&self.0.servers[..1], PASSWORD)?;
+        restart_dead(&mut self.0.sentinels)
+    }
+}
+
+impl Returning for Cluster {
+    fn lose_primary(&mut self) -> io::Result<()> {
+        self.fail(Role::Leader, Failure::Refusing)
+    }
+
+    fn bring_back(&mut self) -> Result<(), StartError> {
+        restart_dead(&mut self.0.servers)?;
+        Ok(set_password(&self.0.servers[1..2], PASSWORD)?)
     }
 }
 

@@ -9,7 +9,7 @@ use sqlx::ConnectOptions as _;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError};
 use tokio_postgres::error::SqlState;
 
-use super::{Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Role, Switchable};
+use super::{Deployment, Exhaustible, Failure, Limited, PASSWORD, Redundant, Returning, Role, Switchable};
 use crate::BoxError;
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::database::{Database, Follower};
@@ -139,10 +139,7 @@ impl Deployment for Sql {
             Database::Postgres => {
                 postgres::query(&self.server, &format!("ALTER ROLE locks PASSWORD '{password}'"))
             }
-            Database::MariaDb | Database::MySql => {
-                let alter = |host| format!("ALTER USER locks@'{host}' IDENTIFIED BY '{password}';");
-                mysql::query(&self.server, &["localhost", "127.0.0.1", "%"].map(alter).concat())
-            }
+            Database::MariaDb | Database::MySql => mysql::query(&self.server, &alter_password(password)),
         }?;
         self.database.end_sessions(&self.server)
     }
@@ -195,7 +192,10 @@ impl Replicated {
             Database::MariaDb => Flavor::MariaDb,
             Database::MySql => Flavor::MySql,
         };
-        let primary = Sql::on(database, Mysqld::new(flavor).with_replication().start()?)?;
+        // As the guide advises, each server boots read-only.
+        let server = Mysqld::new(flavor).with_replication().line("read-only = on").start()?;
+        mysql::query(&server, "SET GLOBAL read_only = off")?;
+        let primary = Sql::on(database, server)?;
         if user == User::Administrator {
             mysql::query(
                 &primary.server,
@@ -214,6 +214,17 @@ impl Replicated {
         }
         let replica = Follower::Postgres(Standby::start(&primary.server)?);
         Ok(Self { primary, replica, user })
+    }
+
+    /// Turns `read_only` off on both MariaDB or MySQL servers, as it is by default.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a server does not respond.
+    pub fn make_both_writable(&self) -> io::Result<()> {
+        let (Follower::Postgres(Standby { server }) | Follower::Mysqld(Replica { server })) = &self.replica;
+        mysql::query(&self.primary.server, "SET GLOBAL read_only = off")?;
+        mysql::query(server, "SET GLOBAL read_only = off").map(drop)
     }
 
     /// Returns whether the former primary has written nothing of its own, and waits until it has caught up if it follows.
@@ -266,6 +277,44 @@ impl Switchable for Replicated {
             Follower::Mysqld(replica) => replica.switch_with(primary),
         }
     }
+}
+
+impl Returning for Replicated {
+    fn lose_primary(&mut self) -> io::Result<()> {
+        let primary = &mut self.primary.server;
+        match &mut self.replica {
+            Follower::Postgres(standby) => {
+                standby.wait_until_caught_up(primary)?;
+                primary.kill();
+                standby.promote()?;
+                std::mem::swap(&mut standby.server, primary);
+            }
+            Follower::Mysqld(replica) => {
+                replica.wait_until_caught_up(primary)?;
+                primary.kill();
+                replica.promote()?;
+                std::mem::swap(&mut replica.server, primary);
+            }
+        }
+        Ok(())
+    }
+
+    fn bring_back(&mut self) -> Result<(), StartError> {
+        let (Follower::Postgres(Standby { server }) | Follower::Mysqld(Replica { server })) =
+            &mut self.replica;
+        server.restart()?;
+        if self.primary.database != Database::Postgres {
+            // Each start resets the password.
+            mysql::query(server, &format!("SET sql_log_bin = 0; {}", alter_password(PASSWORD)))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the statements that set the password on MariaDB or MySQL.
+fn alter_password(password: &str) -> String {
+    let alter = |host| format!("ALTER USER locks@'{host}' IDENTIFIED BY '{password}';");
+    ["localhost", "127.0.0.1", "%"].map(alter).concat()
 }
 
 impl TwoRoutes {
