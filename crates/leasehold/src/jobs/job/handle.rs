@@ -391,6 +391,6 @@ impl Job {
     ///
     /// If the future is dropped, the marker may have been deleted.
     pub async fn forget(&self) -> Result<bool> {
-        Box::pin(forget_run(&self.client, &self.attempt(&self.file())?)).await
+        Box::pin(async { forget_run(&self.client, &self.attempt(&self.file())?).await }).await
     }
 }
