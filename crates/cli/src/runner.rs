@@ -8,7 +8,7 @@ pub(crate) mod control;
 pub(crate) mod nested;
 mod overdue;
 pub(crate) mod plan;
-mod replace;
+pub(crate) mod replace;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod script_lease;

@@ -39,5 +39,6 @@ pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
 pub use crate::engine::thread::descriptors::Epoch;
 pub use crate::engine::thread::exit::flush_before_exit;
-pub use crate::lease::admin::{Broken, break_lease, remove_expired};
+pub use crate::lease::admin::{Broken, break_lease, break_until_stopped, remove_expired};
+pub use crate::lease::{sharing, stopping};
 pub use crate::store::open::ForkPause;

@@ -7,7 +7,9 @@ mod deadline;
 pub(crate) mod outer;
 pub(crate) mod refcount;
 pub(crate) mod set;
+pub mod sharing;
 pub(crate) mod span;
+pub mod stopping;
 pub(crate) mod ticket;
 pub(crate) mod transfer;
 mod upgrade;
@@ -32,6 +34,7 @@ use crate::engine::state::caller::is_blocking_caller;
 use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine, ops};
 use crate::lease::refcount::{End, ScopeRef};
+use crate::lease::sharing::Announcement;
 use crate::lease::ticket::LeaseTicket;
 
 /// A held lock. The lease is renewed in the background and reports when it is lost. It is released by
@@ -77,21 +80,40 @@ struct Extras {
     /// The lease's share of a reentrant scope's reference count.
     scope_ref: Option<ScopeRef>,
     span: Span,
+    /// Set while a job works under the lease of a script.
+    announcement: Option<Announcement>,
+}
+
+impl Extras {
+    fn new(span: Span) -> Box<Self> {
+        Box::new(Self { scope_ref: None, span, announcement: None })
+    }
 }
 
 impl Lease {
     pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
         let span = span::lease_span(&shared);
-        let extras = (!span.is_disabled()).then(|| Box::new(Extras { scope_ref: None, span }));
+        let extras = (!span.is_disabled()).then(|| Extras::new(span));
         Self { shared, client, released: false, keeps_on_drop: false, releases_in_background: false, extras }
     }
 
     /// Attaches this lease to a scope's reference count.
     pub(crate) fn with_scope_ref(mut self, scope_ref: ScopeRef) -> Self {
-        let extras =
-            self.extras.get_or_insert_with(|| Box::new(Extras { scope_ref: None, span: Span::none() }));
-        extras.scope_ref = Some(scope_ref);
+        self.extras().scope_ref = Some(scope_ref);
         self
+    }
+
+    fn extras(&mut self) -> &mut Extras {
+        self.extras.get_or_insert_with(|| Extras::new(Span::none()))
+    }
+
+    /// Drops a borrowed lease, and waits until the script that owns it can see that.
+    pub(crate) async fn give_back(mut self) {
+        let announcement = self.extras.as_mut().and_then(|extras| extras.announcement.take());
+        drop(self);
+        if let Some(announcement) = announcement {
+            announcement.withdraw().await;
+        }
     }
 
     /// Returns whether another lease of its scope would keep the lock after its release.
@@ -367,7 +389,8 @@ impl Lease {
     }
 
     /// Returns a ticket with which another client or process can [resume](crate::Leasehold::resume) this
-    /// lease. Both may use the lease while both renew it.
+    /// lease. Both may use the lease while both renew it. A release by one frees the lock at once, and the other finds out
+    /// only at its next renewal. If that may still be at work, [release with a cooldown](Self::release_with_cooldown) of one TTL.
     ///
     /// # Errors
     ///

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::bindings::{self, Broken};
+use leasehold::bindings::{self, Broken, stopping};
 use leasehold::{Code, ConfigError, Entry, Leasehold, LockName, Note, Owner, Scheme, Snapshot, Token};
 use leasehold_query::format::{hms, humanize, sanitize};
 use leasehold_query::json::{self, FencingToken, V1, Version};
@@ -21,6 +21,7 @@ use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
+use crate::runner::replace::{self, Stopping};
 use crate::sys::processes;
 
 pub(crate) const BREAK_HELP: &str = "\
@@ -28,11 +29,15 @@ A second job may start at once, while the first is still running. The first hold
 next renewal and then stops its command. The token (see `leasehold status`) ensures that a newer
 lease is not broken by mistake.
 
+With --wait, nobody can take the lock until the holder reports that it has stopped, as with
+`run --busy replace`. A script or a dead holder never reports, so that takes up to its TTL.
+
 If the lock has no holder but is in cooldown (run --at-least), break ends the cooldown. That needs
 no token.
 
 Examples:
   leasehold break report:daily                      show the holder and ask for confirmation
+  leasehold break report:daily --wait               the same, and let the holder stop first
   leasehold break report:daily --token 4182 --yes   do not ask; exit 75 if the holder has changed
   leasehold break report:daily --yes                end a cooldown without asking; never a lease";
 
@@ -48,6 +53,9 @@ pub(crate) struct BreakArgs {
     /// Do not ask; needs --token, except to end a cooldown
     #[arg(long)]
     pub(crate) yes: bool,
+    /// Keep the lock closed until the holder has stopped, and wait for that
+    #[arg(long)]
+    pub(crate) wait: bool,
     /// The reason, for the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
@@ -69,7 +77,7 @@ pub(crate) struct BreakOutput<'a> {
 
 /// Runs `break`. Exits with 0 on success, or 75 if the token is not the holder's.
 pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
-    let BreakArgs { name, token, yes, note } = args;
+    let BreakArgs { name, token, yes, wait, note } = args;
     let name = settings::name(&name, global.raw_name)?;
     let note = Note::parse(note.as_deref().unwrap_or(""))
         .map_err(|error| Failure::usage(Code::VALUE, format!("--note: {error}")))?;
@@ -86,7 +94,7 @@ pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Print
         return Err(unconfirmed("--yes needs --token", &name, global));
     }
     let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    let code = Breaker { client: &client, name, note, global, printer }.run(token, !yes).await;
+    let code = Breaker { client: &client, name, note, wait, global, printer }.run(token, !yes).await;
     let code = code.unwrap_or_else(|failure| {
         // Print the error first, because closing the client may be slow.
         printer.error(&failure);
@@ -118,6 +126,8 @@ struct Breaker<'a> {
     client: &'a Leasehold,
     name: LockName,
     note: Note,
+    /// Whether nobody may enter until the holder has stopped.
+    wait: bool,
     global: &'a Global,
     printer: Printer,
 }
@@ -127,6 +137,13 @@ impl Breaker<'_> {
         let Self { client, name, printer, .. } = self;
         let snapshot = self.inspect().await?;
         if let (None, [], Some(cooldown)) = (expected, &snapshot.holders[..], &snapshot.closed) {
+            if self.wait && stopping::covers_work(cooldown) {
+                let message = format!(
+                    "there is nothing to break: {name} is closed for up to {} while its last holder stops",
+                    humanize(cooldown.left)
+                );
+                return Err(Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint()));
+            }
             return self.end_cooldown(cooldown, confirm).await;
         }
         if expected.is_none() && !confirm {
@@ -143,12 +160,24 @@ impl Breaker<'_> {
         let Some((entry, token)) = entry.and_then(|entry| Some((entry, entry.token?))) else {
             return Err(self.stale_token(expected, &snapshot));
         };
+        let mut entry = entry.clone();
         if confirm {
-            self.confirm_break(entry, token)?;
+            self.confirm_break(&entry, token)?;
+            if self.wait {
+                // A holder that was late may have renewed during the prompt.
+                let mut holders = self.inspect().await?.holders.into_iter();
+                entry = holders.find(|holder| holder.token == Some(token)).unwrap_or(entry);
+            }
         }
         let note = self.note.text().unwrap_or_default();
-        let broken =
-            bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, client.owner()).await;
+        let by = client.owner();
+        let cooldown = self.wait.then(|| stopping::cooldown_for(&entry));
+        let broken = match cooldown {
+            Some(cooldown) => {
+                bindings::break_until_stopped(client, name.as_str(), token, cooldown, note, by).await
+            }
+            None => bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, by).await,
+        };
         let failed = |error| {
             connect::failure(&error, "the lease may have been ended", false).also(&self.status_hint())
         };
@@ -156,6 +185,11 @@ impl Breaker<'_> {
             return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
         let recorded = self.record_suffix(recorded);
+        if let Some(cooldown) = cooldown {
+            printer.info(format_args!("waiting up to {} for {holder} to stop", humanize(cooldown)));
+            let stopping = Stopping::new(client, name, vec![entry], cooldown);
+            replace::wait_until_stopped(client, &[stopping], *printer).await;
+        }
         if printer.json {
             print(&json::line(&BreakOutput {
                 v: V1,
@@ -244,6 +278,7 @@ impl Breaker<'_> {
         let left = humanize(*left);
         // Only a process of this host can be checked.
         let state = (*host == self.client.owner().host).then(|| processes::find(*pid).map(|it| it.state));
+        let effect = if self.wait { "" } else { " Breaking lets a second job start within seconds." };
         let liveness = match state {
             _ if entry.has_expired() => format!("the lease has expired: it has not been renewed for {ago}"),
             _ if entry.is_late() => {
@@ -255,18 +290,11 @@ impl Breaker<'_> {
             Some(None) => format!(
                 "no process {pid} is visible on this host; unless it is renewed, the lease expires in {left}"
             ),
-            Some(Some(_)) => {
-                format!(
-                    "the holder is ALIVE: renewed {ago} ago. Breaking lets a second job start within seconds."
-                )
-            }
-            None => format!(
-                "the holder was alive {ago} ago, and may still be. Breaking lets a second job start within \
-                 seconds."
-            ),
+            Some(Some(_)) => format!("the holder is ALIVE: renewed {ago} ago.{effect}"),
+            None => format!("the holder was alive {ago} ago, and may still be.{effect}"),
         };
         let held = humanize(*age);
-        self.confirm(&[
+        let mut lines = vec![
             format!("{name} is held by {host} ({user}, pid {pid}, {program}) for {held}, token {token}"),
             format!("  {liveness}"),
             format!(
@@ -274,7 +302,19 @@ impl Breaker<'_> {
                  out at its next check or renew.",
                 humanize(*ttl / 3)
             ),
-        ])
+        ];
+        if self.wait {
+            let longest = humanize(stopping::cooldown_for(entry));
+            lines.push(format!(
+                "  Nobody can take the lock until the holder has stopped, or for at most {longest}."
+            ));
+        } else if !entry.has_expired() {
+            let line = settings::command(self.global, &["break", name.as_str(), "--wait"]);
+            lines.push(format!(
+                "  To keep others out until the holder has stopped, press Ctrl-C and use: {line}"
+            ));
+        }
+        self.confirm(&lines)
     }
 
     /// Prints these lines and asks the user to type the lock name.

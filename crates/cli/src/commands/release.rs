@@ -3,7 +3,9 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use leasehold::{Error, bindings};
+use futures_util::future::join;
+use leasehold::bindings::sharing::{Releaser, SharedRelease};
+use leasehold::{Error, Leasehold, bindings};
 use leasehold_query::format::humanize;
 
 use crate::context::connect;
@@ -11,10 +13,14 @@ use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::Printer;
+use crate::runner::control::lease_check::{MinRemaining, ask_outer_run};
 use crate::runner::script_lease::ScriptLease;
 
 pub(crate) const RELEASE_HELP: &str = "\
 LEASE_NAME and LEASE_TOKEN identify the lease. To end another holder's, use `leasehold break`.
+
+If a `leasehold run` still uses the lease, release returns at once, but nobody can take the lock
+until that run has stopped its command.
 
 Exit code: 0 released · 79 the lease had already ended · 69 the store is unreachable";
 
@@ -27,25 +33,50 @@ pub(crate) struct ReleaseArgs {
 /// Releases a lease.
 pub(crate) async fn release(args: ReleaseArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let script_lease = ScriptLease::single(args.name.as_ref(), global.raw_name)?;
+    let releaser = match ask_outer_run(&script_lease, MinRemaining::Any, global, printer).await {
+        Some(_) => Releaser::Command,
+        None => Releaser::Script,
+    };
     let (client, timeout) = script_lease.open(global, printer).await?;
-    let released = match script_lease.resume(&client).await {
+    let released = end_lease(&client, &script_lease, releaser).await;
+    connect::close(client, timeout, printer).await;
+    let name = &script_lease.name;
+    if released? {
+        printer.info(format_args!(
+            "{name} released; it stays closed until the run that uses the lease has stopped"
+        ));
+    } else {
+        printer.debug(format_args!("{name}: released"));
+    }
+    Ok(exit::OK)
+}
+
+/// Returns whether the lock stays closed for a run.
+async fn end_lease(
+    client: &Leasehold,
+    script_lease: &ScriptLease,
+    releaser: Releaser,
+) -> Result<bool, Failure> {
+    let ScriptLease { name, token } = script_lease;
+    // Side by side, so that the next holder waits no longer for the search for sharers.
+    let (resumed, release) =
+        join(script_lease.resume(client), SharedRelease::begin(client, name, *token)).await;
+    let release = release.map_err(|error| script_lease.failure(&error))?;
+    match resumed {
         Ok(lease) => {
             // Resuming it has renewed it.
             let effect = format!("the lease may remain for up to {}", humanize(lease.remaining()));
-            lease.release().await.map_err(|error| match error {
+            release.finish(lease, releaser).await.map_err(|error| match error {
                 Error::Lost(_) => script_lease.failure(&error),
                 error => connect::failure(&error, &effect, false),
             })
         }
         Err(failure) if failure.exit == exit::LOST => {
             // The loss is what the script has to know, even if this fails.
-            drop(bindings::remove_expired(&client, script_lease.name.as_str(), script_lease.token).await);
+            drop(bindings::remove_expired(client, name.as_str(), *token).await);
+            release.remove_intent().await;
             Err(failure)
         }
         Err(failure) => Err(failure),
-    };
-    connect::close(client, timeout, printer).await;
-    released?;
-    printer.debug(format_args!("{}: released", script_lease.name));
-    Ok(exit::OK)
+    }
 }

@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::process::guard::{
-    self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, Release, orphans, tracking,
+    self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, OnDeath, orphans, tracking,
 };
 pub(crate) use crate::process::terminal::stdin_in_foreground as in_foreground;
 use crate::process::terminal::{Placement, Terminal};
@@ -103,7 +103,7 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) liveness_fd: Option<&'a OwnedFd>,
     pub(crate) placement: Placement,
     pub(crate) has_hooks: bool,
-    pub(crate) release: Option<Release>,
+    pub(crate) release: Option<OnDeath>,
 }
 
 impl Child {

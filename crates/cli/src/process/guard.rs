@@ -30,7 +30,7 @@ pub(crate) use kill_switch::KillSwitch;
 pub(crate) use killed_run::KilledRun;
 use leasehold::Clock;
 use leasehold::bindings::IgnorePoison as _;
-pub(crate) use protocol::{Cooldown, Deadline, GuardEvent, GuardRequest, LeaseTransfer, Release};
+pub(crate) use protocol::{Cooldown, Deadline, GuardEvent, GuardRequest, LeaseTransfer, OnDeath, Release};
 use rustix::process::{Pid, WaitOptions, getpid, waitpid};
 use tokio::net::UnixStream;
 pub(crate) use tree::is_stopped;
@@ -88,7 +88,7 @@ pub(crate) fn reap_dismissed() {
 pub(crate) struct Failsafes {
     pub(crate) switch: KillSwitch,
     /// `None` without a lease.
-    pub(crate) release: Option<Release>,
+    pub(crate) release: Option<OnDeath>,
 }
 
 impl Failsafes {

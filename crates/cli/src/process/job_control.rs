@@ -6,6 +6,7 @@ use std::rc::Rc;
 use leasehold::{Leasehold, LostReason};
 use leasehold_query::format::humanize;
 
+use crate::context::global::Global;
 use crate::context::leases::Leases;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
@@ -50,17 +51,26 @@ pub(crate) struct TransferContext<'a> {
     pub(crate) config: Option<String>,
 }
 
-impl TransferContext<'_> {
+impl<'a> TransferContext<'a> {
+    pub(crate) fn new(client: &'a Leasehold, global: &Global) -> Self {
+        let config = global.config.as_ref().and_then(|path| path.to_str().map(str::to_owned));
+        Self { client, store: global.store.clone(), config }
+    }
+
     /// Returns what the guard needs to take over these leases, or `None` if one of them is lost.
     pub(crate) async fn transfer(&self, name: &str, lease: &Leases) -> Option<LeaseTransfer> {
-        let ticket = lease.ticket().await.ok()?;
-        Some(LeaseTransfer {
+        Some(self.with_ticket(name, lease.ticket().await.ok()?))
+    }
+
+    /// Returns what the guard needs to open the store and use `ticket`.
+    pub(crate) fn with_ticket(&self, name: &str, ticket: String) -> LeaseTransfer {
+        LeaseTransfer {
             store: self.store.clone(),
             config: self.config.clone(),
             namespace: self.client.namespace().to_owned(),
             name: name.to_owned(),
             ticket,
-        })
+        }
     }
 }
 

@@ -2,18 +2,19 @@
 //!
 //! Each broken lease becomes a cooldown, which every client honours, so no waiter starts early. The cooldown
 //! lasts as long as the holder could still consider its lease valid. It ends early once the holder reports
-//! that its command has stopped.
+//! that its command has stopped. `break --wait` waits for that in the same way.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leasehold::bindings::stopping::{MIN_COOLDOWN, awaits_holder, cooldown_for};
 use leasehold::bindings::{Broken, break_lease, is_unconfirmed};
 use leasehold::history::{RecordText, WINDOW};
 use leasehold::jobs::Attempt;
 use leasehold::jobs::replace::{self, NOTE, is_replacement};
 use leasehold::{
-    AsyncLedger, BootTime, Busy, Entry, Error, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
-    Result, Snapshot, Token,
+    AsyncLedger, BootTime, Busy, Cooldown, Entry, Error, Leasehold, Ledger, LockMode, LockName, RecordId,
+    RecordKind, Result, Snapshot, Token,
 };
 use leasehold_query::view;
 
@@ -21,11 +22,12 @@ use crate::output::printer::Printer;
 use crate::process::deadlines;
 use crate::runner::plan::{Plan, lock_mode};
 
-/// The shortest cooldown: the time that a command gets to stop, plus one second.
-const MIN_COOLDOWN: Duration = deadlines::GRACE_AFTER_LOSS.saturating_add(Duration::from_secs(1));
+const _: () = assert!(MIN_COOLDOWN.as_millis() > deadlines::GRACE_AFTER_LOSS.as_millis());
 
 /// How long waiters at a free lock get to take it or to expire.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How far off a store may be about the end of a cooldown.
+const COOLDOWN_PRECISION: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The holders of one lock whose leases were ended, and whose commands may still run.
@@ -65,11 +67,7 @@ pub(crate) async fn break_conflicting(
                 ended |= end_lease(client, name, token, cooldown, printer).await?;
             }
             if ended {
-                all.push(Stopping {
-                    name: name.clone(),
-                    holders,
-                    until: client.clock().now().after(cooldown),
-                });
+                all.push(Stopping::new(client, name, holders, cooldown));
             }
             missed |= !ended;
         }
@@ -146,20 +144,7 @@ async fn end_lease(
     Ok(true)
 }
 
-/// Returns how long a holder's command can keep running. A partitioned holder never learns of the break and
-/// runs until its lease expires. A healthy holder may have renewed since the snapshot.
-fn cooldown_for(holder: &Entry) -> Duration {
-    let lease = if holder.never_ends() {
-        Duration::ZERO
-    } else if holder.is_late() || holder.ttl == Duration::MAX {
-        holder.left
-    } else {
-        holder.left.max(holder.ttl)
-    };
-    lease.max(MIN_COOLDOWN)
-}
-
-/// Waits until the replaced commands have stopped, then ends their cooldowns.
+/// Waits until the commands of the old holders have stopped, then ends their cooldowns.
 ///
 /// # Cancel safety
 ///
@@ -169,23 +154,31 @@ pub(crate) async fn wait_until_stopped(client: &Leasehold, all: &[Stopping], pri
 }
 
 impl Stopping {
+    /// Describes holders whose leases have just been turned into this cooldown.
+    pub(crate) fn new(client: &Leasehold, name: &LockName, holders: Vec<Entry>, cooldown: Duration) -> Self {
+        Self { name: name.clone(), holders, until: client.clock().now().after(cooldown) }
+    }
+
     async fn wait(&self, client: &Leasehold, printer: Printer) {
         let Self { name, holders, until } = self;
         let clock = client.clock();
-        let mut saw_cooldown = false;
+        // When the cooldown ends by itself. A third-party lock leaves none, so its absence counts only after it was seen.
+        let mut expires = None;
         while clock.now() < *until {
+            let asked = clock.now();
             if let Ok(snapshot) = client.inspect(name).await {
-                let by =
-                    snapshot.closed.as_ref().filter(|closed| is_replacement(closed)).map(|closed| &closed.by);
-                let ours = by.filter(|by| holders.iter().any(|holder| holder.owner.id() == by.id()));
-                // A third-party lock leaves no cooldown, so the absence of one counts only after it was seen.
-                if saw_cooldown && ours.is_none() {
-                    return;
+                let is_ours =
+                    |closed: &Cooldown| holders.iter().any(|holder| holder.owner.id() == closed.by.id());
+                let ours = snapshot.closed.filter(|closed| awaits_holder(closed) && is_ours(closed));
+                match (&ours, expires) {
+                    (Some(cooldown), _) => expires = Some(asked.after(cooldown.left)),
+                    (None, Some(expires)) if clock.now().after(COOLDOWN_PRECISION) < expires => return,
+                    (None, Some(_)) => break,
+                    (None, None) => {}
                 }
-                saw_cooldown |= ours.is_some();
                 if self.have_reported(client).await {
-                    let Some(by) = ours else { return };
-                    match client.end_cooldown(name, by).await {
+                    let Some(cooldown) = ours else { return };
+                    match client.end_cooldown(name, &cooldown.by).await {
                         Ok(_) => return,
                         Err(error) => printer.debug(format_args!("{name}: cannot end the cooldown: {error}")),
                     }
@@ -195,7 +188,7 @@ impl Stopping {
         }
         if !self.have_reported(client).await {
             printer.warn(format_args!(
-                "{name}: the replaced holder has not reported that it stopped. Its lease has ended, but a program that \
+                "{name}: the old holder has not reported that it stopped. Its lease has ended, but a program that \
                  does not check its lease may still be working"
             ));
         }
@@ -209,7 +202,7 @@ impl Stopping {
     }
 }
 
-/// Ends the cooldown that a replacement put on this run's locks, now that its command has stopped. It skips
+/// Ends the cooldown that a replacement or `break --wait` put on this run's locks, now that its command has stopped. It skips
 /// non-exclusive locks, because
 /// only the replacing run knows when all their holders have stopped.
 pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()> {

@@ -34,7 +34,7 @@ use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::{self, Guard, orphans};
+use crate::process::guard::{self, Guard, OnDeath, orphans};
 use crate::process::supervisor::Ended;
 use crate::process::terminal::Terminal;
 use crate::runner::acquire::retry_while_full;
@@ -96,6 +96,8 @@ pub(crate) struct Run<'a> {
     /// The end of the one timeout that all requests share once the outcome is known.
     cleanup_deadline: Cell<Option<BootTime>>,
     published: Published,
+    /// Under the lease of a script: how the guard reports that the command has stopped, if this process is killed.
+    withdrawal: Option<&'a OnDeath>,
 }
 
 /// A running command, its stop deadlines and its output capture, if any.
@@ -145,6 +147,7 @@ impl<'a> Run<'a> {
             requested: Cell::default(),
             cleanup_deadline: Cell::default(),
             published: Published::default(),
+            withdrawal: None,
         }
     }
 

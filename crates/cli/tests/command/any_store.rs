@@ -51,6 +51,7 @@ mod report;
 pub(crate) mod schema;
 mod scripts;
 mod sd_notify;
+mod shared_lease;
 mod signals;
 mod skips;
 mod standby;

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Error, Holder, LockName, Op, Owner, ReleaseMode, Result, Store, Token, Unsupported};
+use leasehold_core::{
+    Error, Holder, LockName, Note, Op, Owner, ReleaseMode, Result, Store, Token, Unsupported,
+};
 
 use crate::client::Leasehold;
 use crate::engine::ops::breaks;
 use crate::engine::options::parse_note;
 use crate::lease::break_marker::{self, REPLACE_NOTE};
+use crate::lease::stopping::BREAK_NOTE;
 use crate::lease::ticket::LeaseTicket;
 
 /// A lease that has been broken.
@@ -36,6 +39,31 @@ pub async fn break_lease(
     } else {
         ReleaseMode::Closed { lasting: cooldown, note: note.clone() }
     };
+    break_as(client, name, token, mode, &note, by).await
+}
+
+/// Like [`break_lease`], with a [cooldown](super::stopping) that the holder ends once its work has stopped. Only the history
+/// gets `note`.
+pub async fn break_until_stopped(
+    client: &Leasehold,
+    name: &str,
+    token: Token,
+    cooldown: Duration,
+    note: &str,
+    by: &Owner,
+) -> Result<Option<Broken>> {
+    let mode = ReleaseMode::Closed { lasting: cooldown, note: parse_note(BREAK_NOTE)? };
+    break_as(client, name, token, mode, &parse_note(note)?, by).await
+}
+
+async fn break_as(
+    client: &Leasehold,
+    name: &str,
+    token: Token,
+    mode: ReleaseMode,
+    note: &Note,
+    by: &Owner,
+) -> Result<Option<Broken>> {
     let snapshot = client.inspect(name).await?;
     let entry = snapshot.holders.iter().find(|holder| holder.token == Some(token));
     let found =

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::client::{Client, Leasehold};
 use crate::history::host_of;
 use crate::lease::Lease;
+use crate::lease::sharing::{Announcement, Joined, Sharer};
 use crate::lease::ticket::LeaseTicket;
 use crate::sys;
 
@@ -48,6 +49,8 @@ pub(crate) struct OuterLease {
     pub(crate) work: Option<Value>,
     /// Whether this process has inherited its token. A pid alone may be that of another container.
     is_verified: bool,
+    /// Whether it is the lease of a script's `acquire`, which no run keeps from being released.
+    is_of_script: bool,
 }
 
 /// Returns the pid and name of each ancestor, as far as the system tells.
@@ -98,6 +101,7 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
             slot: by_token(SLOTS_VARIABLE).get(&token.get()).and_then(Value::as_str).map(str::to_owned),
             work: by_token(WORK_VARIABLE).remove(&token.get()),
             is_verified,
+            is_of_script: program != COMMAND && !is_in_chain(token),
         })
     }))
 }
@@ -170,7 +174,20 @@ impl OuterLease {
         let snapshot = client.inspect(name).await?;
         let entry = snapshot.holders.into_iter().find(|entry| entry.token == Some(token));
         let name = snapshot.name;
-        Ok(entry.map(|entry| Self { name, entry, token, slot: None, work: None, is_verified: true }))
+        Ok(entry.map(|entry| Self {
+            name,
+            entry,
+            token,
+            slot: None,
+            work: None,
+            is_verified: true,
+            is_of_script: false,
+        }))
+    }
+
+    #[cfg(test)]
+    pub(super) fn of_script(self) -> Self {
+        Self { is_of_script: true, ..self }
     }
 
     /// Builds the error for a lease that cannot be reused.
@@ -182,7 +199,7 @@ impl OuterLease {
     }
 
     /// Returns a handle to the lease that never releases it.
-    pub(crate) async fn borrow(&self, client: &Leasehold) -> Result<Lease> {
+    pub(crate) async fn borrow(&self, client: &Leasehold, short_name: &str) -> Result<Lease> {
         if !self.is_verified {
             return Err(self.refuse("this program has not inherited its environment variables"));
         }
@@ -191,7 +208,18 @@ impl OuterLease {
         }
         let ticket =
             LeaseTicket::of(&self.name, &self.entry).ok_or_else(|| self.refuse("it has no token"))?;
-        let mut lease = client.resume(ticket).await?;
+        let mut lease = if self.is_of_script {
+            let sharer = Sharer::new(client, &LockName::parse(short_name)?, self.token)?;
+            let announcement = Announcement::new(sharer.clone());
+            let Joined { mut lease, announced } = sharer.join(ticket).await?;
+            if let Err(error) = announced {
+                tracing::warn!(target: "leasehold::job", name = %self.name, %error, "a release by the script will not wait for this job");
+            }
+            lease.extras().announcement = Some(announcement);
+            lease
+        } else {
+            client.resume(ticket).await?
+        };
         lease.keeps_on_drop = true;
         Ok(lease)
     }

@@ -6,7 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::{Code, Error, LeaseTicket, LockName};
+use leasehold::bindings::sharing::{Releaser, SharedRelease};
+use leasehold::{Code, Error, Lease, LeaseTicket, Leasehold, LockName, LostReason};
 use rustix::process::Pid;
 
 use crate::context::global::Global;
@@ -172,10 +173,18 @@ async fn renew_until_exit(args: &KeeperArgs, global: &Global, printer: Printer) 
         _ = lease.lost() => {}
         () = exit_of(args) => {}
     }
-    // Usually the script has already released the lease, and this does nothing.
-    let released = lease.release().await;
+    let released = release(&client, &name, lease).await;
     connect::close(client, timeout, printer).await;
     released.map(|()| exit::OK).map_err(|error| failed(&error))
+}
+
+/// Releases the lease as `leasehold release` does. Usually the script has already done that, and this does nothing.
+async fn release(client: &Leasehold, name: &LockName, lease: Lease) -> leasehold::Result<()> {
+    // A lease that has expired for this process may have been renewed by a run.
+    if lease.check().is_err_and(|lost| lost.reason != LostReason::Expired) {
+        return lease.release().await;
+    }
+    SharedRelease::begin(client, name, lease.token()).await?.finish(lease, Releaser::Script).await.map(drop)
 }
 
 /// Reports readiness and closes both pipes.

@@ -1,5 +1,6 @@
 //! `leasehold break` on a lock with no holder: ends its cooldown.
 
+use leasehold::bindings::stopping;
 use leasehold::history::RecordText;
 use leasehold::{Code, Cooldown};
 use leasehold_query::format::{humanize, millis, sanitize};
@@ -19,9 +20,14 @@ impl Breaker<'_> {
         let started_by = cooldown.by.id();
         if confirm {
             let note = cooldown.note.text().map_or_else(String::new, |note| format!(" ({note})"));
+            let state = if stopping::covers_work(cooldown) {
+                "Its last holder may still be at work"
+            } else {
+                "Nobody holds it"
+            };
             self.confirm(&[
                 format!("{name} is in cooldown for another {left}, started by {}{note}", cooldown.by.host),
-                "  Nobody holds it. Ending the cooldown lets the next job start at once.".to_owned(),
+                format!("  {state}. Ending the cooldown lets the next job start at once."),
             ])?;
         }
         let by = client.owner();

@@ -21,7 +21,7 @@ use rustix::process::{Pid, Signal, setpgid};
 
 use super::cgroup::Cgroup;
 use super::kill_switch::KillSwitch;
-use super::protocol::{Connection, Deadline, GuardEvent, GuardRequest, Release};
+use super::protocol::{Connection, Deadline, GuardEvent, GuardRequest, OnDeath};
 use super::takeover::Takeover;
 use super::tree::Roots;
 use super::{orphans, spawn, tracking};
@@ -89,7 +89,7 @@ struct Guard {
     liveness_fd: Option<OwnedFd>,
     /// The lease, while `run` is stopped by Ctrl-Z.
     adopted: Option<Takeover>,
-    on_death: Option<Release>,
+    on_death: Option<OnDeath>,
     switch: KillSwitch,
     /// When to move the command into its own cgroup.
     cgroup_at: Option<BootTime>,

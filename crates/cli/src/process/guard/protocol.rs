@@ -43,6 +43,17 @@ impl std::fmt::Debug for LeaseTransfer {
     }
 }
 
+/// What the guard does in the store if `run` is killed, once the process tree is dead.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum OnDeath {
+    Release(Release),
+    /// The lease is a script's: report that its sharer has stopped. The ticket is that sharer's key.
+    Withdraw {
+        sharer: LeaseTransfer,
+        timeout: Duration,
+    },
+}
+
 /// How the guard records the run and releases the lease if `run` is killed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Release {
@@ -94,8 +105,8 @@ pub(crate) enum GuardRequest {
     Detach,
     /// Hold the descriptor that comes with this request: one end of the kill switch.
     HoldSwitch,
-    /// Release the lease if `run` is killed; `None` cancels that.
-    OnDeath(Option<Release>),
+    /// Give up the lease if `run` is killed; `None` cancels that.
+    OnDeath(Option<OnDeath>),
 }
 
 /// A message from the guard to `run`.
@@ -262,12 +273,12 @@ mod tests {
             GuardRequest::Kill,
             GuardRequest::TakeLease(lease.clone()),
             GuardRequest::HoldSwitch,
-            GuardRequest::OnDeath(Some(Release {
+            GuardRequest::OnDeath(Some(OnDeath::Release(Release {
                 lease,
                 timeout: Duration::from_secs(5),
                 cooldown,
                 run: "{}".to_owned(),
-            })),
+            }))),
             GuardRequest::OnDeath(None),
             GuardRequest::ReturnLease,
             GuardRequest::Detach,

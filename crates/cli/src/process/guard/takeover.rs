@@ -4,8 +4,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use leasehold::bindings::sharing::Sharer;
 use leasehold::config::{Config, Overrides};
-use leasehold::{BootTime, Leasehold};
+use leasehold::{BootTime, Leasehold, LockName};
 use tokio::runtime::Runtime;
 
 use super::killed_run::{KilledRun, Progress};
@@ -60,6 +61,18 @@ impl Takeover {
     pub(super) fn record(&self, run: &str, progress: Progress, limit: Duration) {
         let record = KilledRun::record(run, &self.client, progress);
         let _ = self.runtime.block_on(async { tokio::time::timeout(limit, record).await });
+    }
+
+    /// Reports that the killed run no longer shares a script's lease, giving up after `limit`.
+    pub(super) fn withdraw(self, sharer: &LeaseTransfer, limit: Duration) {
+        let withdraw = async {
+            Sharer::with_key(&self.client, &LockName::parse(&sharer.name)?, sharer.ticket.clone())?
+                .withdraw()
+                .await
+        };
+        // After a failure, the script's release leaves a cooldown that ends by itself.
+        let _ = self.runtime.block_on(async { tokio::time::timeout(limit, withdraw).await });
+        self.close();
     }
 
     /// Stops renewing without releasing, so that `run` can resume the lease.

@@ -12,13 +12,12 @@ use tokio::sync::SetOnce;
 use super::environment::{open_socket, serve, variables};
 use super::errors::{bug, lost_failure, not_started};
 use super::{CommandResult, NOT_RUN, Run, Started, prepare_system, start_guard};
-use crate::context::global::Global;
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::child::{Child, NotStarted, StartOptions};
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::{Cooldown, LeaseTransfer, Release};
+use crate::process::guard::{Cooldown, LeaseTransfer, OnDeath, Release};
 use crate::process::job_control::{LeaseCell, TransferContext};
 use crate::process::supervisor::{self, Supervisor};
 use crate::process::terminal::{Placement, Terminal};
@@ -39,14 +38,7 @@ impl Run<'_> {
         let clock = &self.clock;
         let (client, liveness_fd) = client.unzip();
         let socket = lease.as_ref().and_then(|_| open_socket(self.printer));
-        let transfer_context = client.map(|client| {
-            let Global { store, config, .. } = self.global.clone();
-            TransferContext {
-                client,
-                store,
-                config: config.and_then(|path| path.to_str().map(str::to_owned)),
-            }
-        });
+        let transfer_context = client.map(|client| TransferContext::new(client, self.global));
         let transfer = match transfer_context.as_ref().zip(lease.as_ref()) {
             Some((transfer_context, lease)) => transfer_context.transfer(plan.name.as_str(), lease).await,
             None => None,
@@ -178,6 +170,7 @@ impl Run<'_> {
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
             let deadline = deadlines.and_then(|deadlines| supervisor::deadline(deadlines, plan.on_lost));
             let release = transfer.clone().map(|(client, lease)| self.release_on_death(client, lease, now));
+            let release = release.map(OnDeath::Release).or_else(|| self.withdrawal.cloned());
             let options = StartOptions {
                 variables: &variables,
                 before,

@@ -1,6 +1,10 @@
 //! Checks 13 and 24: `break` ends another holder's lease only when given its token.
 
-use crate::fixture::{Finish as _, Finished, Fixture};
+use std::time::Duration;
+
+use leasehold_testbed::wait;
+
+use crate::fixture::{Finish as _, Finished, Fixture, timed};
 
 fn token(env: &Fixture) -> u64 {
     env.status("demo")["token"].as_u64().unwrap()
@@ -77,6 +81,48 @@ fn check_13_break_stops_the_command_at_its_next_renewal() {
 }
 
 #[test]
+#[cfg_attr(xtask, with(redlock))]
+fn wait_lets_nobody_in_until_the_holder_has_stopped() {
+    let env = Fixture::any_store();
+    let slow = "trap 'sleep 0.3; echo stopped >> order; exit 3' TERM; while :; do sleep 0.02; done";
+    let holder = env.hold(&["--ttl", "9s"], slow);
+    let waiter = env.spawn(&["run", "demo", "--wait", "1m", "--", "sh", "-c", "echo entered >> order"]);
+    let output = break_lease(&env, token(&env), &["--wait", "--note", "hung on NFS"]);
+    assert_eq!((output.exit_code(), output.stderr.as_str()), (0, ""), "{output:?}");
+    assert!(env.read("order").starts_with("stopped\n"), "it returned too early: {output:?}");
+    assert_eq!(waiter.wait().exit_code(), 0);
+    assert_eq!(env.read("order"), "stopped\nentered\n");
+    let output = holder.wait();
+    assert!(output.exit_code() == 79 && output.stderr.contains("(\"hung on NFS\")"), "{output:?}");
+}
+
+#[test]
+fn the_holder_opens_the_lock_if_the_waiting_break_is_killed() {
+    let env = Fixture::any_store();
+    let holder =
+        env.hold(&["--ttl", "40s", "--on-lost", "ignore"], "while [ ! -e done ]; do sleep 0.02; done");
+    let breaker = env.spawn(&["break", "demo", "--token", &token(&env).to_string(), "--yes", "--wait"]);
+    wait::until("the lock is closed", || env.status("demo")["state"] == "cooling");
+    drop(breaker);
+    let output = env.run(&["break", "demo", "--yes", "--wait"]);
+    assert!(output.exit_code() == 75 && output.stderr.contains("while its last holder stops"), "{output:?}");
+    env.write("done", "");
+    assert_eq!(holder.wait().exit_code(), 79);
+    assert_eq!(env.status("demo")["state"], "free");
+}
+
+#[test]
+fn wait_warns_if_the_holder_never_reports() {
+    let env = Fixture::any_store();
+    let token = env.run(&["acquire", "demo", "--ttl", "6s"]).stdout.trim().parse().unwrap();
+    let (output, took) = timed(|| break_lease(&env, token, &["--wait", "--json"]));
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    assert!(output.stderr.contains("has not reported that it stopped"), "{output:?}");
+    assert!(took >= Duration::from_secs(3), "{took:?}");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&output.stdout).unwrap()["token"], token);
+}
+
+#[test]
 fn breaks_a_script_lease() {
     let env = Fixture::any_store();
     let output = env.run(&["acquire", "demo"]);
@@ -108,6 +154,7 @@ fn prompts_for_the_name_at_a_terminal() {
         &format!(", token {}", token(&env)),
         "the holder is ALIVE: renewed ",
         "Breaking lets a second job start within seconds.",
+        "press Ctrl-C and use: leasehold break demo --wait",
         "Type the lock name to confirm: ",
         "the name does not match; nothing was done",
     ] {

@@ -100,7 +100,7 @@ impl Job {
         let mut borrowed = None;
         if let Some(outer) = self.find_outer().await? {
             (attempt, lock) = self.within(&outer, attempt)?;
-            borrowed = Some(outer.borrow(&self.client).await?);
+            borrowed = Some(Box::pin(outer.borrow(&self.client, &self.name)).await?);
         }
         begin(&self.client, attempt, (&lock, borrowed), self.stopper()).await
     }

@@ -180,11 +180,14 @@ impl OwnLeases {
 impl HeldLease for OwnLeases {
     /// A lease that belongs to an enclosing `leasehold run` is never released.
     async fn release_with(&self, cooldown: Option<(Duration, String)>) -> Result<()> {
-        let mut leases = self.take();
+        let leases = self.take();
         let is_nested = leases.first().is_some_and(|lease| lease.keeps_on_drop);
-        leases.retain(|lease| !lease.keeps_on_drop);
         let cooldown = cooldown.as_ref().filter(|_| !is_nested);
         let release = async |lease: Lease| match cooldown {
+            _ if lease.keeps_on_drop => {
+                Box::pin(lease.give_back()).await;
+                Ok(())
+            }
             Some((cooldown, note)) => lease.unused().release_with_cooldown(*cooldown, note).await,
             None => lease.release().await,
         };

@@ -12,7 +12,7 @@ use super::{Guard, Guarded};
 use crate::process::guard::cgroup::Cgroup;
 use crate::process::guard::killed_run::Progress;
 use crate::process::guard::orphans;
-use crate::process::guard::protocol::Release;
+use crate::process::guard::protocol::{OnDeath, Release};
 use crate::process::guard::takeover::Takeover;
 use crate::process::guard::tree::Roots;
 
@@ -79,9 +79,19 @@ impl Guard {
         let end = |takeover: Takeover, cooldown| {
             if may_release { takeover.release(cooldown) } else { takeover.keep() }
         };
-        let Some(Release { lease, timeout, cooldown, run }) = release else {
-            adopted.into_iter().for_each(|adopted| end(adopted, None));
-            return;
+        let Release { lease, timeout, cooldown, run } = match release {
+            Some(OnDeath::Release(release)) => release,
+            Some(OnDeath::Withdraw { sharer, timeout }) => {
+                let limit = timeout.saturating_mul(TAKEOVER_TIMEOUTS);
+                if may_release && let Some(takeover) = Takeover::open(&sharer, Some(timeout), limit) {
+                    takeover.withdraw(&sharer, limit);
+                }
+                return;
+            }
+            None => {
+                adopted.into_iter().for_each(|adopted| end(adopted, None));
+                return;
+            }
         };
         let progress = match self.guarded {
             None => Progress::NotStarted,

@@ -1,13 +1,16 @@
 //! Runs a command under a lease that an earlier `leasehold acquire` of the same script took.
 //!
 //! Nothing supervises such a lease, so this process renews it and stops the command if it is lost. The script still
-//! owns it: it is never released here.
+//! owns it: it is never released here. If the script releases it first, the lock stays closed until the command has stopped.
 
 use std::ffi::OsString;
 use std::sync::Arc;
 
+use leasehold::bindings::sharing::{Joined, Sharer};
 use leasehold::config::{Config, Wait};
-use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
+use leasehold::{
+    Builder, Clock, Code, Entry, Error, Lease, LeaseTicket, Leasehold, LockName, Lost, LostReason,
+};
 use leasehold_query::breaks;
 use leasehold_query::format::{self, sanitize};
 
@@ -19,6 +22,8 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::process::deadlines::StopDeadlines;
+use crate::process::guard::OnDeath;
+use crate::process::job_control::TransferContext;
 use crate::process::supervisor::StopReason;
 use crate::runner::args::Nested;
 use crate::runner::plan::Plan;
@@ -32,7 +37,7 @@ use crate::sys::signals::Signals;
 enum InheritedLease {
     /// It has ended, or is in another store or namespace.
     Nothing,
-    Usable(Lease),
+    Usable(Box<(Sharer, LeaseTicket)>),
     Refused(Failure),
 }
 
@@ -85,23 +90,80 @@ pub(super) async fn run(
             None
         }
         InheritedLease::Refused(failure) => Some(Err(failure)),
-        InheritedLease::Usable(lease) => {
-            let applies = |flag: &str| match flag {
-                "--once" => plan.options.job.once.is_some(),
-                "--at-least" => !plan.options.job.at_least.is_zero(),
-                "--standby" | "--retries" => has_flag(argv, flag),
-                "--ttl" => has_flag(argv, flag) && plan.ttl > lease.ttl(),
-                _ => false,
+        InheritedLease::Usable(usable) => {
+            let (sharer, ticket) = *usable;
+            let name = plan.name.as_str();
+            let timeout = plan.store.timeout.value;
+            let transfer = TransferContext::new(&client, global).with_ticket(name, sharer.key().to_owned());
+            let withdrawal = OnDeath::Withdraw { sharer: transfer, timeout };
+            let joined = tokio::select! {
+                biased;
+                signal = signals.next_termination() => Err(signal),
+                joined = store_timeout::within(plan, Clock::system().now(), timeout, sharer.join(ticket)) => Ok(joined),
             };
-            warn_about_ignored_flags(plan, applies, printer);
-            plan.nested = Nested::Borrowed;
-            plan.ttl = lease.ttl();
-            plan.grace = plan.grace.min(StopDeadlines::most_grace(plan.ttl));
-            let run = Run::new(plan, argv, global, &observer, printer, None);
-            Some(supervise(&run, &client, lease, signals).await)
+            if let Ok(Ok(Joined { lease, announced: _ })) = &joined {
+                adapt_plan(plan, lease, argv, printer);
+            }
+            let run = Run {
+                withdrawal: Some(&withdrawal),
+                ..Run::new(plan, argv, global, &observer, printer, None)
+            };
+            Box::pin(share(&run, &client, &sharer, joined, signals)).await
         }
     };
     connect::close(client, plan.store.timeout.value, printer).await;
+    result
+}
+
+/// Gives the plan the terms of the script's lease.
+fn adapt_plan(plan: &mut Plan, lease: &Lease, argv: &[OsString], printer: Printer) {
+    let applies = |flag: &str| match flag {
+        "--once" => plan.options.job.once.is_some(),
+        "--at-least" => !plan.options.job.at_least.is_zero(),
+        "--standby" | "--retries" => has_flag(argv, flag),
+        "--ttl" => has_flag(argv, flag) && plan.ttl > lease.ttl(),
+        _ => false,
+    };
+    warn_about_ignored_flags(plan, applies, printer);
+    plan.nested = Nested::Borrowed;
+    plan.ttl = lease.ttl();
+    plan.grace = plan.grace.min(StopDeadlines::most_grace(plan.ttl));
+}
+
+/// Runs the command if the sharer has joined, and then withdraws that. The outer error is a signal that came first. Returns
+/// `None` if the lease has ended meanwhile.
+async fn share(
+    run: &Run<'_>,
+    client: &Leasehold,
+    sharer: &Sharer,
+    joined: Result<leasehold::Result<Joined>, i32>,
+    signals: &mut Signals,
+) -> Option<Result<u8, Failure>> {
+    let name = &run.plan.name;
+    let printer = run.printer;
+    let is_announced = matches!(joined, Ok(Ok(Joined { lease: _, announced: Ok(()) })));
+    let result = match joined {
+        Err(signal) => Some(Ok(exit::signalled(signal))),
+        Ok(Err(Error::Lost(_))) => None,
+        Ok(Err(error)) => Some(run.on_store_error(&error, signals).await),
+        Ok(Ok(Joined { lease, announced })) => {
+            if let Err(error) = announced {
+                printer.warn(format_args!(
+                    "{name}: a release by the script will not wait for this run: {error}"
+                ));
+            }
+            let holder = sanitize(&format!("{}, token {}", lease.owner_id(), lease.token()));
+            printer.debug(format_args!("{name} is held by this script ({holder}): running under its lease"));
+            Some(supervise(run, client, lease, signals).await)
+        }
+    };
+    let is_withdrawn = matches!(run.cleanup(sharer.withdraw()).await, Some(Ok(())));
+    if is_announced && !is_withdrawn {
+        printer.warn(format_args!(
+            "{name}: cannot report that the command has stopped, so the lock may stay closed for {} after its release",
+            format::humanize(run.plan.ttl)
+        ));
+    }
     result
 }
 
@@ -136,15 +198,11 @@ async fn find(
             );
             return Ok(InheritedLease::Nothing);
         }
-        let Some(ticket) = client.find(name, exported.token).await? else { continue };
-        match client.resume(ticket).await {
-            Ok(lease) => {
-                printer
-                    .debug(format_args!("{name} is held by this script ({holder}): running under its lease"));
-                return Ok(InheritedLease::Usable(lease));
-            }
-            Err(leasehold::Error::Lost(_)) => {}
-            Err(error) => return Err(error),
+        if let Some(ticket) = client.find(name, exported.token).await? {
+            return Ok(InheritedLease::Usable(Box::new((
+                Sharer::new(client, name, exported.token)?,
+                ticket,
+            ))));
         }
     }
     Ok(InheritedLease::Nothing)
