@@ -17,5 +17,6 @@ pub mod once;
 pub mod queue;
 pub mod quorum;
 pub mod search;
+pub mod sharing;
 pub mod table;
 pub mod zookeeper;

@@ -17,11 +17,13 @@ use leasehold_models::once::{self, Once};
 use leasehold_models::queue::{self, QueueModel};
 use leasehold_models::quorum::{self, Quorum, WON_BY_RETRY, WON_HIGHER, WON_TWICE};
 use leasehold_models::search::Budget;
+use leasehold_models::sharing::{self, Sharing};
 use leasehold_models::table::{
     self, GRANT_FOUND_BY_RETRY, GRANTED_AFTER_CRASH, GRANTED_TWICE, REWOUND, Table, WRITE_FENCED,
 };
 use leasehold_models::zookeeper::{
-    self, ADOPTED, EXPIRED, GRANTED_SHORT, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED, TAKEN_OVER, ZooKeeper,
+    self, ADOPTED, CLOSED_FOR_SHARER, EXPIRED, GRANTED_SHORT, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED,
+    TAKEN_OVER, ZooKeeper,
 };
 
 /// Checks the models and their mutants.
@@ -47,6 +49,7 @@ enum ModelName {
     Cohort,
     Once,
     Guard,
+    Sharing,
 }
 
 fn main() -> ExitCode {
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
                 ModelName::Cohort => check_cohort(&budget),
                 ModelName::Once => check_once(&budget),
                 ModelName::Guard => check_guard(&budget),
+                ModelName::Sharing => check_sharing(&budget),
             };
         }
     }
@@ -101,7 +105,12 @@ fn check_zookeeper(budget: &Budget) -> bool {
     let large = "three servers, three clients, at random";
     passed &= budget.walk("zookeeper", large, ZooKeeper::large(None), &required);
     let takeovers = "lease takeovers, at random";
-    passed &= budget.walk("zookeeper", takeovers, ZooKeeper::with_takeovers(None), &[TAKEN_OVER]);
+    passed &= budget.walk(
+        "zookeeper",
+        takeovers,
+        ZooKeeper::with_takeovers(None),
+        &[TAKEN_OVER, CLOSED_FOR_SHARER],
+    );
     passed &=
         budget.walk("zookeeper", "a short grant, at random", ZooKeeper::with_short_grant(), &[TAKEN_OVER]);
     for mutant in zookeeper::Mutant::ALL {
@@ -229,6 +238,16 @@ fn check_guard(budget: &Budget) -> bool {
     passed &= budget.walk("guard", "a minute, at random", GuardModel::large(), &required);
     for mutant in guard::Mutant::ALL {
         passed &= budget.detects(mutant, GuardModel::small(Some(mutant)));
+    }
+    passed
+}
+
+fn check_sharing(budget: &Budget) -> bool {
+    let mut passed = budget.search("sharing", "two runs and a release", Sharing::small(None));
+    let required = [sharing::COVERED, sharing::OPENED];
+    passed &= budget.walk("sharing", "three runs and two releases, at random", Sharing::large(), &required);
+    for mutant in sharing::Mutant::ALL {
+        passed &= budget.detects(mutant, Sharing::small(Some(mutant)));
     }
     passed
 }

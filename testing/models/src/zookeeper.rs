@@ -7,8 +7,11 @@
 mod client;
 mod config;
 mod ensemble;
+mod sharing;
 mod short_grant;
 mod takeover;
+
+use std::collections::BTreeSet;
 
 use leasehold_core::BootTime;
 use stateright::{Model, Property};
@@ -35,6 +38,8 @@ pub const TAKEN_OVER: &str = "another session takes over a lease";
 pub const GRANTED_SHORT: &str = "a waiter is granted the lock without a write";
 /// Coverage property: the lock's directory is recreated between two grants.
 pub const REAPED: &str = "the lock's directory is recreated between two grants";
+/// Coverage property: a sharer holds the lease during the cooldown of its release.
+pub const CLOSED_FOR_SHARER: &str = "a sharer holds the lease during the cooldown of its release";
 
 /// A claim id: client number and claim number.
 pub type Id = (u8, u8);
@@ -74,6 +79,10 @@ pub struct World {
     /// Whether the leader missed a ping round, or a lease was taken over by a session last touched before the
     /// holder's validity began. After that, only fencing tokens give safety.
     pub stalled: bool,
+    /// The leases whose release has seen a sharer.
+    pub closing: BTreeSet<Id>,
+    /// The lease that has left a cooldown, and when that ends.
+    pub cooldown: Option<(Id, u8)>,
     /// The deciding transaction and the token of each grant.
     pub granted: Vec<(u8, u8)>,
     /// A token that did not increase, and the token it should have exceeded.
@@ -116,6 +125,8 @@ pub enum Event {
     Expire(u8),
     /// The empty directory is deleted.
     Reap,
+    /// The cooldown is deleted.
+    EndCooldown,
     /// A server is partitioned from its leader.
     Partition(u8),
     /// A server's partition heals.
@@ -178,7 +189,7 @@ impl World {
 
     fn holders(&self) -> usize {
         let holders = self.clients.iter().filter(|client| client.holds(self.time));
-        holders.map(Client::id).collect::<std::collections::BTreeSet<_>>().len()
+        holders.map(Client::id).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether an orphaned node belongs to a live session, so that it would never be removed.
@@ -189,7 +200,7 @@ impl World {
         }
         let (queue, _) = ensemble::replay(&self.log);
         let used = |node: &Node| self.clients.iter().any(|client| client.session == Some(node.session));
-        queue.iter().any(|node| self.sessions[usize::from(node.session)].open && used(node))
+        queue.iter().any(|node| used(node) && self.sessions[usize::from(node.session)].open)
     }
 
     /// Returns whether a client missed a notification and waits for a node that its server knows is deleted.
@@ -201,27 +212,6 @@ impl World {
                 return false;
             };
             client.replies.is_empty() && !self.seen_by(server).iter().any(|node| node.id == *ahead)
-        })
-    }
-
-    /// Returns whether another client also believes that it holds this client's lease, or will once it reads the
-    /// response to a takeover that came before this client's.
-    fn is_shared(&self, client: u8) -> bool {
-        let Phase::Holding { id, node_zxid, .. } = self.clients[usize::from(client)].phase else {
-            return false;
-        };
-        let took_over_earlier = |number: u8| {
-            self.log[..usize::from(node_zxid)].iter().any(|txn| match *txn {
-                Txn::Done { conn, write: Write::TakeOver(taken, _), ok, .. } => {
-                    ok && conn.0 == number && taken == id
-                }
-                _ => false,
-            })
-        };
-        self.clients.iter().zip(0..).any(|(other, number)| {
-            let will_hold =
-                matches!(other.phase, Phase::TakingOver { in_flight: true, .. }) && took_over_earlier(number);
-            number != client && other.id() == Some(id) && (other.holds(self.time) || will_hold)
         })
     }
 
@@ -277,6 +267,9 @@ impl ZooKeeper {
         if queue.is_empty() && next > 0 {
             events.push(Event::Reap);
         }
+        if world.may_end_cooldown() {
+            events.push(Event::EndCooldown);
+        }
         if budget.elections > 0 {
             events.push(Event::Elect);
         }
@@ -285,9 +278,8 @@ impl ZooKeeper {
     fn client_events(&self, world: &World, number: u8, events: &mut Vec<Event>) {
         let client = &world.clients[usize::from(number)];
         let expired = |until: &BootTime| at(world.time) >= *until;
-        // A lease that another client still relies on is released only after it expires.
         if let Phase::Holding { until, .. } = &client.phase
-            && (expired(until) || (client.server.is_some() && !world.is_shared(number)))
+            && (expired(until) || client.server.is_some())
         {
             events.push(Event::Release(number));
         }
@@ -365,7 +357,7 @@ impl Model for ZooKeeper {
             health: Health::Following,
             applied: 0,
             queue: std::collections::VecDeque::new(),
-            touched: std::collections::BTreeSet::new(),
+            touched: BTreeSet::new(),
         };
         let Self { disconnects, partitions, deaths, elections, cancels, stalls, takeovers, .. } = *self;
         let mut world = World {
@@ -376,6 +368,8 @@ impl Model for ZooKeeper {
             clients: vec![Client::default(); self.clients.into()],
             budget: FaultBudget { disconnects, partitions, deaths, elections, cancels, stalls, takeovers },
             stalled: false,
+            closing: BTreeSet::new(),
+            cooldown: None,
             granted: Vec::new(),
             token_regression: None,
             coverage: Coverage::default(),
@@ -426,6 +420,9 @@ impl Model for ZooKeeper {
             Property::sometimes(MOVED, |_, world: &World| world.coverage.moved),
             Property::sometimes(EXPIRED, |_, world: &World| world.coverage.expired),
             Property::sometimes(TAKEN_OVER, |_, world: &World| world.coverage.taken_over),
+            Property::sometimes(CLOSED_FOR_SHARER, |_, world: &World| {
+                world.cooldown.is_some() && world.holders() > 0
+            }),
             Property::sometimes(REAPED, |_, world: &World| world.reaped_between()),
         ]
     }
@@ -446,6 +443,7 @@ impl ZooKeeper {
                 world.log.push(Txn::Closed(session));
             }
             Event::Reap => world.log.push(Txn::Reaped),
+            Event::EndCooldown => world.end_cooldown(),
             Event::Partition(server) => {
                 world.budget.partitions -= 1;
                 world.servers[usize::from(server)].health = Health::Partitioned;
@@ -486,11 +484,16 @@ impl ZooKeeper {
             Event::Renew(client) => self.renew(world, client),
             Event::StartTakeover(client, other) => self.start_takeover(world, client, other),
             Event::TakeOver(client) => self.take_over(world, client),
-            Event::Release(client) => {
-                let cancels = !matches!(world.clients[usize::from(client)].phase, Phase::Holding { .. });
-                world.budget.cancels -= u8::from(cancels);
-                self.release(world, client);
-            }
+            Event::Release(client) => match world.clients[usize::from(client)].phase {
+                Phase::Holding { id, until, .. } if at(world.time) < until => {
+                    self.release_for_owner(world, client, id)
+                }
+                Phase::Holding { .. } => self.release(world, client),
+                _ => {
+                    world.budget.cancels -= 1;
+                    self.release(world, client);
+                }
+            },
             Event::Delete(client) => self.delete(world, client),
         }
     }

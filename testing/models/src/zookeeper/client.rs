@@ -169,8 +169,8 @@ impl Client {
         }
     }
 
-    /// Returns the transaction that created the client's own node. A release over any session deletes only
-    /// that node, because another client may have taken the claim over.
+    /// Returns the transaction that created the client's own node. A client that gives up an expired lease deletes
+    /// only that node, because another client may have taken the claim over.
     fn node_zxid(&self) -> Option<u8> {
         match self.phase {
             Phase::Holding { node_zxid, .. } => Some(node_zxid),
@@ -399,7 +399,9 @@ impl ZooKeeper {
     pub(super) fn delete(&self, world: &mut World, client: u8) {
         if let Phase::Releasing { id, node_zxid, in_flight } = &mut world.clients[usize::from(client)].phase {
             *in_flight = true;
-            let delete = Write::Delete(*id, *node_zxid);
+            let id = *id;
+            let node_zxid = *node_zxid;
+            let delete = world.deletion(id, node_zxid);
             self.send(world, client, delete);
         }
     }
@@ -509,7 +511,9 @@ impl ZooKeeper {
             (Phase::TakingOver { node, .. }, Write::Recreate(of)) if *node == of => {
                 self.on_takeover(world, client, base, Some(zxid), mine);
             }
-            (Phase::Releasing { id, .. }, Write::Delete(of, _)) if *id == of => me.phase = Phase::Idle,
+            (Phase::Releasing { id, .. }, Write::Delete(of, _) | Write::Close(of)) if *id == of => {
+                me.phase = Phase::Idle
+            }
             _ => {}
         }
     }

@@ -37,11 +37,13 @@ pub enum Mutant {
     TakesOverWhatIsGone,
     /// A takeover assigns a new token.
     TokenOfNewNode,
+    /// A release frees the lock although another process shares the lease.
+    ReleasesUnderSharer,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::RenewsByRead,
         Self::CountsOwnSending,
         Self::CountsUnripe,
@@ -58,6 +60,7 @@ impl Mutant {
         Self::TakesOverApart,
         Self::TakesOverWhatIsGone,
         Self::TokenOfNewNode,
+        Self::ReleasesUnderSharer,
     ];
 }
 
@@ -220,6 +223,11 @@ impl ZooKeeper {
                 let moves = vec![Event::Move(2, 1), Event::Process(0), Event::Tick, Event::Tick];
                 let setup = [second_has_short_grant(), moves].concat();
                 Self { clients: 3, claims: 2, sessions: 3, takeovers: 1, horizon: 5, setup, ..base }
+            }
+            Mutant::ReleasesUnderSharer => {
+                let shares = vec![Event::StartTakeover(2, 0), Event::Process(0)];
+                let setup = [first_holds(), second_watches(), shares].concat();
+                Self { clients: 3, sessions: 3, takeovers: 1, horizon: 6, setup, ..base }
             }
             Mutant::WatchesFromNow => Self { horizon: 3, ..base },
             // The third client is ready to take over the first one's lease, and the second to acquire the

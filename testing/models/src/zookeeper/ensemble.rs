@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::sharing::COOLDOWN;
 use super::{Id, Mutant, World, ZooKeeper};
 
 /// A session's number.
@@ -51,6 +52,8 @@ pub enum Write {
     Recreate(Node),
     /// Deletes the claim's node, optionally only if this transaction created it.
     Delete(Id, Option<u8>),
+    /// Atomically deletes the claim's node and starts a cooldown.
+    Close(Id),
     /// A no-op write. Its response guarantees that all earlier writes are visible.
     Sync,
 }
@@ -106,6 +109,8 @@ pub enum Txn {
     Closed(SessionId),
     /// The empty directory was deleted, so sequence numbers restart.
     Reaped,
+    /// The cooldown was deleted.
+    Opened,
 }
 
 /// A node in the queue.
@@ -149,6 +154,11 @@ pub(super) fn replay(log: &[Txn]) -> (Vec<Node>, u8) {
                         node.session = session;
                     }
                 }
+                Write::Close(id) => {
+                    for node in nodes.iter_mut().filter(|node| node.id == id) {
+                        *node = Node { id: COOLDOWN, node_zxid: zxid, session: SessionId::MAX, ..*node };
+                    }
+                }
                 Write::Recreate(node) => {
                     nodes.push(Node { node_zxid: zxid, session, ..node });
                     nodes.sort_by_key(|node| node.sequence);
@@ -157,6 +167,7 @@ pub(super) fn replay(log: &[Txn]) -> (Vec<Node>, u8) {
             },
             Txn::Closed(session) => nodes.retain(|node| node.session != session),
             Txn::Reaped => next = 0,
+            Txn::Opened => nodes.retain(|node| node.id != COOLDOWN),
         }
     }
     (nodes, next)
@@ -174,7 +185,7 @@ impl World {
             Txn::Done { base: other, conn, write, ok: true, .. } if other > base => match write {
                 Write::Create(id) | Write::Check(id, _) | Write::TakeOver(id, _) => id == claim,
                 Write::Sync => conn.0 == claim.0,
-                Write::Delete(..) | Write::Recreate(_) => false,
+                Write::Delete(..) | Write::Close(_) | Write::Recreate(_) => false,
             },
             _ => false,
         };
@@ -226,6 +237,7 @@ impl ZooKeeper {
                 let ok = match write {
                     Write::Create(_) | Write::Sync | Write::Recreate(_) => true,
                     Write::Delete(id, node_zxid) => nodes.iter().any(|node| node.is(id, node_zxid)),
+                    Write::Close(id) => nodes.iter().any(|node| node.is(id, None)),
                     Write::Check(id, node_zxid) | Write::TakeOver(id, node_zxid) => {
                         nodes.iter().any(|node| node.is(id, Some(node_zxid)))
                     }
@@ -235,6 +247,9 @@ impl ZooKeeper {
                     let is_move = world.clients[usize::from(conn.0)].moves
                         && nodes.iter().any(|node| node.czxid == node_zxid);
                     world.stalled |= !is_move && world.has_later_base(id, base);
+                }
+                if let (Write::Close(id), true) = (write, ok) {
+                    world.cooldown = Some((id, world.time + self.timeout));
                 }
                 world.log.push(Txn::Done { session, conn, base, write, ok });
             }

@@ -1,8 +1,7 @@
 //! Lease takeover: another process renews a lease by atomically replacing its node with one of its own
 //! session.
 //!
-//! Both processes may then consider the lease held. It is one lease, so this is not a violation. A release
-//! deletes only the node that the releasing client knows.
+//! Both processes may then consider the lease held. It is one lease, so this is not a violation.
 
 use super::ensemble::{Node, Write};
 use super::{Mutant, Phase, World, ZooKeeper};

@@ -1,6 +1,6 @@
 //! Scenario tests of the ZooKeeper model.
 
-use leasehold_models::zookeeper::{Event, Mutant, Phase, Txn, World, ZooKeeper};
+use leasehold_models::zookeeper::{Event, Mutant, Phase, Txn, World, Write, ZooKeeper};
 use stateright::Model;
 
 /// Applies the events in order and returns the final state.
@@ -84,10 +84,9 @@ fn a_lease_that_goes_over_to_a_session_that_was_not_touched_for_long_ends_before
     assert_eq!(play(&world, &touched).sessions[1].expires_at, 3 + world.timeout);
 }
 
-/// A release retried over a new session must not delete the node of another client that took the lease over
-/// meanwhile.
+/// A release finds the node of a client that took the lease over meanwhile. Its retry over a new session changes nothing.
 #[test]
-fn who_gives_back_over_another_session_takes_away_its_own_node_only() {
+fn a_release_over_another_session_leaves_a_cooldown_for_a_sharer() {
     let holds = [Event::Acquire(0), Event::Process(0), Event::Apply(0), Event::Read(0)];
     let takeover = [
         Event::Apply(1),
@@ -100,5 +99,6 @@ fn who_gives_back_over_another_session_takes_away_its_own_node_only() {
         [Event::AbandonSession(0), Event::Open(0, 0), Event::Delete(0), Event::Process(0), Event::Process(0)];
     let model = ZooKeeper { takeovers: 1, ..ZooKeeper::small(None) };
     let world = play(&model, &[&holds[..], &takeover, &again].concat());
-    assert!(matches!(world.log.last(), Some(Txn::Done { ok: false, .. })), "{world:#?}");
+    let closed = |txn: &&Txn| matches!(txn, Txn::Done { write: Write::Close(_), ok: true, .. });
+    assert_eq!(world.log.iter().filter(closed).count(), 1, "{world:#?}");
 }
