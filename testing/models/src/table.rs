@@ -3,6 +3,7 @@
 //!
 //! A paused client is one that takes no step while time passes.
 
+mod aside;
 mod client;
 mod config;
 mod server;
@@ -17,6 +18,7 @@ pub use config::{Mutant, Table};
 pub use server::{Operation, Reading, Request, Response, Rows, Stage};
 pub use truth::Truth;
 
+use self::aside::is_withdrawn;
 use crate::claims::{Id, claim_id};
 use crate::clock::at_millis;
 
@@ -161,6 +163,10 @@ pub enum Event {
     TakeTurn(usize),
     /// A waiter's refresh reads the rows without locking them.
     Peek(usize),
+    /// A withdrawal that was turned away at the gate writes its tombstone, and lets its entry expire.
+    StepAside(usize),
+    /// That withdrawal reads the queue under the row lock.
+    CheckAside(usize),
     /// A waiter is woken, with or without cause, and repeats its claim.
     Wake(u8),
     /// A request takes the row lock.
@@ -216,7 +222,7 @@ impl World {
         };
         !self.failed_over
             && !self.has_stray_claim
-            && self.rows.queue.members.iter().any(|member| !known(member.id))
+            && self.rows.queue.members.iter().any(|member| !known(member.id) && !is_withdrawn(member))
     }
 }
 
@@ -249,12 +255,16 @@ impl Table {
             if self.may_take_turn(world, request) {
                 events.push(Event::TakeTurn(index));
             }
+            if may_lock_row && self.may_step_aside(request) {
+                events.push(Event::StepAside(index));
+            }
             match request.stage {
+                Stage::Aside if may_lock_row => events.push(Event::CheckAside(index)),
                 Stage::Fresh => events.push(Event::StartStatement(index)),
                 Stage::Running { .. } => events.push(Event::EndStatement(index)),
                 Stage::Sent if self.reads_before_locking() => events.push(Event::ReadEarly(index)),
                 Stage::Sent | Stage::ReadEarly(..) if may_lock_row => events.push(Event::LockRow(index)),
-                Stage::Sent | Stage::ReadEarly(..) => {}
+                Stage::Sent | Stage::Aside | Stage::ReadEarly(..) => {}
                 Stage::Locked(..) => events.push(Event::Commit(index)),
                 Stage::Answered(..) => events.push(Event::Respond(index)),
             }
@@ -357,6 +367,8 @@ impl Table {
             Event::EndStatement(index) => self.end_statement(world, index),
             Event::TakeTurn(index) => self.take_turn(world, index),
             Event::Peek(index) => world.peek(index),
+            Event::StepAside(index) => world.step_aside(index),
+            Event::CheckAside(index) => self.check_aside(world, index),
             Event::Wake(client) => self.retry(world, client, true),
             Event::LockRow(index) => self.lock_row(world, index),
             Event::Commit(index) => self.commit(world, index),

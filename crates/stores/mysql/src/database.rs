@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{Check, Health, StoreErrorKind, StoreUrl, UrlError};
 use leasehold_sql::{
-    Database, Dialect, Failure, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement,
+    Database, Dialect, Failure, GateSql, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement,
 };
 
 use crate::conn::{Connector, MySqlLink, lock_wait_timeout, row_wait};
-use crate::dialect::{DIALECT, SHORTCUTS, TABLES};
+use crate::dialect::{DIALECT, GATE, SHORTCUTS, TABLES};
 use crate::doctor;
 
 /// Well below the 60 s after which common load balancers drop idle connections. sqlx cannot enable TCP keepalive.
@@ -29,6 +29,7 @@ impl Database for MySql {
     const DIALECT: Dialect = DIALECT;
     const HAS_LISTENER: bool = false;
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = Some(SHORTCUTS);
+    const GATE: Option<GateSql> = Some(GATE);
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
     const LIST_SHEDLOCK: Option<&'static str> = Some(

@@ -1,6 +1,6 @@
 //! The SQL dialect of MySQL and MariaDB.
 
-use leasehold_sql::{Dialect, Migration, ShedlockSql, SingleShortcuts};
+use leasehold_sql::{Dialect, GateSql, Migration, ShedlockSql, SingleShortcuts};
 
 /// The prefix of Leasehold's table names.
 pub(crate) const TABLES: &str = "leasehold_";
@@ -11,6 +11,14 @@ pub(crate) const COMMIT: &str = "COMMIT";
 pub(crate) const WAKE_PREFIX: &str = "KILL ";
 /// Wakes the listener of a client up to version 0.1.2, by killing the idle connection that holds its named lock.
 const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
+
+/// A named lock. Those are server-wide, and their names are short. The sum overflows if the wait times out, which ends the
+/// batch.
+pub(crate) const GATE: GateSql = GateSql {
+    enter: "SELECT 9223372036854775807
+                   + (GET_LOCK(CONCAT('lh:gate:', CRC32(DATABASE()), ':', CRC32(?)), ?) = 0) AS entered",
+    leave: Some("DO RELEASE_LOCK(CONCAT('lh:gate:', CRC32(DATABASE()), ':', CRC32(?)))"),
+};
 
 /// `ROW_COUNT()` tells each statement whether the previous one has changed a row.
 pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {

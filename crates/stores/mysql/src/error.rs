@@ -93,6 +93,10 @@ fn server_error(number: u16, cause: &str) -> Failure {
             Recovery::Again,
             "the request conflicted with another transaction: try again",
         ),
+        // The overflow with which a wait at a lock's gate ends. Its text would only mislead.
+        1690 => Failure::new(Unavailable, "too many other clients are waiting for the lock's row")
+            .with_recovery(Recovery::Again)
+            .help("try again; check how long the server's commits take"),
         // The server had already closed the idle connection, so none of this batch ran.
         4031 => classified(Unavailable, Recovery::Again, "raise wait_timeout of the server"),
         // The server is shutting down or cut off from its cluster, or an administrator killed the session.

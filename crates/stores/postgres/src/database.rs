@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Hosts, ListenCallback, Pace, Result, Shortcuts, Statement};
+use leasehold_sql::{Database, Dialect, GateSql, Hosts, ListenCallback, Pace, Result, Shortcuts, Statement};
 
 use crate::conn::{Connector, PostgresLink};
-use crate::dialect::{CHANNEL, DIALECT, SHORTCUTS};
+use crate::dialect::{CHANNEL, DIALECT, GATE, RELAXED_COMMIT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
@@ -23,6 +23,8 @@ impl Database for Postgres {
 
     const DIALECT: Dialect = DIALECT;
     const SHORTCUTS: Option<Shortcuts> = Some(SHORTCUTS);
+    const GATE: Option<GateSql> = Some(GATE);
+    const RELAXED_COMMIT: Option<&'static str> = Some(RELAXED_COMMIT);
     const SLOW_LINK: &'static [&'static str] =
         &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 

@@ -1,6 +1,6 @@
 //! PostgreSQL's SQL dialect.
 
-use leasehold_sql::{Dialect, Migration, ShedlockSql, Shortcuts};
+use leasehold_sql::{Dialect, GateSql, Migration, ShedlockSql, Shortcuts};
 
 /// The prefix of a notification channel's name. The listener id follows it.
 pub(crate) const CHANNEL: &str = "leasehold_";
@@ -20,6 +20,18 @@ macro_rules! durable {
          set_config('client_min_messages', 'warning', true)"
     };
 }
+
+/// An advisory lock, whose queue is fair and which ends with the transaction. The first key is an arbitrary constant. The
+/// statements that follow set both timeouts anew.
+pub(crate) const GATE: GateSql = GateSql {
+    enter: "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
+                   set_config('lock_timeout', (seconds * 1000)::text, true),
+                   pg_advisory_xact_lock(1279804487, hashtext('{t}' || name))::text
+            FROM (SELECT ? AS name, ? AS seconds) gate",
+    leave: None,
+};
+
+pub(crate) const RELAXED_COMMIT: &str = "SELECT set_config('synchronous_commit', 'off', true)";
 
 pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
     grant: include_str!("shortcuts/grant.sql"),
@@ -46,7 +58,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
             durable!()
         ),
     ],
-    lightly: &["BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT set_config('synchronous_commit', 'off', true)"],
+    lightly: &["BEGIN ISOLATION LEVEL READ COMMITTED", RELAXED_COMMIT],
     make: INSERT_LOCKS,
     // `DO NOTHING` does not wait for a lock on an existing row.
     make_free: INSERT_LOCKS,

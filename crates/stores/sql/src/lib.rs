@@ -14,6 +14,7 @@
 //!   the resource.
 //! - **Holders and waiters keep no connection**, so any pooler works: only rows outlive a transaction. A
 //!   client uses a small pool, plus one listener for all of its waiters unless they poll.
+//! - **Holders go first.** Waiters reach a lock's row one at a time, so they cannot starve a renewal or a release.
 //! - **The server disconnects a client that stalls** in a transaction, after a second.
 //!
 //! # Limitations
@@ -48,6 +49,8 @@ pub use conn::hosts::{Answer, Dial, Hosts, Precedence};
 pub use conn::pace::Pace;
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
+#[doc(hidden)]
+pub use schema::dialect::GateSql;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};
 #[doc(hidden)]
 pub use schema::shortcuts::{Shortcuts, SingleShortcuts};

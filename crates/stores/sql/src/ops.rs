@@ -1,6 +1,7 @@
 //! The lock operations. Each applies the queue state machine to a lock's rows in a short transaction.
 
 mod acquire;
+mod gate;
 mod group_commit;
 pub(crate) mod list;
 mod pinned;
@@ -16,12 +17,14 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
+use self::gate::Gate;
 use self::group_commit::Lanes;
 use self::shortcuts::ShortcutState;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pool::MAX_RENEWAL_CONNECTIONS;
 use crate::state::known_locks::KnownLocks;
+use crate::state::ungranted::UngrantedClaims;
 use crate::watch::Watcher;
 
 /// The state that operations share.
@@ -32,6 +35,10 @@ pub(crate) struct Context<D: Database> {
     lanes: Lanes,
     /// Limits the renewals that may wait for a row lock, so that one connection is left for the others.
     renewal_waits: Semaphore,
+    /// Lets one withdrawal at a time wait in the server, so that a connection is left for releases.
+    withdrawal_waits: Semaphore,
+    gate: Option<Gate>,
+    ungranted: UngrantedClaims,
     shortcuts: Option<ShortcutState>,
     known: KnownLocks,
 }
@@ -43,11 +50,14 @@ impl<D: Database> Context<D> {
         let shortcuts = ShortcutState::new::<D>(client.pool.database.tables(), watcher.address());
         let shortcuts = shortcuts.filter(|_| client.shedlock.is_none());
         Self {
+            gate: Gate::new::<D>(client.pool.database.tables()),
+            ungranted: UngrantedClaims::default(),
             shortcuts,
             watcher,
             client,
             lanes: Lanes::default(),
             renewal_waits: Semaphore::new(MAX_RENEWAL_CONNECTIONS - 1),
+            withdrawal_waits: Semaphore::new(1),
             known: KnownLocks::default(),
         }
     }

@@ -4,5 +4,6 @@ pub(crate) mod contention;
 pub(crate) mod known_locks;
 pub(crate) mod read;
 pub(crate) mod status;
+pub(crate) mod ungranted;
 pub(crate) mod waiters;
 pub(crate) mod writes;

@@ -160,6 +160,12 @@ impl<D: Database> Watcher<D> {
                 None => {
                     let counts = subscription.as_ref().map(leasehold_core::Subscription::mark);
                     let (loaded, unnotified) = self.poll(name).await?;
+                    if let Watch::Turn(id) = watch
+                        && !loaded.queue.members.iter().any(|it| it.id == id && it.until > loaded.at.boot)
+                    {
+                        // It has no turn to take, and must join like any newcomer.
+                        self.waiters.forget(id);
+                    }
                     let Some(validity) = valid_for(&loaded.queue, watch, loaded.at) else { break };
                     let notified = subscription.is_some() && self.is_delivering() && !unnotified;
                     let interval = if notified { FALLBACK_POLL } else { self.poll_interval(&loaded, watch) };

@@ -63,11 +63,13 @@ pub enum Mutant {
     TurnIgnoresHolder,
     /// That statement grants the lock although an entry shows that the clock has stepped back.
     TurnNotRewound,
+    /// A withdrawal that has not raised the version is acknowledged although the queue is empty.
+    AsideOnEmptyQueue,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::ClientsClock,
         Self::ClockBeforeWait,
         Self::RowsBeforeWait,
@@ -95,6 +97,7 @@ impl Mutant {
         Self::SettledAfterRetry,
         Self::TurnIgnoresHolder,
         Self::TurnNotRewound,
+        Self::AsideOnEmptyQueue,
     ];
 }
 
@@ -222,7 +225,7 @@ impl Table {
                 // Once the lock has a row, the release does not conflict with the statement by creating one.
                 Self { clients: 1, claims: 2, faults: FaultBudget { cancels: 2, ..NO_FAULTS }, ..fresh }
             }
-            Mutant::TombstoneUnread => {
+            Mutant::TombstoneUnread | Mutant::AsideOnEmptyQueue => {
                 Self { clients: 1, faults: FaultBudget { cancels: 1, ..NO_FAULTS }, ..fresh }
             }
             Mutant::SettledAfterRetry => {

@@ -121,6 +121,8 @@ pub enum Stage {
     },
     /// In flight, or waiting for the row lock.
     Sent,
+    /// A withdrawal that has written its tombstone without the row lock, and has yet to read the queue.
+    Aside,
     /// Waiting for the row lock, having read the clock and rows too early.
     ReadEarly(Reading, Box<Rows>),
     /// Holding the row lock. Contains the clock reading, and the rows if they were read earlier.

@@ -44,6 +44,12 @@ fn joins_and_handoffs_that_race_are_sound() {
     assert!(budget().with_max_steps(50_000).walk("table", "races, at random", Table::contended(), &[]));
 }
 
+#[test]
+fn a_withdrawal_beside_the_row_is_sound_where_its_mutant_fails() {
+    let correct = Table { mutant: None, clients: 2, ..Table::for_mutant(Mutant::AsideOnEmptyQueue) };
+    assert!(budget().with_max_steps(20_000).walk("table", "withdrawals, at random", correct, &[]));
+}
+
 /// The situations that expose these mutants are too rare for the large configuration.
 #[test]
 fn a_turn_is_taken_soundly_where_its_mutants_fail() {

@@ -93,3 +93,19 @@ fn a_claim_that_was_given_up_while_the_clock_stepped_back_may_stand_for_its_ttl(
     let steady = play(&world, &events(&[]));
     assert!(steady.rows.queue.members.is_empty(), "the claim missed its deadline: {steady:#?}");
 }
+
+#[test]
+fn a_withdrawal_beside_an_empty_queue_needs_a_full_transaction() {
+    let events = [
+        Event::Acquire(0),
+        Event::StartStatement(0),
+        Event::Release(0),
+        Event::StepAside(1),
+        Event::CheckAside(1),
+        Event::EndStatement(0),
+    ];
+    let broken = Table::for_mutant(Mutant::AsideOnEmptyQueue);
+    let correct = Table { mutant: None, ..broken.clone() };
+    assert!(play(&broken, &events).revived, "the statement has missed the tombstone");
+    assert!(!play(&correct, &events).revived);
+}

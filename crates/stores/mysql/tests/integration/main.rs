@@ -20,6 +20,7 @@ macro_rules! on_both_servers {
 
 mod deployments;
 mod faults;
+mod gate;
 mod handoff;
 mod hosts;
 mod latency;

@@ -5,6 +5,7 @@
 mod advisory;
 mod deployments;
 mod faults;
+mod gate;
 mod handoff;
 mod history;
 mod hosts;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::conn::hosts::Hosts;
 use crate::conn::pace::Pace;
 use crate::error::{Failure, Result};
-use crate::schema::dialect::Dialect;
+use crate::schema::dialect::{Dialect, GateSql};
 use crate::schema::shortcuts::{Shortcuts, SingleShortcuts};
 use crate::schema::statement::{Row, Statement};
 
@@ -47,6 +47,14 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS). Not a stable interface.
     #[doc(hidden)]
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = None;
+
+    /// The statements that keep waiters from crowding a lock's row. Not a stable interface.
+    #[doc(hidden)]
+    const GATE: Option<GateSql> = None;
+
+    /// A statement after which the transaction's commit does not wait for the disk. Not a stable interface.
+    #[doc(hidden)]
+    const RELAXED_COMMIT: Option<&'static str> = None;
 
     /// Parses a store URL and reads the files that it names. Does not connect.
     ///

@@ -6,11 +6,10 @@ use leasehold_core::store_support::{ClaimKind, batch_result};
 use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, Queue, QueuePolicy, Rejection, State};
 
 use crate::conn::database::Database;
-use crate::conn::pool::Priority;
 use crate::error::{Failure, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response, set_listener};
-use crate::ops::transaction::Target;
+use crate::ops::transaction::{Role, Target};
 use crate::schema::shedlock::check_clock;
 use crate::state::status::TimedStatus;
 
@@ -25,8 +24,15 @@ impl<D: Database> Context<D> {
     ) -> Result<leasehold_core::Result<ClaimStatus>> {
         self.client.pool.keep_connection(true);
         let early = self.watcher.subscribe_early(claim);
+        self.ungranted.insert(claim.id);
         let result = self.send_claim(claim, kind, is_fresh).await?;
         let is_granted = result.as_ref().is_ok_and(|timed| matches!(timed.status.state, State::Granted(_)));
+        let waits = result
+            .as_ref()
+            .is_ok_and(|timed| matches!(timed.status.state, State::Waiting { .. } | State::Closed(_)));
+        if !waits || claim.turn == QueuePolicy::Now || claim.reshape > 0 {
+            self.ungranted.remove(claim.id);
+        }
         if claim.turn == QueuePolicy::Now && !is_granted {
             // The caller may go on to wait through another process.
             self.client.pool.keep_connection(false);
@@ -59,7 +65,12 @@ impl<D: Database> Context<D> {
         {
             return Ok(Ok(timed));
         }
-        let request = Request::Claim { claim: claim.clone(), kind, is_fresh };
+        let goes_first = claim.reshape > 0
+            || claim.succeeds.is_some()
+            || self.watcher.waiters.has_turn(claim.id)
+            || leasehold_core::fault!("sql_waiter_takes_row_lock");
+        let role = if goes_first { Role::Holder } else { Role::Waiter };
+        let request = Request::Claim { claim: claim.clone(), kind, is_fresh, role };
         let Response::Claimed(result) = self.clone().submit(request).await? else {
             return Err(Failure::invalid_data("wrong response type"));
         };
@@ -71,7 +82,7 @@ impl<D: Database> Context<D> {
         let label = self.client.label();
         self.client.pool.keep_connection(true);
         let targets: Vec<Target> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
-        let result = self.transact(Priority::Normal, &targets, |queues, at, counter| {
+        let result = self.transact(Role::Waiter, &targets, |queues, at, counter| {
             queues.iter().try_for_each(|queue| check_clock(queue, at.boot))?;
             let mut pairs: Vec<(Queue, &Claim)> = queues.iter().cloned().zip(claims).collect();
             let batch = Queue::claim_all(at, &mut pairs, counter, None);

@@ -1,9 +1,9 @@
 //! Group commit: a client's concurrent claims and releases share a transaction, with its round trips and its
 //! disk sync.
 //!
-//! There are two lanes, so a release never waits behind a claim. Each lane normally has one transaction in
-//! flight, and requests that arrive meanwhile form the next batch. If a transaction is slow, the next starts
-//! alongside it.
+//! There are three lanes, so a release never waits behind a claim or a withdrawal. Each lane normally has one
+//! transaction in flight, and requests that arrive meanwhile form the next batch. If a transaction is slow, the next
+//! starts alongside it.
 //!
 //! A request in a batch never waits for another request's row lock. Rows that are locked are skipped, and
 //! their requests are retried individually.
@@ -23,8 +23,7 @@ use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
 use crate::ops::request::{Request, Response};
 use crate::ops::shortcuts::ShortcutState;
-use crate::ops::transaction::{OnLocked, QueueUpdate, Target};
-use crate::schema::shedlock::check_clock;
+use crate::ops::transaction::{Commit, OnLocked, QueueUpdate, Role, Target};
 use crate::state::contention::Contention;
 
 /// Maximum requests per transaction. More would hold row locks for too long.
@@ -39,13 +38,11 @@ const MAX_IN_FLIGHT: usize = 6;
 struct Job {
     request: Request,
     reply: oneshot::Sender<Result<Response>>,
+    /// Whether its shortcut has waited at the [gate](super::gate) in vain.
+    was_turned_away: bool,
 }
 
 impl Job {
-    fn target(&self) -> Target {
-        (self.request.name().clone(), Some(self.request.id()))
-    }
-
     /// Whether this is a claim whose caller has given up. Granting it would block the lock for nothing.
     fn is_abandoned_claim(&self) -> bool {
         self.request.as_claim().is_some() && self.reply.is_closed()
@@ -57,17 +54,36 @@ impl Job {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LaneKind {
+    Claims,
+    Releases,
+    Withdrawals,
+}
+
+impl LaneKind {
+    fn of(request: &Request) -> Self {
+        match (request.as_claim(), request.role()) {
+            (Some(_), Role::Holder | Role::Waiter) => Self::Claims,
+            (None, Role::Holder) => Self::Releases,
+            (None, Role::Waiter) => Self::Withdrawals,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    normal: Lane,
-    urgent: Lane,
+    claims: Lane,
+    releases: Lane,
+    withdrawals: Lane,
 }
 
 impl Lanes {
-    fn get(&self, priority: Priority) -> &Lane {
-        match priority {
-            Priority::Normal => &self.normal,
-            Priority::Urgent | Priority::Renewal => &self.urgent,
+    fn get(&self, kind: LaneKind) -> &Lane {
+        match kind {
+            LaneKind::Claims => &self.claims,
+            LaneKind::Releases => &self.releases,
+            LaneKind::Withdrawals => &self.withdrawals,
         }
     }
 }
@@ -123,19 +139,20 @@ impl<D: Database> Context<D> {
     pub(crate) async fn submit(self: Arc<Self>, request: Request) -> Result<Response> {
         let (reply, response) = oneshot::channel();
         let priority = request.priority();
+        let kind = LaneKind::of(&request);
         let was_idle = {
-            let mut backlog = self.lanes.get(priority).0.lock().ignore_poison();
-            backlog.jobs.push(Job { request, reply });
+            let mut backlog = self.lanes.get(kind).0.lock().ignore_poison();
+            backlog.jobs.push(Job { request, reply, was_turned_away: false });
             !std::mem::replace(&mut backlog.served, true)
         };
         if was_idle {
-            tokio::spawn(self.serve(priority));
+            tokio::spawn(self.serve(kind, priority));
         }
         response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
     }
 
-    async fn serve(self: Arc<Self>, priority: Priority) {
-        let mut guard = ServeGuard { lane: self.lanes.get(priority), done: false };
+    async fn serve(self: Arc<Self>, kind: LaneKind, priority: Priority) {
+        let mut guard = ServeGuard { lane: self.lanes.get(kind), done: false };
         let mut in_flight = JoinSet::new();
         while let Some(batch) = guard.lane.next() {
             in_flight.spawn(self.clone().run_batch(priority, batch));
@@ -193,6 +210,9 @@ impl<D: Database> Context<D> {
                     }
                 }
             }
+            Err(failure) if failure.recovery() == Recovery::Again => {
+                declined.extend(batch.into_iter().map(|job| Job { was_turned_away: true, ..job }));
+            }
             Err(failure) => batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
         }
         declined
@@ -211,34 +231,36 @@ impl<D: Database> Context<D> {
         };
         let mut tasks: JoinSet<()> = JoinSet::new();
         for job in alone {
-            tasks.spawn(self.clone().run_alone(priority, deadline, job));
+            tasks.spawn(self.clone().run_alone(deadline, job));
         }
         tasks.join_all().await;
     }
 
-    async fn run_alone(self: Arc<Self>, priority: Priority, deadline: RetryDeadline, job: Job) {
-        if let Some(done) = self.run_contended(&job.request).await.transpose() {
-            job.respond(done);
-            return;
+    async fn run_alone(self: Arc<Self>, deadline: RetryDeadline, job: Job) {
+        let mut was_turned_away = job.was_turned_away;
+        if !was_turned_away {
+            match self.run_contended(&job.request).await.transpose() {
+                Some(Err(failure)) if failure.recovery() == Recovery::Again => was_turned_away = true,
+                Some(done) => return job.respond(done),
+                None => {}
+            }
         }
-        let targets = [job.target()];
-        let apply = |queues: &mut [Queue], at: Moment, counter: &mut Counter| {
-            let [queue] = queues else { return Err(Failure::invalid_data("the queue is missing")) };
-            if job.is_abandoned_claim() {
-                return Err(Failure::disconnected("the caller cancelled the request"));
-            }
-            if job.request.as_claim().is_some() {
-                check_clock(queue, at.boot)?;
-            }
-            Ok(self.apply(&job.request, queue, at, counter))
-        };
-        let done = self.client.retry_within(deadline, || self.try_transact(priority, &targets, &apply));
-        let done = done.await.flatten();
+        let kind = LaneKind::of(&job.request);
+        let _permit =
+            if kind == LaneKind::Withdrawals { self.withdrawal_waits.acquire().await.ok() } else { None };
+        let is_abandoned = || kind != LaneKind::Releases && job.reply.is_closed();
+        let done = self.run_transaction(&job.request, deadline, was_turned_away, is_abandoned).await;
         job.respond(done);
     }
 
     /// Applies a request to its queue, and remembers whether the lock is contended.
-    fn apply(&self, request: &Request, queue: &mut Queue, at: Moment, counter: &mut Counter) -> Response {
+    pub(super) fn apply(
+        &self,
+        request: &Request,
+        queue: &mut Queue,
+        at: Moment,
+        counter: &mut Counter,
+    ) -> Response {
         let response = request.apply(queue, at, counter, self.watcher.address());
         if let Some(shortcuts) = &self.shortcuts {
             shortcuts.contended.set(request.name(), Contention::of(queue, request.id()));
@@ -248,7 +270,7 @@ impl<D: Database> Context<D> {
 
     /// Runs a batch in one transaction. Returns the jobs that must be run individually.
     async fn run_together(&self, priority: Priority, batch: Vec<Job>) -> Vec<Job> {
-        let targets: Vec<Target> = batch.iter().map(Job::target).collect();
+        let targets: Vec<Target> = batch.iter().map(|job| job.request.target()).collect();
         let locked = async {
             let mut conn = self.client.pool.checkout(priority).await?;
             let queues = self.lock_queues(&mut conn, self.client.begin(), &targets, OnLocked::Skip).await?;
@@ -266,7 +288,8 @@ impl<D: Database> Context<D> {
         let mut alone = Vec::new();
         let mut done = Vec::new();
         let mut updates = Vec::new();
-        for ((job, (name, _)), before) in batch.into_iter().zip(&targets).zip(queues) {
+        let mut is_relaxed = true;
+        for ((job, target), before) in batch.into_iter().zip(&targets).zip(queues) {
             if job.is_abandoned_claim() {
                 continue;
             }
@@ -277,10 +300,12 @@ impl<D: Database> Context<D> {
             let mut queue = before.swept();
             let mut counter = Counter { last: before.last };
             let result = self.apply(&job.request, &mut queue, before.at, &mut counter);
-            updates.push(QueueUpdate { name, before, queue, last: counter.last });
+            let update = QueueUpdate { name: &target.0, before, queue, last: counter.last };
+            is_relaxed &= job.request.role() == Role::Waiter && update.concerns_only_waiters(target);
+            updates.push(update);
             done.push((job, result));
         }
-        match self.save_and_commit(conn, updates).await {
+        match self.save_and_commit(conn, updates, Commit { is_relaxed, then: None }).await {
             Ok(()) => {
                 done.into_iter().for_each(|(job, result)| job.respond(Ok(result)));
             }

@@ -7,7 +7,7 @@ use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::Result;
 use crate::ops::Context;
 use crate::ops::list::decode_name;
-use crate::ops::transaction::{OnLocked, QueueUpdate, Target, WaitFor};
+use crate::ops::transaction::{Commit, OnLocked, QueueUpdate, Target, WaitFor};
 use crate::schema::rows::Loaded;
 
 impl<D: Database> Context<D> {
@@ -51,7 +51,7 @@ impl<D: Database> Context<D> {
             let queue = if sweeps_pinned { without_sweep(&before, &queue) } else { queue };
             updates.push(QueueUpdate { name, last: before.last, before, queue });
         }
-        self.save_and_commit(conn, updates).await?;
+        self.save_and_commit(conn, updates, Commit::default()).await?;
         Ok(results)
     }
 

@@ -37,17 +37,20 @@ impl<D: Database> Context<D> {
         let mut results = self.client.commit(&mut conn, batch).await?;
         conn.recycle();
         let loaded = rows::load(results.swap_remove(read_index))?;
-        Ok(status_if_unchanged(&loaded, claim))
+        let status = status_of_entry(&loaded, claim);
+        if status.as_ref().is_some_and(|timed| matches!(timed.status.state, State::Granted(_))) {
+            self.watcher.waiters.set_ready(claim.id);
+        }
+        Ok(status.filter(|timed| matches!(timed.status.state, State::Waiting { .. } | State::Closed(_))))
     }
 }
 
-/// Returns what a full transaction would respond, or `None` if it would do more than refresh the entry.
-fn status_if_unchanged(loaded: &Loaded, claim: &Claim) -> Option<TimedStatus> {
+/// Returns what a full transaction would respond, or `None` if the claim has no waiting entry or is rejected.
+fn status_of_entry(loaded: &Loaded, claim: &Claim) -> Option<TimedStatus> {
     let at = loaded.at;
     let mut queue = loaded.clock_adjusted(at.boot);
     queue.sweep(at.boot, |_| false);
     queue.members.iter().find(|entry| entry.id == claim.id && entry.held.is_none())?;
     let state = queue.claim(at, claim, &mut Counter { last: loaded.last }, None).ok()?;
-    matches!(state, State::Waiting { .. } | State::Closed(_))
-        .then(|| TimedStatus::new(&queue, claim.id, state, at))
+    Some(TimedStatus::new(&queue, claim.id, state, at))
 }

@@ -4,6 +4,7 @@ use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode};
 
 use crate::conn::pool::Priority;
+use crate::ops::transaction::{Role, Target};
 use crate::state::status::TimedStatus;
 
 /// An operation on one lock's queue.
@@ -14,6 +15,7 @@ pub(crate) enum Request {
         kind: ClaimKind,
         /// Whether the id has never been sent.
         is_fresh: bool,
+        role: Role,
     },
     Release {
         name: LockName,
@@ -21,6 +23,7 @@ pub(crate) enum Request {
         mode: ReleaseMode,
         /// Whether the id needs no tombstone.
         is_settled: bool,
+        role: Role,
     },
 }
 
@@ -53,6 +56,16 @@ impl Request {
         }
     }
 
+    pub(crate) fn target(&self) -> Target {
+        (self.name().clone(), Some(self.id()))
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        match self {
+            Self::Claim { role, .. } | Self::Release { role, .. } => *role,
+        }
+    }
+
     /// Returns whether this is a release that needs no tombstone.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self, Self::Release { is_settled: true, .. })
@@ -73,14 +86,14 @@ impl Request {
         listener_id: Option<&str>,
     ) -> Response {
         match self {
-            Self::Claim { claim, kind, is_fresh: _ } => {
+            Self::Claim { claim, kind, is_fresh: _, role: _ } => {
                 let state = kind.submit(queue, at, claim, counter, None);
                 Response::Claimed(Box::new(state.map(|state| {
                     set_listener(queue, claim.id, listener_id);
                     TimedStatus::new(queue, claim.id, state, at)
                 })))
             }
-            Self::Release { name: _, id, mode, is_settled } => {
+            Self::Release { name: _, id, mode, is_settled, role: _ } => {
                 let tombstones = is_settled.then(|| queue.tombstones.clone());
                 let released = queue.release(at.boot, *id, mode.clone());
                 // A settled lease that was alone in its queue leaves nothing.

@@ -1,6 +1,7 @@
 //! Runs the most common requests in one round trip, on databases that have statements for them.
 //!
-//! A request that its statement declines has had no effect, and goes on to a full transaction.
+//! A request that its statement declines has had no effect, and goes on to a full transaction. So does one that
+//! fails with [`Recovery::Again`], which means that it was turned away at the [gate](super::gate).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
@@ -19,7 +20,9 @@ use crate::conn::pipeline::Kind;
 use crate::conn::pool::Priority;
 use crate::error::{Recovery, Result};
 use crate::ops::Context;
+use crate::ops::gate::Passage;
 use crate::ops::request::{Request, Response};
+use crate::ops::transaction::Role;
 use crate::schema::rows::decode_token;
 use crate::schema::shortcuts::{BEHIND_ROW_LOCK, ShortcutQueries, SingleQueries};
 use crate::schema::statement::{Row, Statement};
@@ -76,7 +79,7 @@ impl ShortcutState {
     pub(crate) fn suits_batch(&self, request: &Request) -> bool {
         let contention = self.contended.get(request.name());
         match request {
-            Request::Claim { claim, kind, is_fresh } => {
+            Request::Claim { claim, kind, is_fresh, role: _ } => {
                 // The first attempt of an anchored claim is never fresh. The statement declines any repeat.
                 let is_likely_new =
                     *is_fresh || claim.anchored && *kind != ClaimKind::Woken && claim.reshape == 0;
@@ -85,7 +88,7 @@ impl ShortcutState {
                     && claim.proposed.is_none()
                     && contention == Contention::None
             }
-            Request::Release { name: _, id, mode, is_settled } => {
+            Request::Release { name: _, id, mode, is_settled, role: _ } => {
                 let suits = *is_settled
                     || *mode == ReleaseMode::Open && self.unsettled.lock().ignore_poison().contains(id);
                 suits && contention != Contention::Mixed
@@ -145,11 +148,12 @@ impl<D: Database> Context<D> {
         let rows = match (&shortcuts.statements, first) {
             (Statements::Batched(queries), Request::Claim { .. }) => {
                 let statement = queries.grant(each.filter_map(|it| it.as_claim()));
-                self.send(shortcuts, first.priority(), &[statement], 0).await?
+                self.send(shortcuts, None, vec![statement], 0).await?
             }
             (Statements::Batched(queries), Request::Release { .. }) => {
                 let statement = queries.release(each.map(|it| (it.name(), it.id(), !it.is_settled())));
-                self.rows_of(shortcuts, self.client.send(Kind::Release, None, vec![statement]).await?, 0)?
+                let result = self.client.send(Kind::Release, None, vec![statement]).await?;
+                self.rows_of(shortcuts, None, result, 0)?
             }
             (Statements::Single(queries), _) if requests.len() == 1 => {
                 let statements = match first.as_claim() {
@@ -192,35 +196,40 @@ impl<D: Database> Context<D> {
             Err(failure) if failure.recovery() == Recovery::Again => return Ok(Vec::new()),
             tested => tested?,
         }
+        let passage = self.passage(request);
         let mut batch = client.begin();
+        if let Some(passage) = &passage {
+            passage.enter(&mut batch);
+        }
         batch.extend(client.queries.insert_locks.of_each([request.name().as_str().into()]));
         batch.extend(statements);
         let last = batch.last().map(|statement| statement.text.clone());
         let mut batch = client.with_commit(batch, Vec::new());
+        batch.extend(passage.as_ref().and_then(Passage::leave));
         if request.as_claim().is_some() {
             batch = client.pool.database.with_short_lock_waits(batch);
         }
         let wanted = batch.iter().position(|statement| Some(&statement.text) == last.as_ref());
         let result = conn.run_once(&batch).await;
         conn.recycle();
-        self.rows_of(shortcuts, result, wanted.unwrap_or(batch.len()))
+        self.rows_of(shortcuts, passage.as_ref(), result, wanted.unwrap_or(batch.len()))
     }
 
     /// Runs a claim for a lock that others want too. Returns `None` if it needs a full transaction.
     pub(crate) async fn run_contended(&self, request: &Request) -> Result<Option<Response>> {
         let Some(shortcuts) = self.usable_shortcuts() else { return Ok(None) };
-        let Request::Claim { claim, kind, is_fresh } = request else { return Ok(None) };
+        let Request::Claim { claim, kind, is_fresh, role } = request else { return Ok(None) };
         if !is_plain_waiter(claim) {
             return Ok(None);
         }
         // The next waiter would have to be told of a lease that ends before its next poll.
-        if *kind == ClaimKind::Woken && claim.ttl >= MAX_WAITER_POLL {
+        if *kind == ClaimKind::Woken && *role == Role::Holder && claim.ttl >= MAX_WAITER_POLL {
             return self.take_turn(shortcuts, request, claim).await;
         }
         match &shortcuts.statements {
             Statements::Batched(queries) if *is_fresh => {
                 let expected = shortcuts.contended.get(&claim.name);
-                let joined = self.join(shortcuts, queries, claim).await?;
+                let joined = self.join(shortcuts, queries, request, claim).await?;
                 if joined.is_some() || expected == Contention::None || !shortcuts.suits_batch(request) {
                     return Ok(joined);
                 }
@@ -239,7 +248,7 @@ impl<D: Database> Context<D> {
     ) -> Result<Option<Response>> {
         let mut rows = match &shortcuts.statements {
             Statements::Batched(queries) => {
-                self.send(shortcuts, Priority::Normal, &queries.take_turn(claim), BEHIND_ROW_LOCK).await?
+                self.send(shortcuts, None, queries.take_turn(claim).into(), BEHIND_ROW_LOCK).await?
             }
             Statements::Single(queries) => {
                 self.send_single(shortcuts, request, queries.take_turn(claim)).await?
@@ -254,9 +263,11 @@ impl<D: Database> Context<D> {
         &self,
         shortcuts: &ShortcutState,
         queries: &ShortcutQueries,
+        request: &Request,
         claim: &Claim,
     ) -> Result<Option<Response>> {
-        let mut rows = self.send(shortcuts, Priority::Normal, &queries.join(claim), BEHIND_ROW_LOCK).await?;
+        let mut rows =
+            self.send(shortcuts, self.passage(request), queries.join(claim).into(), BEHIND_ROW_LOCK).await?;
         let Some(mut row) = rows.pop() else { return Ok(None) };
         let now: u64 = row.count()?;
         let ahead: u32 = row.count()?;
@@ -284,29 +295,36 @@ impl<D: Database> Context<D> {
         Response::Released(Release::Released)
     }
 
-    /// Sends a batch that commits, and returns the rows of one statement. There are none if the server refused it.
+    /// Sends a batch that commits claims, and returns the rows of one statement. There are none if the server refused it.
     async fn send(
         &self,
         shortcuts: &ShortcutState,
-        priority: Priority,
-        batch: &[Statement],
-        wanted: usize,
+        passage: Option<Passage>,
+        mut batch: Vec<Statement>,
+        mut wanted: usize,
     ) -> Result<Vec<Row>> {
-        let mut conn = self.client.pool.checkout(priority).await?;
-        let result = conn.run_once(batch).await;
+        if let Some(passage) = &passage {
+            passage.enter(&mut batch);
+            batch.extend(passage.leave());
+            wanted += 1;
+        }
+        let mut conn = self.client.pool.checkout(Priority::Normal).await?;
+        let result = conn.run_once(&batch).await;
         conn.recycle();
-        self.rows_of(shortcuts, result, wanted)
+        self.rows_of(shortcuts, passage.as_ref(), result, wanted)
     }
 
     fn rows_of(
         &self,
         shortcuts: &ShortcutState,
+        passage: Option<&Passage>,
         result: Result<Vec<Vec<Row>>>,
         wanted: usize,
     ) -> Result<Vec<Row>> {
         match result {
             Ok(results) => Ok(results.into_iter().nth(wanted).unwrap_or_default()),
             Err(failure) if failure.recovery() == Recovery::Away => Err(failure.unknown()),
+            Err(failure) if passage.is_some_and(|passage| passage.was_turned_away(&failure)) => Err(failure),
             // Conflicts count too: they are frequent if the database's default isolation level is stricter.
             Err(failure) => {
                 *shortcuts.paused_until.lock().ignore_poison() = self.client.clock.now().after(PAUSE);

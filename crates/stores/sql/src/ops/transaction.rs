@@ -6,13 +6,14 @@
 //! server disconnects it after a second (three on a slow link) and rolls back.
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
-use leasehold_core::{ClaimId, Counter, LockName, Moment, Queue, WaiterTag};
+use leasehold_core::{ClaimId, Counter, LockName, Moment, Queue, QueueEntry, WaiterTag};
 
 use crate::conn::database::Database;
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::conn::run_commit;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
+use crate::ops::gate::Passage;
 use crate::schema::rows::{self, Loaded};
 use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::Statement;
@@ -22,6 +23,24 @@ use crate::watch::notice::Notice;
 
 /// A lock to load, and the claim id whose tombstone to load with it.
 pub(crate) type Target = (LockName, Option<ClaimId>);
+
+/// Whose request a transaction serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// That of a holder, or of a waiter whose turn has come.
+    Holder,
+    /// That of a claim which is not known to get the lock, or its withdrawal.
+    Waiter,
+}
+
+/// How a transaction ends.
+#[derive(Debug, Default)]
+pub(crate) struct Commit {
+    /// Whether it need not wait for the disk, and so frees its rows sooner.
+    pub(crate) is_relaxed: bool,
+    /// The statement that follows it.
+    pub(crate) then: Option<Statement>,
+}
 
 /// What to do if another transaction has locked a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,30 +72,51 @@ pub(crate) struct QueueUpdate<'a> {
     pub(crate) last: u64,
 }
 
+impl QueueUpdate<'_> {
+    /// Returns whether a crash may undo a waiter's request: it has changed no lease or cooldown, and reports no grant.
+    pub(crate) fn concerns_only_waiters(&self, (_, id): &Target) -> bool {
+        fn leases(queue: &Queue) -> impl Iterator<Item = &QueueEntry> {
+            queue.members.iter().filter(|entry| entry.held.is_some())
+        }
+        let Self { name: _, before, queue, last } = self;
+        *last == before.last
+            && queue.shut == before.queue.shut
+            && before.shedlock_row.is_none()
+            && leases(queue).eq(leases(&before.queue))
+            && leases(queue).all(|lease| Some(lease.id) != *id)
+    }
+}
+
 impl<D: Database> Context<D> {
     /// Runs `apply` on the queues of the given locks, which must be distinct. After a conflict, `apply` runs
     /// again on freshly loaded queues.
     pub(crate) async fn transact<T>(
         &self,
-        priority: Priority,
+        role: Role,
         targets: &[Target],
         apply: impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync,
     ) -> Result<T>
     where
         T: Send,
     {
-        self.client.retry(|| self.try_transact(priority, targets, &apply)).await
+        self.client.retry(|| self.try_transact(Priority::Normal, role, None, targets, &apply)).await
     }
 
     /// One attempt of [`transact`](Self::transact).
     pub(super) async fn try_transact<T>(
         &self,
         priority: Priority,
+        role: Role,
+        passage: Option<&Passage>,
         targets: &[Target],
         apply: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
     ) -> Result<T> {
         let mut conn = self.client.pool.checkout(priority).await?;
-        let originals = self.lock_queues(&mut conn, self.client.begin(), targets, OnLocked::Wait).await?;
+        let mut begin = self.client.begin();
+        if let Some(passage) = passage {
+            passage.enter(&mut begin);
+        }
+        let originals = self.lock_queues(&mut conn, begin, targets, OnLocked::Wait).await?;
         let Some(originals) = originals.into_iter().collect::<Option<Vec<_>>>() else {
             // A sweep deleted the row while this transaction waited for it.
             return Err(Failure::disconnected("the lock's row was deleted during the request")
@@ -93,7 +133,11 @@ impl<D: Database> Context<D> {
             let last = if counter.last == highest { before.last } else { counter.last };
             QueueUpdate { name, before, queue, last }
         });
-        self.save_and_commit(conn, updates.collect()).await?;
+        let updates: Vec<_> = updates.collect();
+        let is_relaxed = role == Role::Waiter
+            && updates.iter().zip(targets).all(|(update, target)| update.concerns_only_waiters(target));
+        let commit = Commit { is_relaxed, then: passage.and_then(Passage::leave) };
+        self.save_and_commit(conn, updates, commit).await?;
         Ok(result)
     }
 
@@ -102,9 +146,11 @@ impl<D: Database> Context<D> {
         &self,
         mut conn: PooledConnection<'_, D>,
         updates: Vec<QueueUpdate<'_>>,
+        commit: Commit,
     ) -> Result<()> {
+        let Commit { is_relaxed, then } = commit;
         let mut writes = Writes::default();
-        let mut statements = Vec::new();
+        let mut statements = Vec::from_iter(D::RELAXED_COMMIT.filter(|_| is_relaxed).map(Statement::from));
         let mut local = Vec::new();
         let mut others = Vec::new();
         let grants = updates.iter().any(|update| update.last != update.before.last);
@@ -139,6 +185,7 @@ impl<D: Database> Context<D> {
         let mut batch = self
             .client
             .with_commit(statements, others.into_iter().map(|(listener_id, _)| listener_id).collect());
+        batch.extend(then);
         if grants {
             batch = self.client.pool.database.with_short_lock_waits(batch);
         }

@@ -74,6 +74,16 @@ pub struct ShedlockSql {
     pub write: &'static str,
 }
 
+/// The statements for a lock's gate: a native lock that lets one waiter at a time wait for the lock's row.
+#[derive(Debug, Clone, Copy)]
+pub struct GateSql {
+    /// Takes the gate, or fails with [`Recovery::Again`](crate::Recovery::Again). It follows the first statement of
+    /// [`Dialect::begin`]. Parameters: the lock name, and the longest wait in seconds.
+    pub enter: &'static str,
+    /// Frees the gate after the commit, unless the commit does. Parameter: the lock name.
+    pub leave: Option<&'static str>,
+}
+
 /// One schema migration.
 #[derive(Debug, Clone, Copy)]
 pub struct Migration {

@@ -36,6 +36,8 @@ pub(crate) struct Queries {
     pub(crate) lock_lease: Arc<str>,
     pub(crate) tombstones: Template,
     pub(crate) refresh: Arc<str>,
+    pub(crate) expire_waiter: Arc<str>,
+    pub(crate) put_tombstone: Arc<str>,
     pub(crate) now: Arc<str>,
     pub(crate) commit: Vec<Arc<str>>,
     pub(crate) read_queue: Arc<str>,
@@ -122,6 +124,12 @@ impl Queries {
                 "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = NULL, renewals = NULL, tenure = NULL
                  WHERE name = ? AND id = ? AND token IS NULL AND until_at > {now}",
             ),
+            // Not the present time, which a refresh that has already read the clock would take for the future.
+            expire_waiter: expand("UPDATE {t}claim SET until_at = 0 WHERE name = ? AND id = ? AND token IS NULL"),
+            put_tombstone: expand(&format!(
+                "INSERT INTO {{t}}ended (name, id, until_at) VALUES (?, ?, {{now}} + ?) {}",
+                dialect.later
+            )),
             now: expand("SELECT {now}"),
             commit: all(dialect.commit),
             // A single statement, so that it reads a consistent snapshot.

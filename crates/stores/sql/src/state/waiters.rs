@@ -55,11 +55,15 @@ impl Waiters {
         self.0.lock().ignore_poison().get_mut(&id)?.early.take()
     }
 
-    /// Records that a waiter's turn has come, or that its entry is gone.
+    /// Records that a waiter's turn has come.
     pub(crate) fn set_ready(&self, id: ClaimId) {
         if let Some(waiter) = self.0.lock().ignore_poison().get_mut(&id) {
             waiter.is_ready = true;
         }
+    }
+
+    pub(crate) fn has_turn(&self, id: ClaimId) -> bool {
+        self.0.lock().ignore_poison().get(&id).is_some_and(|waiter| waiter.is_ready)
     }
 
     pub(crate) fn forget(&self, id: ClaimId) {
