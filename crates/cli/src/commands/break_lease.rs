@@ -84,14 +84,14 @@ pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Print
     let on_terminal = rustix::termios::isatty(io::stdin()) && rustix::termios::isatty(io::stderr());
     if !yes && !on_terminal {
         let cooldown = settings::command(global, &["break", name.as_str(), "--yes"]);
-        let failure = unconfirmed("no terminal to confirm on; use --token and --yes", &name, global);
+        let failure = unconfirmed("no terminal to confirm on; use --token and --yes", &name, wait, global);
         return Err(failure.also(&format!("{cooldown}   ends a cooldown")));
     }
     let config = settings::config(global)?;
     let store = config.store(Some(name.as_str()))?.url;
     // A database that does not exist has no cooldown, and a usage error should not create it.
     if yes && token.is_none() && store.scheme == Scheme::Sqlite && !Path::new(&store.path).exists() {
-        return Err(unconfirmed("--yes needs --token", &name, global));
+        return Err(unconfirmed("--yes needs --token", &name, wait, global));
     }
     let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
     let code = Breaker { client: &client, name, note, wait, global, printer }.run(token, !yes).await;
@@ -104,11 +104,13 @@ pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Print
     Ok(code)
 }
 
-fn unconfirmed(problem: &str, name: &LockName, global: &Global) -> Failure {
+fn unconfirmed(problem: &str, name: &LockName, wait: bool, global: &Global) -> Failure {
+    let mut words = vec!["break", name.as_str(), "--token", "N", "--yes"];
+    words.extend(wait.then_some("--wait"));
     let status = settings::command(global, &["status", name.as_str()]);
     Failure::usage(Code::FLAG, format!("cannot break the lease: {problem}"))
         .hint(format!("{status}   shows the holder and its token"))
-        .also(&settings::command(global, &["break", name.as_str(), "--token", "N", "--yes"]))
+        .also(&settings::command(global, &words))
 }
 
 /// Returns what to do instead of a break, if only third-party clients hold the lock.
@@ -149,7 +151,7 @@ impl Breaker<'_> {
         if expected.is_none() && !confirm {
             let failure = match third_party_advice(&snapshot) {
                 Some(advice) => Failure::usage(Code::FLAG, "cannot break the lease").hint(advice),
-                None => unconfirmed("--yes needs --token", name, self.global),
+                None => unconfirmed("--yes needs --token", name, self.wait, self.global),
             };
             return Err(failure.row("lock", self.describe_state(&snapshot)));
         }

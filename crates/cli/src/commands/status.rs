@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
+use leasehold::bindings::stopping;
 use leasehold::config::exact;
 use leasehold::jobs::{OnceSettings, list};
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
@@ -72,7 +73,12 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
             let left = leftovers::of(&ledger_state.deadlines, &entry.owner.id())?;
             Some(("kept", format!("on {}, the {left}", entry.owner.host)))
         }));
-        if snapshot.holders.is_empty() && snapshot.closed.is_some() {
+        if snapshot.holders.is_empty() && snapshot.closed.as_ref().is_some_and(stopping::covers_work) {
+            extra_rows.push((
+                "hint",
+                "its last holder may still be at work; the lock opens once that has stopped".to_owned(),
+            ));
+        } else if snapshot.holders.is_empty() && snapshot.closed.is_some() {
             extra_rows.push((
                 "hint",
                 format!("{}   ends the cooldown", settings::command(global, &["break", name.as_str()])),

@@ -7,6 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
 
+use leasehold::bindings::stopping;
 use leasehold::config::{
     Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, SignalScope,
     StoreChoice, StoreDown, Wait, exact,
@@ -253,7 +254,7 @@ impl Plan {
     /// Returns hints for inspecting a busy lock and for ending its cooldown, if it has one.
     pub(crate) fn busy_hint(&self, busy: &Busy) -> String {
         let status = format!("{}   shows the holder and waiters", self.status_command(Some(busy)));
-        match busy.closed {
+        match busy.closed.as_ref().filter(|cooldown| !stopping::covers_work(cooldown)) {
             Some(_) => format!("{status}\n{}   ends the cooldown", self.command_line("break", Some(busy))),
             None => status,
         }

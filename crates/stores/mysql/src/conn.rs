@@ -2,7 +2,7 @@
 
 mod encode;
 mod guard;
-mod role;
+pub(crate) mod role;
 
 use std::sync::Arc;
 use std::time::Duration;

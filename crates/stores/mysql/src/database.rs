@@ -103,7 +103,11 @@ impl Database for MySql {
 
     async fn checkup(&self, connection: &mut MySqlLink) -> Vec<Check> {
         let mut checks = doctor::checkup(&self.connector.settings, connection).await;
-        if let Some(hosts) = self.connector.check_hosts().await {
+        let hosts = match self.connector.check_hosts().await {
+            None => doctor::lone_replica(connection).await,
+            several => several,
+        };
+        if let Some(hosts) = hosts {
             // One server's settings cannot show that it is the only writer.
             checks.retain(|it| it.name != "writers" || it.health != Health::Ok || hosts.health == Health::Ok);
             checks.push(hosts);

@@ -1,10 +1,11 @@
 //! `doctor` checks for MySQL and MariaDB.
 
 use leasehold_core::{Check, Code};
-use leasehold_sql::{Connection as _, Failure, Recovery, Result, Statement};
+use leasehold_sql::{Connection as _, Failure, Recovery, Replication, Result, Statement};
 
 use crate::config::Settings;
 use crate::conn::MySqlLink;
+use crate::conn::role::Role;
 use crate::dialect::TABLES;
 
 /// A wait for a semi-synchronous replica that ends sooner than this, an hour, may well end in an ordinary outage.
@@ -44,6 +45,16 @@ pub(crate) async fn checkup(settings: &Settings, conn: &mut MySqlLink) -> Vec<Ch
         checks.push(shedlock_columns(conn).await.unwrap_or_else(|failure| unchecked("shedlock", &failure)));
     }
     checks
+}
+
+/// Returns a warning if the only host of a URL is a running replica.
+pub(crate) async fn lone_replica(conn: &mut MySqlLink) -> Option<Check> {
+    let role = Role::of(conn).await.ok()?;
+    (role.replication == Replication::Connected).then(|| {
+        let message = "this server is a running replica: if its source has Leasehold's tables too, a lock can have two \
+                       holders, and any write here can stop the replication";
+        Check::warning("hosts", Code::FAILOVER, message, "connect to the primary, and make the replica read-only")
+    })
 }
 
 /// Checks whether the times in ShedLock's table mean the same in every session.

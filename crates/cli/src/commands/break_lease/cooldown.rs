@@ -40,6 +40,9 @@ impl Breaker<'_> {
             let message = format!("there is nothing to break: the cooldown of {name} has ended already");
             return Err(Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint()));
         }
+        if !confirm && stopping::covers_work(cooldown) {
+            printer.warn(format_args!("{name}: its last holder may still be at work, beside the next one"));
+        }
         let text = RecordText {
             holder: Some(started_by.clone()),
             user: Some(by.user.clone()),

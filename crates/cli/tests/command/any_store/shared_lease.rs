@@ -45,6 +45,8 @@ fn the_trap_of_a_terminated_script_lets_nobody_in_until_its_runs_have_stopped() 
     env.write("stop.a", "");
     wait::until("the first run has stopped", || env.read("order").contains("stopped a"));
     assert_eq!(env.status("demo")["state"], "cooling");
+    let shown = env.run(&["status", "demo"]).stdout;
+    assert!(shown.contains("may still be at work") && !shown.contains("ends the cooldown"), "{shown}");
     env.write("stop.b", "");
     let output = waiter.wait();
     assert_eq!(output.exit_code(), 0, "{output:?}");

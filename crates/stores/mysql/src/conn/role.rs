@@ -28,13 +28,13 @@ const SYNTAX_ERROR: u16 = 1064;
 const PRIVILEGE_MISSING: u16 = 1227;
 
 /// What a server says, besides `read_only`.
-pub(super) struct Role {
+pub(crate) struct Role {
     pub(super) refuses_writes: bool,
-    pub(super) replication: Replication,
+    pub(crate) replication: Replication,
 }
 
 impl Role {
-    pub(super) async fn of(link: &mut MySqlLink) -> Result<Self> {
+    pub(crate) async fn of(link: &mut MySqlLink) -> Result<Self> {
         let (results, mut refusal) = ask(link, &[VARIABLES, STATUS, IS_DATABASE_READ_ONLY, SOURCES]).await?;
         let mut results = results.into_iter();
         let mut next = || results.next().unwrap_or_default();

@@ -61,6 +61,7 @@ async fn writable_replica_is_passed_over(flavor: Flavor) {
     assert!(!replica.has_diverged_from(&primary).unwrap());
     // As the only host, it is the user's choice.
     open(&both[1..]).inspect(&claim("job").name).await.unwrap();
+    assert!(hosts_check(&both[1..]).await.says.contains("is a running replica"));
 
     replica.promote().unwrap();
     granted(&store, &claim("later")).await;

@@ -31,7 +31,7 @@ pub(super) fn failure(names: &[String], reports: &[Report], history: &History, s
 
 /// Returns a warning if a client that misses one host would take its locks on another server.
 pub(super) fn rivals(names: &[String], reports: &[Report], history: &History) -> Option<Check> {
-    let hosts = history.rivals(reports)?;
+    let Some(hosts) = history.rivals(reports) else { return cut_off_replica(names, reports, history) };
     let [one, other] = hosts.map(|host| &names[host]);
     let message = format!(
         "{one} and {other} both accept writes: a client that misses one can take a held lock on the other"
@@ -43,6 +43,20 @@ pub(super) fn rivals(names: &[String], reports: &[Report], history: &History) ->
         "make all but the primary read-only"
     };
     Some(Check::warning(NAME, Code::FAILOVER, message, fix))
+}
+
+/// Returns a warning if the only usable host has a source and may not have been promoted, as while its primary restarts.
+fn cut_off_replica(names: &[String], reports: &[Report], history: &History) -> Option<Check> {
+    let [(host, standing)] = history.usable(reports)[..] else { return None };
+    let is_host_missing = reports.iter().any(|report| matches!(report, Report::Silent | Report::Failed(_)));
+    (standing.replication == Replication::Disconnected && is_host_missing).then(|| {
+        let message = format!(
+            "{} is a writable replica without its source, and is used as if it had been promoted: if the source returns, \
+             a lock can have two holders, and the replication can stop",
+            names[host]
+        );
+        Check::warning(NAME, Code::FAILOVER, message, "make it read-only, or finish its promotion by removing its source")
+    })
 }
 
 /// Returns `doctor`'s verdict: the worst finding, or else each host's role.

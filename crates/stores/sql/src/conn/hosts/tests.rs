@@ -164,6 +164,15 @@ async fn replica_is_used_only_if_all_hosts_are_replicas() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn replica_that_has_lost_its_source_is_used_with_a_warning() {
+    for (replication, warns) in [(Replication::Off, false), (Replication::Disconnected, true)] {
+        let hosts = hosts(Precedence::Url);
+        assert_eq!(chosen(&hosts, [silent(), writable("b", replication)]).await.0, 1);
+        assert_eq!(hosts.warning().is_some_and(|it| it.says.contains("db-2 is a writable replica")), warns);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn late_second_writer_gives_a_warning() {
     let hosts = hosts(Precedence::Url);
     assert_eq!(chosen(&hosts, [primary("a"), primary("b").after(SECOND)]).await, (0, SHORT_WAIT));
