@@ -149,6 +149,14 @@ fn futures_are_send() {
     drop(send(client.break_lease("x", token)));
     drop(send(client.break_lease_with_cooldown("x", token, Duration::ZERO, "")));
     drop(send(leasehold::bindings::remove_expired(&client, "x", token)));
+    drop(send(leasehold::bindings::break_until_stopped(
+        &client,
+        "x",
+        token,
+        Duration::ZERO,
+        "",
+        client.owner(),
+    )));
     drop(send(client.end_cooldown("x", client.owner())));
     drop(send(client.liveness_fd()));
     drop(send(client.clone().close_within(second)));

@@ -91,11 +91,8 @@ async fn change<B: Backend, T>(
             return Ok(Step::Refresh(waiter, (result, view, None, loaded.source, loaded.sent)));
         }
         let write = view.to_write(is_forced, loaded.refreshed());
-        let contender = Contender {
-            writer: effect.writer(),
-            written: view.written,
-            has_long_holder: view.has_long_holder(),
-        };
+        let contender =
+            Contender { writer: effect.writer(), written: view.written, is_crowded: view.is_crowded() };
         let result = (result, view, renewed, loaded.source, loaded.sent);
         Ok(match write {
             // A creation could arrive after any number of deletions, with a token that is too low.

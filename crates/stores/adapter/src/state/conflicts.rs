@@ -3,8 +3,8 @@
 //! Of the writes that are based on one version, only one succeeds. So those that let the queue move go first, and the others
 //! must not take up the server while they wait.
 //!
-//! A holder needs the document to stay unchanged from its read to its write. Beside a long holder, waiters therefore leave a
-//! gap after every write.
+//! A holder needs the document to stay unchanged from its read to its write. Beside a long holder, a crowd of waiters
+//! therefore leaves a gap after every write.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub(crate) struct Contender {
     pub(crate) writer: Writer,
     /// When the lock was last written, by the store's time.
     pub(crate) written: BootTime,
-    pub(crate) has_long_holder: bool,
+    pub(crate) is_crowded: bool,
 }
 
 /// The first read of a document's present text.
@@ -77,7 +77,7 @@ impl Conflicts {
         loaded: &Loaded<V>,
         round_trip: Duration,
     ) -> bool {
-        let Some(Contender { writer: Writer::Waiter | Writer::Joiner, written, has_long_holder: true }) =
+        let Some(Contender { writer: Writer::Waiter | Writer::Joiner, written, is_crowded: true }) =
             contender
         else {
             *self = Self { count: self.count, ..Self::new(self.lane, self.began) };

@@ -23,6 +23,8 @@ const MIN_REFRESH_TIME: Duration = Duration::from_millis(300);
 const REWRITERS: usize = 4;
 /// After a lease has lasted this long, the queue counts as standing still. Until then waiters must keep up with it.
 const LONG_HOLD: Duration = Duration::from_secs(1);
+/// The number of claims, present or just ended, that make a crowd. Fewer leave a holder enough gaps by themselves.
+const CROWD: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct View {
@@ -135,9 +137,11 @@ impl View {
         (is_in_time && !self.is_rewound).then(|| self.lifetime_of(id))
     }
 
-    pub(crate) fn has_long_holder(&self) -> bool {
+    /// Returns whether so many claims come and go beside a long holder that their writes could starve it.
+    pub(crate) fn is_crowded(&self) -> bool {
         let mut leases = self.queue.members.iter().flat_map(|entry| &entry.held);
-        leases.any(|held| self.at.boot.since(held.since) >= LONG_HOLD)
+        let claims = self.queue.members.len() + self.queue.tombstones.iter().count();
+        claims >= CROWD && leases.any(|held| self.at.boot.since(held.since) >= LONG_HOLD)
     }
 
     /// Returns how many waiters are ahead of this one.

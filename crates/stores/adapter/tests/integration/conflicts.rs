@@ -67,6 +67,23 @@ async fn only_a_few_waiters_of_a_long_queue_rewrite_it_for_a_longer_entry() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lone_waiter_on_a_slow_link_joins_right_after_a_renewal() {
+    let mut database = Flawed::new(Timing::StoreClock);
+    let start = Instant::now();
+    database.map.clock = Clock::kept(move || start.elapsed());
+    let client = database.client();
+    let held = claim();
+    let token = granted(&client, &held).await.token;
+    sleep(2 * SECOND).await;
+    client.renew(&[Renew::first(&held, token)]).await.remove(0).unwrap();
+    database.flaws.lock().unwrap().delay = SECOND * 3 / 4;
+    let waiter = waiter();
+    database.client().claim(&waiter).await.unwrap();
+    database.flaws.lock().unwrap().delay = Duration::ZERO;
+    assert_eq!(client.inspect(&name()).await.unwrap().waiters.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn impatient_waiters_starve_neither_a_renewal_nor_the_release() {
     for timing in [Timing::StoreClock, Timing::Observed] {
         let mut database = Flawed::new(timing);
