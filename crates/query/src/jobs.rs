@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold::config::{Config, Pattern, exact};
 use leasehold::history::EndedRun;
-use leasehold::jobs::list::{self, Day, Index, JobState, JobStatus};
-use leasehold::{Clock, Leasehold, LockName, RecordId, Result, StoreUrl};
+use leasehold::jobs::list::{Day, Index, JobState, JobStatus, Search};
+use leasehold::{Clock, Leasehold, LockName, Result, StoreUrl};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ use crate::patterns::{common_prefix, is_name};
 use crate::{listing, pauses, view};
 
 /// How many history records are searched for jobs that are not in the list yet.
-pub const SEARCHED_RECORDS: usize = 20_000;
+pub const SEARCHED_RECORDS: usize = leasehold::jobs::list::SEARCHED_RECORDS;
 
 /// How to make a job obey pauses.
 pub const RESPECT_PAUSES: &str = "to change that, set respect_pauses = true in the job's configuration file, or give its \
@@ -198,14 +198,13 @@ pub async fn read(
     let index = Index::read(client, config, Some(store)).await?;
     let exact = patterns.iter().filter(|pattern| is_name(pattern));
     let mut names: BTreeSet<_> = exact.filter_map(|name| LockName::parse(name.as_str()).ok()).collect();
+    let mut search = Search::default();
     if !patterns.iter().all(is_name) {
-        let prefix = common_prefix(patterns);
-        let (found, _) =
-            list::search_history_under(client, config, prefix, RecordId(0), SEARCHED_RECORDS).await?;
+        index.search(client, config, &mut search, common_prefix(patterns), SEARCHED_RECORDS).await?;
         let matches = |name: &LockName| patterns.iter().any(|pattern| pattern.matches(name.as_str()));
-        names.extend(index.names().cloned().chain(found).filter(matches));
+        names.extend(index.names().chain(search.found()).filter(|name| matches(name)).cloned());
     }
-    index.jobs(client, config, &names).await
+    index.jobs_after(client, config, &mut search, &names).await
 }
 
 /// The jobs that a pause matches: those in the list, and others that have run lately.

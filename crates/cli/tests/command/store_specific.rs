@@ -3,6 +3,7 @@
 
 mod cooldowns;
 mod holders;
+mod job_list;
 mod ledger;
 mod logins;
 mod shared_server;

@@ -3,6 +3,7 @@
 //! [`read`] collects what a decision needs. The other modules each have one kind of stored fact.
 
 pub(crate) mod attempts;
+mod bookmark;
 pub(crate) mod days;
 pub(crate) mod definition;
 pub(crate) mod entry;

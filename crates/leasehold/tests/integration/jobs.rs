@@ -10,6 +10,7 @@ mod periods;
 mod retention;
 mod runs;
 mod schedule;
+mod search;
 mod standby;
 mod zones;
 

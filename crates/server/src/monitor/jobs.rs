@@ -1,11 +1,10 @@
 //! Reads the list of jobs in a loop, for as long as anyone wants it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::jobs::list::{self, Index, JobStatus};
-use leasehold::{Clock, LockName, RecordId, StoreUrl};
+use leasehold::jobs::list::{Index, JobStatus, Search};
+use leasehold::{Clock, StoreUrl};
 use leasehold_query::jobs::SEARCHED_RECORDS;
 use leasehold_query::ledger::MAX_RECORDS;
 use tokio::sync::watch;
@@ -90,9 +89,9 @@ impl Monitor {
         let mut detector = LossDetector::default();
         loop {
             demand.wait().await;
-            let mut searched = RecordId(0);
+            let mut search = Search::default();
             while demand.is_recent() || latest.receiver_count() > 0 {
-                let pause = match self.read_jobs(&mut searched, &mut detector).await {
+                let pause = match self.read_jobs(&mut search, &mut detector).await {
                     Ok(list) => {
                         self.stats.outages.worked(Use::Jobs);
                         latest.send_replace(LatestJobs { list: Some(list.clone()), failure: None });
@@ -101,8 +100,8 @@ impl Monitor {
                     Err(problem) => {
                         self.stats.outages.failed(Use::Jobs, &problem.0.detail);
                         latest.send_modify(|latest| latest.failure = Some(problem));
-                        // A store that comes back empty may count its records from the beginning.
-                        searched = RecordId(0);
+                        // What it has found may be in no list.
+                        search = Search::default();
                         MIN_PAUSE
                     }
                 };
@@ -112,8 +111,7 @@ impl Monitor {
         }
     }
 
-    /// `searched` is the newest history record that has been searched for the jobs of older versions.
-    async fn read_jobs(&self, searched: &mut RecordId, detector: &mut LossDetector) -> Result<JobList> {
+    async fn read_jobs(&self, search: &mut Search, detector: &mut LossDetector) -> Result<JobList> {
         let client = &self.client;
         let config = &*self.config;
         let clock = self.client.clock();
@@ -122,30 +120,22 @@ impl Monitor {
         let index = Index::read(client, config, Some(&self.jobs.store)).await?.remember(&earlier);
         let before_search = clock.now();
         let at = clock.wall_micros();
-        let is_first = *searched == RecordId(0);
-        let mut names = self.search_history(searched).await?;
+        let is_first = search.is_new();
+        if index.search(client, config, search, "", SEARCHED_RECORDS).await.is_err() {
+            // A store that is too slow for that many records must not hide the jobs that are in the list.
+            index.search(client, config, search, "", MAX_RECORDS).await?;
+        }
         // Nor should the long first search.
         let began = if is_first { clock.now() } else { before_search };
-        names.extend(index.names().cloned());
-        let jobs = index.jobs(client, config, &names).await?;
+        let names = index.names().chain(search.found()).cloned().collect();
+        let jobs = index.jobs_after(client, config, search, &names).await?;
         let loss = detector.check(client, &earlier, &jobs).await?.map(Arc::new);
         if let Some(loss) = &loss {
             self.log.warn(&loss.to_string());
-            *searched = RecordId(0);
+            *search = Search::default();
         }
         let loss = loss.or_else(|| self.jobs.latest.borrow().list.as_ref()?.loss.clone());
         Ok(JobList { at, interval: pause_after(clock.now().since(began)), jobs: jobs.into(), loss })
-    }
-
-    async fn search_history(&self, searched: &mut RecordId) -> Result<BTreeSet<LockName>> {
-        let search = |limit| list::search_history(&self.client, &self.config, *searched, limit);
-        let (names, newest) = match search(SEARCHED_RECORDS).await {
-            Ok(found) => found,
-            // A store that is too slow for that many records must not hide the jobs that are in the list.
-            Err(_) => search(MAX_RECORDS).await?,
-        };
-        *searched = newest;
-        Ok(names)
     }
 }
 

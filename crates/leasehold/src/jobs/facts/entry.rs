@@ -30,6 +30,11 @@ pub(crate) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<Loc
     (0..16).map(|part| index_name(client, &format!("{part:x}")))
 }
 
+/// Returns the part of the index that has a job.
+pub(super) fn index_part(job: &LockName) -> String {
+    digest(job.as_str()).split_off(15)
+}
+
 fn index_name(client: &Leasehold, part: &str) -> Result<LockName, NameError> {
     LockName::parse(&format!("lh:jobs:{part}"))?.within(client.namespace())
 }
@@ -49,7 +54,7 @@ impl Names {
         Ok(Self {
             short: name.clone(),
             full: name.within(client.namespace())?,
-            index: index_name(client, &key[key.len() - 1..])?,
+            index: index_name(client, &index_part(name))?,
             key,
         })
     }
