@@ -2,40 +2,56 @@
 
 use std::collections::HashMap;
 
-use redis::{Cmd, Value};
+use redis::Value;
 
 use crate::conn::router::Node;
 use crate::error::Result;
 use crate::schema::reply::{Reply, text};
+use crate::schema::script::SCAN;
 
-/// Returns the next cursor and one page of keys. Skips keys that are not UTF-8, which cannot be lock names.
-pub(crate) async fn scan(
-    node: &Node,
-    cursor: &str,
-    pattern: &str,
-    count: usize,
-) -> Result<(String, Vec<String>)> {
-    scan_page(node, &scan_command(cursor, pattern, count)).await
+/// The next cursor and one page of keys, without those that are not UTF-8, which cannot be lock names.
+pub(crate) type Page = (String, Vec<String>);
+
+/// The arguments of one `SCAN`.
+pub(crate) struct Scan(Vec<Vec<u8>>);
+
+impl Scan {
+    pub(crate) fn new(cursor: &str, pattern: &str, count: usize) -> Self {
+        Self([cursor, "MATCH", pattern, "COUNT", &count.to_string()].map(Vec::from).into())
+    }
+
+    /// Asks only for hashes. Needs Redis 6.
+    pub(crate) fn of_hashes(mut self) -> Self {
+        self.0.extend(["TYPE", "hash"].map(Vec::from));
+        self
+    }
+
+    pub(crate) async fn send(&self, node: &Node) -> Result<Page> {
+        parse_page(node.link.call(redis::cmd("SCAN").arg(&self.0)).await?)
+    }
+
+    /// Sends it in a script, which leaves markers and tombstones on the server. Returns `None` if the server refuses the
+    /// script, or may hide several shards.
+    pub(crate) async fn send_filtered(&self, node: &Node) -> Result<Option<Page>> {
+        let conn = node.link.connection().await?;
+        if !node.link.is_one_shard(&conn) {
+            return Ok(None);
+        }
+        match node.link.run_on(&conn, &SCAN, &SCAN.call_with(&[], &self.0)).await {
+            Ok(reply) => parse_page(reply).map(Some),
+            Err(failure) if failure.is_unknown() || failure.is_unavailable() => Err(failure),
+            Err(_) => Ok(None),
+        }
+    }
 }
 
-/// Like [`scan`], but returns only hashes. Needs Redis 6.
-pub(crate) async fn scan_hashes(
-    node: &Node,
-    cursor: &str,
-    pattern: &str,
-    count: usize,
-) -> Result<(String, Vec<String>)> {
-    scan_page(node, scan_command(cursor, pattern, count).arg("TYPE").arg("hash")).await
+/// Sends one `SCAN`.
+pub(crate) async fn scan(node: &Node, cursor: &str, pattern: &str, count: usize) -> Result<Page> {
+    Scan::new(cursor, pattern, count).send(node).await
 }
 
-fn scan_command(cursor: &str, pattern: &str, count: usize) -> Cmd {
-    let mut scan = redis::cmd("SCAN");
-    scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(count);
-    scan
-}
-
-async fn scan_page(node: &Node, scan: &Cmd) -> Result<(String, Vec<String>)> {
-    let mut reply = Reply::new(node.link.call(scan).await?)?;
+fn parse_page(reply: Value) -> Result<Page> {
+    let mut reply = Reply::new(reply)?;
     let cursor = reply.text()?;
     let keys = Reply::new(reply.next()?)?.rest().filter_map(|key| match key {
         Value::BulkString(bytes) => String::from_utf8(bytes).ok(),

@@ -10,7 +10,7 @@ use leasehold_core::store_support::{PAGE_SIZE, is_listed};
 use leasehold_core::{BootTime, Cursor, LockName};
 
 use super::Context;
-use crate::conn::commands::scan;
+use crate::conn::commands::{Page, Scan, scan};
 use crate::conn::router::Node;
 use crate::error::Result;
 use crate::schema::keys::{escape_glob, plain_key_of};
@@ -21,6 +21,11 @@ const SCAN_COUNT: usize = 5000;
 const STEP_TIME: Duration = Duration::from_millis(50);
 /// How soon the next page must be requested to count as part of the same listing.
 const CONTINUE_WITHIN: Duration = Duration::from_secs(1);
+
+/// Begins the cursor of a scan without a script, in its pass for plain keys.
+const PLAIN_PASS: &str = "plain:";
+/// The same in its second pass, for the index keys of queues.
+const QUEUE_PASS: &str = "queue:";
 
 /// The names that a scan found, and whether each had its plain key. The others had only a queue, which may be empty.
 type Found = BTreeMap<LockName, bool>;
@@ -154,9 +159,7 @@ impl Context {
 
     /// Sends one `SCAN` for the default layout, and returns the next cursor.
     async fn scan_node(&self, node: &Node, cursor: &str, prefix: &str, found: &mut Found) -> Result<String> {
-        // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
-        let pattern = format!("*{}{}*", escape_glob(self.prefix()), escape_glob(prefix));
-        let (next, keys) = scan(node, cursor, &pattern, SCAN_COUNT).await?;
+        let (next, keys) = self.scan_lock_keys(node, cursor, prefix).await?;
         let wanted = |plain: &str| {
             let name = plain.strip_prefix(self.prefix()).filter(|name| name.starts_with(prefix))?;
             LockName::parse(name).ok()
@@ -172,6 +175,38 @@ impl Context {
             }
         }
         Ok(next)
+    }
+
+    /// Returns a page of plain keys and index keys. The server leaves out the markers, of which there may be millions.
+    async fn scan_lock_keys(&self, node: &Node, cursor: &str, prefix: &str) -> Result<Page> {
+        let start = format!("{}{}", escape_glob(self.prefix()), escape_glob(prefix));
+        if let Some(cursor) = cursor.strip_prefix(QUEUE_PASS) {
+            let (next, keys) = scan(node, cursor, &format!("lh:{{*{start}*:i"), SCAN_COUNT).await?;
+            return Ok((if next == "0" { next } else { format!("{QUEUE_PASS}{next}") }, keys));
+        }
+        let cursor = match cursor.strip_prefix(PLAIN_PASS) {
+            Some(cursor) => cursor,
+            None => {
+                // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
+                let both = Scan::new(cursor, &format!("*{start}*"), SCAN_COUNT);
+                if let Some(page) = both.send_filtered(node).await? {
+                    return Ok(page);
+                }
+                // A second pass would keep no marker away.
+                if self.covers_own_keys(prefix) {
+                    return both.send(node).await;
+                }
+                cursor
+            }
+        };
+        let (next, keys) = scan(node, cursor, &format!("{start}*"), SCAN_COUNT).await?;
+        let pass = if next == "0" { QUEUE_PASS } else { PLAIN_PASS };
+        Ok((format!("{pass}{next}"), keys))
+    }
+
+    /// Returns whether a pattern for the plain keys of the names with this prefix also matches every marker's key.
+    pub(super) fn covers_own_keys(&self, prefix: &str) -> bool {
+        "lh:{".starts_with(&format!("{}{prefix}", self.prefix()))
     }
 
     /// Drops the names whose queue is empty, with a page of them per round trip.

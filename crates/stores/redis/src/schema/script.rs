@@ -62,6 +62,8 @@ scripts! {
     END_COOLDOWN = ["constants", "declared", "queue", "end_cooldown"];
     /// Reads the state of a lock.
     INSPECT = ["bounded", "inspect"];
+    /// Scans for keys that may be locks.
+    SCAN = ["scan"];
     /// Sets a marker.
     SET_MARKER = ["bounded", "marker_format", "set_marker"];
     /// Reads the markers of one name and kind.

@@ -5,6 +5,7 @@ mod cluster;
 mod doctor;
 mod faults;
 mod keyspace_events;
+mod listing;
 mod redisson;
 mod round_trips;
 mod support;

@@ -55,6 +55,11 @@ impl Link {
         conn.key_rule.get_or_try_init(detect).await.copied().map_err(Failure::not_executed)
     }
 
+    /// Returns whether a script without keys sees all the keys that `SCAN` does. A proxy would run it on only one shard.
+    pub(crate) fn is_one_shard(&self, conn: &Connection) -> bool {
+        if self.is_cluster_node { conn.answers_role } else { !conn.safe_key_rule().is_sharded() }
+    }
+
     /// Returns whether a script may read keys of several slots, and whether it may read an undeclared key.
     pub(super) async fn probe_keys(&self, conn: &Connection) -> Result<(bool, bool)> {
         let keys = spread_keys();

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use leasehold_core::LockName;
 
-use crate::conn::commands::scan_hashes;
+use crate::conn::commands::Scan;
 use crate::conn::router::Node;
 use crate::error::Result;
 use crate::ops::Context;
@@ -34,7 +34,12 @@ impl Context {
         prefix: &str,
     ) -> Result<(String, Vec<FoundLock>)> {
         let pattern = format!("{}{}*", escape_glob(self.prefix()), escape_glob(prefix));
-        let (next, keys) = scan_hashes(node, cursor, &pattern, SCAN_COUNT).await?;
+        let scan = Scan::new(cursor, &pattern, SCAN_COUNT).of_hashes();
+        let filtered = if self.covers_own_keys(prefix) { scan.send_filtered(node).await? } else { None };
+        let (next, keys) = match filtered {
+            Some(page) => page,
+            None => scan.send(node).await?,
+        };
         let names = keys.iter().filter_map(|key| LockName::parse(key.strip_prefix(self.prefix())?).ok());
         let names: Vec<LockName> = names.filter(|name| self.keys(name).is_ok()).collect();
         let mut checks = Vec::new();
