@@ -125,7 +125,8 @@ impl<D: Database> Pool<D> {
         }
     }
 
-    /// Keeps one connection from now on. A renewal or release still opens another while that one is in use.
+    /// Keeps one connection from now on. A renewal still opens another while that one is in use, and so does a release
+    /// that has waited for it in vain.
     pub(crate) fn use_few_connections(&self) {
         if !self.few_connections.swap(true, Ordering::Relaxed) {
             self.normal.forget_permits(MAX_CONNECTIONS - 1);
@@ -190,6 +191,9 @@ impl<D: Database> Pool<D> {
             self.keep_connection(true);
         }
         self.survey_if_due();
+        if priority != Priority::Renewal {
+            self.await_only_connection().await;
+        }
         let (connection, idle_since) = self.find_connection(set_up).await?;
         let others_in_use = self.in_use.fetch_add(1, Ordering::SeqCst);
         if priority == Priority::Renewal && others_in_use == 0 {

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Clock, Counter, LockName, Moment, Queue, Release, State, StoreErrorKind,
-    TOMBSTONE_TTL,
+    BootTime, Claim, ClaimId, Clock, Counter, LockName, Moment, Queue, QueuePolicy, Release, State,
+    StoreErrorKind, TOMBSTONE_TTL,
 };
 
 use crate::conn::database::Database;
@@ -121,6 +121,9 @@ impl<D: Database> Context<D> {
         was_turned_away: bool,
         is_abandoned: impl Fn() -> bool + Send + Sync,
     ) -> Result<Response> {
+        if !was_turned_away && let Some(refusal) = self.refuse_try(request).await {
+            return Ok(refusal);
+        }
         let cancelled = || Failure::disconnected("the caller cancelled the request");
         let targets = [request.target()];
         let apply = |queues: &mut [Queue], at: Moment, counter: &mut Counter| {
@@ -173,6 +176,23 @@ impl<D: Database> Context<D> {
         }
     }
 
+    /// Refuses the try of a job by a read, which needs neither the row nor a commit. Its shortcut has not granted it, most
+    /// likely because another host has fired at the same moment.
+    async fn refuse_try(&self, request: &Request) -> Option<Response> {
+        self.usable_shortcuts()?;
+        let claim = request.as_claim().filter(|claim| claim.anchored && claim.turn == QueuePolicy::Now)?;
+        if request.role() != Role::Waiter {
+            return None;
+        }
+        self.client
+            .pool
+            .pace
+            .within(self.gate_wait(), Box::pin(self.refuse_by_reading(claim)))
+            .await
+            .ok()?
+            .ok()?
+    }
+
     /// Its failures are not reported, because those of the request itself say more.
     async fn detour(&self, request: &Request) -> Detour {
         let detour = async {
@@ -192,6 +212,10 @@ impl<D: Database> Context<D> {
     async fn refuse_by_reading(&self, claim: &Claim) -> Result<Option<Response>> {
         let (loaded, _) = read_queue(&self.client, &claim.name).await?;
         let at = loaded.at;
+        // Only a write makes leases expire after the server's clock was set back, and a try is not repeated.
+        if claim.turn == QueuePolicy::Now && loaded.written.is_some_and(|written| written > at.boot) {
+            return Ok(None);
+        }
         let mut queue = loaded.queue;
         queue.sweep(at.boot, |_| false);
         if let Some(shortcuts) = &self.shortcuts {

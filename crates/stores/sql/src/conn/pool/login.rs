@@ -17,12 +17,22 @@ use crate::error::Result;
 const CONNECT_ROUND_TRIPS: u32 = 4;
 /// How long a request waits for a spare login before it starts its own, besides the round trips of one.
 const SPARE_LOGIN_WAIT: Duration = Duration::from_millis(50);
+/// How long a pool with few connections waits for the one that is in use, before it opens another.
+const BUSY_CONNECTION_WAIT: Duration = Duration::from_millis(200);
 /// The least time for which a login is unanswered before a second one starts.
 const SECOND_LOGIN_DELAY: Duration = Duration::from_millis(500);
 /// The most second logins in one outage. MySQL blocks a host that abandons 100 logins in a row.
 const MAX_SECOND_LOGINS: usize = 16;
 
 impl<D: Database> Pool<D> {
+    /// Lets a pool with few connections wait a moment for the one that is in use. A login costs more than most requests.
+    pub(super) async fn await_only_connection(&self) {
+        let freed = self.freed.notified();
+        if self.has_few_connections() && !self.has_idle() && self.in_use.load(Ordering::SeqCst) > 0 {
+            let _ = tokio::time::timeout(BUSY_CONNECTION_WAIT, freed).await;
+        }
+    }
+
     /// Opens a connection, but takes another if that becomes free first. The login then goes on for the pool.
     pub(super) async fn connect_or_take(self: &Arc<Self>, set_up: SetUp) -> Result<Found<D::Connection>> {
         if set_up == SetUp::WithFirstBatch {
