@@ -9,7 +9,8 @@ mod summary;
 use std::time::Duration;
 
 pub use outcome::{Outcome, SkipReason};
-pub use record::{Leftovers, RecordText, SeenRun};
+pub(crate) use record::PLACEHOLDER_PROGRAM;
+pub use record::{Leftovers, RecordText, SeenRun, is_placeholder};
 pub use summary::{EndedRun, History, PastRun, Summary, WINDOW};
 
 /// Returns whole milliseconds.

@@ -12,7 +12,7 @@ use leasehold::config::{
     Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, SignalScope,
     StoreChoice, StoreDown, Wait, exact,
 };
-use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note};
+use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note, Scheme};
 use leasehold_query::format;
 
 use self::options::Options;
@@ -207,6 +207,18 @@ impl Plan {
     /// Returns whether an option rules out a standby.
     pub(crate) fn excludes_standby(&self) -> bool {
         option_against_standby(self.busy, self.store_down).is_some()
+    }
+
+    /// Returns whether its scheduler may claim the lock for it. On other stores than Redis and the SQL servers, a takeover
+    /// would cost more than it saves. Under a `layout`, other programs would see the scheduler's lease as a run.
+    pub(crate) fn may_take_over(&self) -> bool {
+        let url = &self.store.url;
+        let is_costly = matches!(
+            url.scheme,
+            Scheme::Sqlite | Scheme::Memory | Scheme::Kubernetes | Scheme::Mongodb | Scheme::MongodbSrv
+        );
+        let is_plain_try = self.mode == LockMode::EXCLUSIVE && self.also.is_empty() && self.wait.is_none();
+        is_plain_try && !is_costly && !url.options.contains_key("layout")
     }
 
     /// Iterates over the lock names, primary first.

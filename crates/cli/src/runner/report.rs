@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::history::{self, Leftovers, RecordText, SeenRun, SkipReason};
+use leasehold::history::{self, Leftovers, RecordText, SeenRun, SkipReason, is_placeholder};
 use leasehold::{BootTime, Busy, Clock, Code};
 use leasehold_query::format::{micros, millis, utc};
 use leasehold_query::json::display_json_name;
@@ -100,9 +100,9 @@ pub(crate) struct SeenHolder {
 }
 
 impl SeenHolder {
-    /// Returns the holder of a busy lock, unless it is this client.
+    /// Returns the holder of a busy lock, unless it is this client or no run.
     pub(crate) fn of(busy: &Busy, clock: &Clock) -> Option<Self> {
-        let holder = busy.holder.as_ref().filter(|holder| !holder.is_you)?;
+        let holder = busy.holder.as_ref().filter(|holder| !holder.is_you && !is_placeholder(holder))?;
         let host = holder.host.clone();
         let token = holder.token.get();
         let wall = clock.wall_micros().saturating_sub(micros(holder.held));

@@ -10,6 +10,14 @@ use super::{Outcome, SkipReason, Summary, is_dated, micros, millis, utc};
 
 /// The longest reason for a failure, in bytes.
 const MAX_ERROR_BYTES: usize = 200;
+/// The program that holds the lease with which a scheduler keeps a lock for the run that it is starting.
+pub(crate) const PLACEHOLDER_PROGRAM: &str = "leasehold cron";
+
+/// Returns whether a holder is a scheduler's placeholder, which is no run and leaves no record.
+#[must_use]
+pub fn is_placeholder(holder: &Holder) -> bool {
+    holder.pid == 0 && holder.program == PLACEHOLDER_PROGRAM
+}
 
 /// The text of a record. Every key is optional, and unknown keys are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,10 +124,12 @@ impl SeenRun {
         Self { host: Some(host.to_owned()), token: Some(token), started_at, ms: Some(millis(held)) }
     }
 
-    /// Describes a holder at the wall-clock time `now`.
+    /// Describes a holder at the wall-clock time `now`. A scheduler's placeholder gets no token, so that no reader takes it
+    /// for a run that has left no record.
     #[must_use]
     pub fn of(holder: &Holder, now: u64) -> Self {
-        Self::new(&holder.host, holder.token.get(), holder.held, now)
+        let seen = Self::new(&holder.host, holder.token.get(), holder.held, now);
+        Self { token: seen.token.filter(|_| !is_placeholder(holder)), ..seen }
     }
 }
 

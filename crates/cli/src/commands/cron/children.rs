@@ -3,8 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::Child;
 use std::sync::Arc;
@@ -35,9 +36,19 @@ struct Running {
     exit_code: oneshot::Sender<u8>,
 }
 
+/// A file's inode, and when it was modified.
+type FileVersion = (u64, i64, i64);
+
+fn version_of(path: &Path) -> Option<FileVersion> {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.ino(), metadata.mtime(), metadata.mtime_nsec()))
+}
+
 /// They outlive the table that started them.
 pub(super) struct Children {
     program: PathBuf,
+    /// The version of that file at the start.
+    version: Option<FileVersion>,
     turns: Arc<Semaphore>,
     running: RefCell<HashMap<Pid, Running>>,
     has_warned: Cell<bool>,
@@ -47,13 +58,20 @@ pub(super) struct Children {
 impl Children {
     pub(super) fn new(max_running: u16, printer: Printer) -> io::Result<Self> {
         let turns = Arc::new(Semaphore::new(max_running.into()));
+        let program = std::env::current_exe()?;
         Ok(Self {
-            program: std::env::current_exe()?,
+            version: version_of(&program),
+            program,
             turns,
             running: RefCell::default(),
             has_warned: Cell::default(),
             printer,
         })
+    }
+
+    /// Returns whether the executable is still the scheduler's own. Another version may not take over a lease.
+    pub(super) fn has_own_program(&self) -> bool {
+        version_of(&self.program) == self.version
     }
 
     /// Returns a turn if fewer than the maximum are running.

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::io::{self, IsTerminal as _};
 use std::rc::Rc;
 
-use leasehold::jobs::schedule::{Progress, Scheduler};
+use leasehold::jobs::schedule::{Claimed, Progress, Scheduler};
 use leasehold::{Clock, Code, Leasehold, LockName};
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -177,13 +177,20 @@ impl Line {
                 return;
             }
         };
-        while let Ok(firing) = scheduler.next_firing().await {
+        while let Ok(mut firing) = scheduler.next_firing().await {
             let turn = match self.children.free_turn() {
                 Some(turn) => turn,
                 None => match self.children.next_turn(&self.entry).await {
                     Some(turn) if scheduler.is_still_due().await => turn,
                     _ => continue,
                 },
+            };
+            let may_claim = self.entry.may_take_over && self.children.has_own_program();
+            let claimed = if may_claim { scheduler.claim(&mut firing).await } else { Claimed::LeftToTry };
+            let placeholder = match claimed {
+                Claimed::Won(placeholder) => Some(placeholder),
+                Claimed::Lost => continue,
+                Claimed::LeftToTry => None,
             };
             match self.children.start(&self.entry, &firing, turn) {
                 Ok((pid, exited)) if firing.has_standby() => match exited.await {
@@ -196,6 +203,9 @@ impl Line {
                     printer.warn(format_args!("{}: cannot start its run: {error}", job.name));
                     scheduler.note_failure(format!("could not start: {}", error.kind()));
                 }
+            }
+            if let Some(placeholder) = placeholder {
+                placeholder.finish().await;
             }
         }
     }

@@ -46,6 +46,8 @@ pub(super) struct Entry {
     pub(super) store: StoreChoice,
     /// Whether it has `--store-down run`.
     pub(super) runs_without_store: bool,
+    /// Whether the scheduler may claim the lock for its `run`.
+    pub(super) may_take_over: bool,
 }
 
 impl From<Problem> for Failure {
@@ -169,6 +171,7 @@ impl Reader<'_> {
         let firings = set_period(&mut args.options, &rules, (firings, has_own_period), &command.variables)?;
         let plan = Plan::new(args, &global, &config)?;
         self.warnings.extend(config.own_file_warning(&plan.store).map(|text| (number, text.to_owned())));
+        let may_take_over = plan.may_take_over();
         let job = ScheduledJob {
             excludes_standby: plan.excludes_standby(),
             name: plan.name,
@@ -181,7 +184,7 @@ impl Reader<'_> {
             siblings: Vec::new(),
         };
         let runs_without_store = plan.store_down == StoreDown::Run;
-        Ok(Entry { line: number, job, command, config, store: plan.store, runs_without_store })
+        Ok(Entry { line: number, job, command, config, store: plan.store, runs_without_store, may_take_over })
     }
 
     fn parse_run(&self, command: &LineCommand) -> Result<(Global, RunArgs), Failure> {

@@ -63,7 +63,8 @@ impl<'a> LockRequest<'a> {
         Ok(Locks::All(all_for_job(all, *has_fallback), (*name).clone().within(client.namespace())?))
     }
 
-    fn lock(&self, client: &Leasehold) -> Lock {
+    /// Builds the primary lock alone.
+    pub(crate) fn lock(&self, client: &Leasehold) -> Lock {
         let Self { name, also: _, mode, ttl, grace, fair, note, at_least, has_fallback } = self;
         let lock = match *mode {
             LockMode::EXCLUSIVE => client.lock(name),

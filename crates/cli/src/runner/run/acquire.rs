@@ -9,6 +9,7 @@ use leasehold::{Error, Expiry, Leasehold, Result};
 use super::Run;
 use crate::context::leases::Leases;
 use crate::context::store_activity;
+use crate::runner::acquire::request::LockRequest;
 use crate::runner::wait::helper;
 use crate::runner::{acquire, replace};
 
@@ -16,6 +17,13 @@ impl Run<'_> {
     pub(super) async fn acquire(&self, client: &Leasehold) -> Result<Leases> {
         let plan = self.plan;
         self.requested.set(true);
+        // The configuration may have changed since the scheduler read it.
+        if let Some(firing) = plan.options.firing.as_ref().filter(|_| plan.may_take_over())
+            && let Some(lease) =
+                firing.take_over(client, &plan.name, &LockRequest::of(plan).lock(client)).await?
+        {
+            return Ok(lease.into());
+        }
         let scheduled = self.bookkeeper.attempt_of_scheduler();
         let stopping = loop {
             if plan.busy != OnBusy::Replace {

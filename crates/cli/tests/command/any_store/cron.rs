@@ -2,6 +2,7 @@
 #![cfg_attr(xtask, with(redlock))]
 
 mod operators;
+mod placeholders;
 
 use std::collections::BTreeMap;
 use std::fs::File;

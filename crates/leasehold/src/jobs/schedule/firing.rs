@@ -5,11 +5,15 @@ use std::time::Duration;
 use leasehold_core::{ConfigError, LockName};
 use serde::{Deserialize, Serialize};
 
+use super::placeholder::Reference;
+use crate::client::Leasehold;
 use crate::history::millis;
 use crate::jobs::policy::Role;
 use crate::jobs::run::attempt::{Assignment, Attempt};
 use crate::jobs::settings::{JobOptions, JobSettings, OnceSettings};
+use crate::lease::Lease;
 use crate::markers::{FixedSlot, OnceSpec};
+use crate::primitives::mutex::Lock;
 
 /// One try to start a job for one of its firings. It has the slot, so that the run and its scheduler cannot disagree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +35,9 @@ pub struct Firing {
     next_start: Option<String>,
     #[serde(default)]
     next_at: Option<u64>,
+    /// The lease with which the scheduler keeps the lock for this try.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) placeholder: Option<Box<Reference>>,
 }
 
 impl Firing {
@@ -53,6 +60,7 @@ impl Firing {
             siblings,
             next_start,
             next_at,
+            placeholder: None,
         }
     }
 
@@ -83,6 +91,26 @@ impl Firing {
     #[must_use]
     pub fn attempt(&self, name: LockName, also: Vec<LockName>, settings: JobSettings) -> Attempt {
         self.assign(Attempt::new(name, also, settings, self.at_micros))
+    }
+
+    /// Takes over the job's lock, if the scheduler has [claimed](super::Scheduler::claim) it for this try and still has it.
+    /// The lease has the options of `lock`, whose `name` has no namespace. After `None`, the try claims the lock itself.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a request to the store fails.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped after the takeover, the lease is released in the background.
+    pub async fn take_over(
+        &self,
+        client: &Leasehold,
+        name: &LockName,
+        lock: &Lock,
+    ) -> leasehold_core::Result<Option<Lease>> {
+        let Some(placeholder) = &self.placeholder else { return Ok(None) };
+        Box::pin(placeholder.take_over(client, name, lock)).await
     }
 
     /// Makes a run that was restored the run of this firing again.

@@ -11,6 +11,7 @@ use leasehold_core::{BootTime, Error, Result};
 use super::due::{self, Due, MIN_WAIT};
 use super::firing::Firing;
 use super::job::{ScheduledJob, no_period};
+use super::placeholder::{self, Claimed, Placeholder};
 use super::progress::{OpenFiring, Progress};
 use super::register::{REGISTER_EVERY, register};
 use super::reporter::Reporter;
@@ -111,6 +112,42 @@ impl Scheduler {
             due.tries.tried_after = None;
         }
         is_due
+    }
+
+    /// Claims the lock for the last firing that was returned, so that only one scheduler starts a process for it. Call it
+    /// just before the start. The try must want an exclusive lock without a wait, and [take it over](Firing::take_over).
+    ///
+    /// A last try always claims for itself, because it must report what is in its way. So does a try after a setback,
+    /// because the one before may have been unable to take over.
+    ///
+    /// # Cancel safety
+    ///
+    /// A lease that was granted is released in the background.
+    pub async fn claim(&mut self, firing: &mut Firing) -> Claimed {
+        let Self { client, job, due, .. } = self;
+        let is_possible = job.also.is_empty() && client.capabilities().succession;
+        let Some(due) = due.as_mut().filter(|due| is_possible && !firing.is_last && due.tries.setbacks == 0)
+        else {
+            return Claimed::LeftToTry;
+        };
+        let clock = client.clock();
+        let Some(ttl) = placeholder::ttl(job.ttl, due.ends.since(clock.now())) else {
+            return Claimed::LeftToTry;
+        };
+        match clock.within(ttl, Box::pin(Placeholder::claim(client, &job.name, ttl))).await {
+            Some(Ok(placeholder)) => {
+                firing.placeholder = Some(Box::new(placeholder.reference.clone()));
+                Claimed::Won(Box::new(placeholder))
+            }
+            Some(Err(Error::Busy(_))) => {
+                // It goes on as if it had seen the holder before.
+                due.tries.has_tried = false;
+                due.tries.tried_after = None;
+                Claimed::Lost
+            }
+            // The try reports what is wrong.
+            Some(Err(_)) | None => Claimed::LeftToTry,
+        }
     }
 
     /// Notes why the last try has failed. That is recorded if tries keep failing before they can record it themselves.
