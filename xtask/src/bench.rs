@@ -6,20 +6,14 @@ use crate::Result;
 use crate::job::{Job, run_job};
 
 pub(crate) const SPEED: &str = "docs/bench/README.md";
-/// The parts and groups of parts that need a package beside the benchmark's own.
-const PACKAGES: [(&str, &str); 6] = [
-    ("http", "leasehold-cli"),
-    ("cron", "leasehold-cli"),
-    ("trips", "leasehold-cli"),
-    ("java", "leasehold-java"),
-    ("python", "leasehold-python"),
-    ("node", "leasehold-node"),
-];
+/// What every run builds, whichever parts it has. The selected packages decide the features of dependencies, so another
+/// selection would compile nearly everything again.
+const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-python";
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
 /// The peers need Go, npm, a JDK and Maven. If `BENCH_BASELINE` is the path of another build of `leasehold-bench`, the
-/// `handoff` parts also compare with its library.
+/// `handoff` parts also compare with its library, and `cron-burst` with the `leasehold` beside it.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, or groups such as `trips`; writes no page without --publish
@@ -40,13 +34,11 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let runs = |part: &str| args.only.is_empty() || args.only.iter().any(|name| name.starts_with(part));
+    let has_node = args.only.is_empty() || args.only.iter().any(|part| part == "node");
     let work = |job: &mut Job| {
         let tools = job.tools()?;
-        let mut packages = vec!["leasehold-bench"];
-        packages.extend(PACKAGES.into_iter().filter_map(|(part, package)| runs(part).then_some(package)));
-        packages.dedup();
-        let program = job.build(&packages.join(" "), "leasehold-bench")?;
+        let packages = if has_node { format!("{PACKAGES} leasehold-node") } else { PACKAGES.to_owned() };
+        let program = job.build_as_installed(&packages, "leasehold-bench")?;
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);
@@ -54,17 +46,12 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         if args.only.is_empty() || args.publish {
             // No figure depends on the seed.
             let about: Vec<_> = job.conditions.split(", ").filter(|it| !it.starts_with("seed ")).collect();
-            command.args(["--out", SPEED, "--about", &about.join(", ")]);
+            command.args(["--out", SPEED, "--about", &format!("{}, `release` profile", about.join(", "))]);
         }
         if !args.only.is_empty() {
             command.args(["--only", &args.only.join(",")]);
         }
         job.run(&mut command)
     };
-    run_job(
-        "bench",
-        "Acquire and release performance of Leasehold and other libraries",
-        (None, None, &args.only),
-        work,
-    )
+    run_job("bench", "The speed of Leasehold and other libraries", (None, None, &args.only), work)
 }

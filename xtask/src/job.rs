@@ -167,9 +167,9 @@ impl Job {
         Ok(self.workspace.target_directory.join("quick").join(program))
     }
 
-    /// Builds the packages, which spaces separate, with the `quick` profile and returns the path of `program`.
-    pub(crate) fn build(&self, packages: &str, program: &str) -> Result<PathBuf> {
-        self.build_with_profile("quick", packages, program)
+    /// Builds the packages, which spaces separate, with the profile of `cargo install`. Returns the path of `program`.
+    pub(crate) fn build_as_installed(&self, packages: &str, program: &str) -> Result<PathBuf> {
+        self.build_with_profile("release", packages, program)
     }
 
     /// Builds a program as packages do, with the `dist` profile.

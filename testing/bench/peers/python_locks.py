@@ -1,4 +1,4 @@
-"""The Python package and the locks of redis-py, as benchmark subjects. `protocol.rs` has the protocol.
+"""The Python package and its peers, as benchmark subjects. `protocol.rs` has the protocol.
 
 Usage: python_locks.py SUBJECT URL
 """
@@ -10,7 +10,9 @@ import json
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from types import SimpleNamespace
 
 import redis
 import redis.asyncio
@@ -20,7 +22,9 @@ import leasehold
 import leasehold.redis
 
 TTL_SECONDS = 30
-NAMES = (f"order:{number}" for number in itertools.count())
+MAX_THREADS = 64
+# Unlike a generator, this can be shared by threads.
+NAMES = map("order:{}".format, itertools.count())
 
 
 def report(latencies: list[float], begun: float) -> None:
@@ -47,6 +51,43 @@ def serve_blocking(lock: Callable[[str], AbstractContextManager[object]]) -> Non
                 pass
             latencies.append(time.monotonic() - since)
         report(latencies, begun)
+
+
+def charge(key: str) -> dict[str, str]:
+    """The work of an idempotent call."""
+    return {"receipt": key}
+
+
+def with_powertools(url: str) -> Callable[..., object]:
+    """Makes `charge` idempotent as the guide of Powertools shows."""
+    # These imports take a second, which the other subjects need not spend.
+    from aws_lambda_powertools.utilities.idempotency import IdempotencyConfig, idempotent_function
+    from aws_lambda_powertools.utilities.idempotency.persistence.cache import CachePersistenceLayer
+
+    config = IdempotencyConfig()
+    # A call in progress expires with its Lambda invocation.
+    config.register_lambda_context(SimpleNamespace(get_remaining_time_in_millis=lambda: TTL_SECONDS * 1000))
+    store = CachePersistenceLayer(client=redis.Redis.from_url(url, decode_responses=True))
+    return idempotent_function(charge, data_keyword_argument="key", persistence_store=store, config=config)
+
+
+def serve_calls(call: Callable[..., object]) -> None:
+    """Runs each round on as many threads as it asks for."""
+
+    def work(until: float) -> list[float]:
+        latencies = []
+        while (since := time.monotonic()) < until:
+            call(key=next(NAMES))
+            latencies.append(time.monotonic() - since)
+        return latencies
+
+    print("ready", flush=True)
+    with ThreadPoolExecutor(MAX_THREADS) as threads:
+        for line in sys.stdin:
+            request = json.loads(line)
+            begun = time.monotonic()
+            ends = [begun + request["millis"] / 1000] * request["tasks"]
+            report(list(itertools.chain.from_iterable(threads.map(work, ends))), begun)
 
 
 async def serve_asyncio(subject: str, url: str) -> None:
@@ -79,6 +120,10 @@ if subject in ("asyncio", "redis-py-asyncio"):
     asyncio.run(serve_asyncio(subject, url))
 elif subject == "blocking":
     serve_blocking(leasehold.connect(url).lock)
+elif subject == "calls":
+    serve_calls(leasehold.connect(url).idempotent(lambda key: key)(charge))
+elif subject == "powertools":
+    serve_calls(with_powertools(url))
 else:
     lock_class = {"redis-py": None, "compat": leasehold.redis.CompatLock, "replacement": leasehold.redis.Lock}[subject]
     serve_blocking(functools.partial(redis.Redis.from_url(url).lock, timeout=TTL_SECONDS, lock_class=lock_class))

@@ -1,12 +1,16 @@
 //! The parts of the benchmark, each of which starts its own servers and can run alone.
 
+mod calls;
+mod commits;
 mod costs;
 mod cron;
 mod depth;
 mod handoff;
 mod languages;
+mod listing;
 mod redis;
 mod renewals;
+mod speed;
 mod stores;
 mod trips;
 
@@ -32,7 +36,6 @@ const PARTS: &[(&str, Measure)] = &[
     ("python", languages::python),
     ("java", languages::java),
     ("node", languages::node),
-    ("postgres", stores::postgres),
     ("advisory", stores::advisory),
     ("mariadb", stores::mariadb),
     ("etcd", stores::etcd),
@@ -63,12 +66,23 @@ const PARTS: &[(&str, Measure)] = &[
     ("trips-mysql", trips::mysql),
     ("trips-etcd", trips::etcd),
     ("trips-zookeeper", trips::zookeeper),
+    ("speed-powertools", speed::powertools),
+    ("speed-calls", speed::calls),
+    ("speed-shedlock", speed::shedlock),
+    ("calls-redis", calls::redis),
+    ("calls-postgres", calls::postgres),
+    ("calls-mysql", calls::mysql),
+    ("commits-calls", commits::calls),
+    ("commits-duplicates", commits::duplicates),
+    ("commits-cron", commits::cron),
+    ("listing", listing::rows),
     ("http", costs::http),
     ("held", costs::held),
     ("renewals", renewals::etcd),
     ("semaphore", costs::semaphore),
     ("aged", costs::aged),
-    ("cron", cron::hourly_jobs),
+    ("cron-idle", cron::idle),
+    ("cron-burst", cron::burst),
     ("disk", costs::disk),
 ];
 
@@ -102,7 +116,9 @@ fn select(only: &[String]) -> Result<Vec<(&'static str, Measure)>, BoxError> {
 pub fn measure(budget: Budget, only: &[String], about: &str) -> Result<Vec<Outcome>, BoxError> {
     let mut outcomes = Vec::new();
     let clock = Clock::system();
-    let source = format!("{about}; {} rounds of {} ms", budget.rounds, budget.millis);
+    let Budget { rounds, millis, warm_up: _, jvm_warm_up } = budget;
+    let source =
+        format!("{about}; {rounds} rounds of {millis} ms, and JVM warm-ups of at most {jvm_warm_up} s");
     for (part, measure) in select(only)? {
         println!("== {part}");
         let begun = clock.now();

@@ -30,6 +30,7 @@ const STOP: u64 = u64::MAX - 2;
 #[derive(Debug)]
 pub(crate) struct DelayProxy {
     address: SocketAddr,
+    server: SocketAddr,
     depth: Arc<AtomicU32>,
     /// Closing it ends the thread.
     running: PipeWriter,
@@ -68,11 +69,16 @@ impl DelayProxy {
         let depth = Arc::new(AtomicU32::new(0));
         let shared = depth.clone();
         let thread = std::thread::spawn(move || forward(&listener, server, delay, &stop, &shared));
-        Ok(Self { address, depth, running, thread })
+        Ok(Self { address, server, depth, running, thread })
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns a URL of the server with the proxy's address in its place.
+    pub(crate) fn reroute(&self, url: &str) -> String {
+        url.replace(&self.server.to_string(), &self.address.to_string())
     }
 
     /// Returns the causal depth so far. It counts like [`Totals::trips`], except that whatever the server sends follows

@@ -4,7 +4,7 @@ use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::etcd::Etcd;
 use leasehold_harness::servers::mysql::Mysqld;
-use leasehold_harness::servers::postgres::Postgres;
+use leasehold_harness::servers::postgres::{self, Postgres};
 use leasehold_harness::servers::zookeeper::ZooKeeper;
 
 /// Enough for the pools of all contending processes.
@@ -22,13 +22,29 @@ pub(crate) fn require_disk() -> Result<(), BoxError> {
 }
 
 pub(crate) fn postgres() -> Result<Server, BoxError> {
-    require_disk()?;
-    Ok(Postgres::default().line(CONNECTIONS).start()?)
+    postgres_with(&[CONNECTIONS])
 }
 
 pub(crate) fn default_postgres() -> Result<Server, BoxError> {
+    postgres_with(&["max_connections = 100"])
+}
+
+/// Starts a server that logs each login, and commits nothing by itself.
+pub(crate) fn counted_postgres() -> Result<Server, BoxError> {
+    postgres_with(&[CONNECTIONS, "log_connections = on", "autovacuum = off"])
+}
+
+pub(crate) fn postgres_with(lines: &[&str]) -> Result<Server, BoxError> {
     require_disk()?;
-    Ok(Postgres::default().line("max_connections = 100").start()?)
+    Ok(lines.iter().copied().fold(Postgres::default(), Postgres::line).start()?)
+}
+
+/// Adds 2 ms to each flush of PostgreSQL's log, also for open sessions. Commits that arrive meanwhile share the flush.
+pub(crate) fn slow_down_flushes(server: &Server) -> Result<(), BoxError> {
+    postgres::query(server, "ALTER SYSTEM SET commit_delay = 2000")?;
+    postgres::query(server, "ALTER SYSTEM SET commit_siblings = 0")?;
+    postgres::query(server, "SELECT pg_reload_conf()")?;
+    Ok(())
 }
 
 pub(crate) fn mariadb() -> Result<Server, BoxError> {

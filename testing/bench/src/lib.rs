@@ -1,4 +1,4 @@
-//! Benchmarks acquire and release for Leasehold and other libraries. All are interleaved in one
+//! Benchmarks the locks, idempotent calls and jobs of Leasehold and other libraries. All are interleaved in one
 //! run, because results from another day or machine are not comparable.
 //!
 //! Each subject is a separate process controlled by JSON lines ([`protocol`]), so it can be written in any
@@ -9,6 +9,7 @@ mod delay;
 mod durable;
 pub mod heap;
 mod metrics;
+mod postgres_counts;
 pub mod process;
 pub mod protocol;
 pub mod recording;

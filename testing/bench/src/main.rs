@@ -9,7 +9,7 @@ use leasehold_bench::report::{self, Outcome};
 use leasehold_bench::subjects;
 use leasehold_harness::BoxError;
 
-/// Benchmarks acquire and release for Leasehold and other libraries.
+/// Benchmarks the locks, idempotent calls and jobs of Leasehold and other libraries.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A subject's results. One operation is an acquire and a release.
+/// A subject's results. One operation is an acquire and a release, a call or a firing.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Metrics {
     /// Number of operations.
@@ -34,10 +34,7 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// Returns the median of each metric.
     pub(crate) fn median(rounds: &[Self]) -> Self {
-        Self::of_each(rounds, |all| {
-            all.sort_by(f64::total_cmp);
-            all.get(all.len() / 2).copied().unwrap_or_default()
-        })
+        Self::of_each(rounds, median)
     }
 
     /// Returns the mean of each metric.
@@ -55,8 +52,8 @@ impl Metrics {
         micros * self.rate / 1e6
     }
 
-    fn of_each(rounds: &[Self], one: fn(&mut [f64]) -> f64) -> Self {
-        let of = |metric: fn(&Self) -> f64| one(&mut rounds.iter().map(metric).collect::<Vec<_>>());
+    fn of_each(rounds: &[Self], one: fn(Vec<f64>) -> f64) -> Self {
+        let of = |metric: fn(&Self) -> f64| one(rounds.iter().map(metric).collect());
         Self {
             pairs: of(|round| round.pairs),
             rate: of(|round| round.rate),
@@ -99,6 +96,12 @@ impl fmt::Display for Measured {
         }
         Ok(())
     }
+}
+
+/// Returns the median, or zero if there are no values.
+pub(crate) fn median(mut all: Vec<f64>) -> f64 {
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
 /// Formats a number with only its significant digits.

@@ -1,6 +1,7 @@
-//! The benchmark driver's handle to a subject process.
+//! The benchmark driver's handle to a subject process, and its calls of the `leasehold` command.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use leasehold_harness::BoxError;
@@ -100,4 +101,21 @@ impl Drop for SubjectProcess {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+/// Returns the path of the command that was built with this program.
+pub(crate) fn leasehold_path() -> io::Result<PathBuf> {
+    Ok(std::env::current_exe()?.with_file_name("leasehold"))
+}
+
+/// Returns the output of a successful command.
+pub(crate) fn leasehold(url: &str, args: &[&str]) -> Result<String, BoxError> {
+    let mut command = Command::new(leasehold_path()?);
+    // The user's own settings must not apply.
+    let output = command.env_clear().env("LEASEHOLD_STORE", url).stdin(Stdio::null()).args(args).output()?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("`{}` ended with {}: {stderr}", args.join(" "), output.status).into());
+    }
+    Ok(String::from_utf8(output.stdout)?)
 }

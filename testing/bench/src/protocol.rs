@@ -21,13 +21,25 @@ pub struct RoundRequest {
     pub hold_ms: u64,
     /// Whether to count allocations, which adds overhead.
     pub counts: bool,
+    /// The store of this round, if it is not the one that the subject began with. Only Java's firings support it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
 }
 
 impl RoundRequest {
     /// Returns a one-second round in which each task has its own lock.
     #[must_use]
     pub fn uncontended(tasks: usize) -> Self {
-        Self { tasks, millis: 1000, name: None, new_names: false, baton: None, hold_ms: 0, counts: false }
+        Self {
+            tasks,
+            millis: 1000,
+            name: None,
+            new_names: false,
+            baton: None,
+            hold_ms: 0,
+            counts: false,
+            url: None,
+        }
     }
 
     /// Returns a round in which each lock has a new name.

@@ -1,6 +1,7 @@
 //! The benchmark subjects, one module per kind.
 
 mod advisory;
+pub(crate) mod calls;
 mod etcd;
 mod holder;
 mod http;
@@ -54,8 +55,8 @@ enum Program {
     Java(&'static [&'static str]),
     /// A library of `ContendedPeer`, whose contenders are separate clients in one JVM.
     JavaContenders(&'static str),
-    /// The Java binding.
-    JavaBinding,
+    /// The Java binding's locks or jobs.
+    JavaBinding(&'static str),
     /// Leasehold in the executable that [`BASELINE_VARIABLE`] names.
     Baseline,
 }
@@ -83,6 +84,10 @@ pub(crate) const LEASEHOLD_NOT_AWAITING: Subject =
 pub(crate) const LEASEHOLD_BLOCKING: Subject = one_thread("Leasehold, blocking", "ours-blocking");
 /// Leasehold on an aged store.
 pub(crate) const LEASEHOLD_AGED: Subject = multi_thread("Leasehold, aged", "ours");
+/// Leasehold's first idempotent calls.
+pub(crate) const LEASEHOLD_CALLS: Subject = multi_thread("Leasehold", "calls");
+/// Leasehold's locks, as a measure for its calls.
+pub(crate) const LEASEHOLD_LOCKS: Subject = multi_thread("our locks", "ours");
 /// Leasehold, holding many locks.
 pub(crate) const HOLDER: Subject = one_thread("Leasehold", "holder");
 /// Leasehold's semaphore.
@@ -94,6 +99,8 @@ pub(crate) const PYTHON_BLOCKING: Subject =
     Subject { name: "Leasehold", program: Program::Python("blocking") };
 /// The Python package, with asyncio.
 pub(crate) const PYTHON_ASYNCIO: Subject = Subject { name: "Leasehold", program: Program::Python("asyncio") };
+/// The Python package's first idempotent calls.
+pub(crate) const PYTHON_CALLS: Subject = Subject { name: "Leasehold", program: Program::Python("calls") };
 /// The Python package's replacement for the lock of redis-py, on one thread.
 pub(crate) const PYTHON_REDIS_LOCK: Subject =
     Subject { name: "leasehold.redis.Lock", program: Program::Python("replacement") };
@@ -101,10 +108,12 @@ pub(crate) const PYTHON_REDIS_LOCK: Subject =
 pub(crate) const PYTHON_COMPAT_LOCK: Subject =
     Subject { name: "CompatLock", program: Program::Python("compat") };
 /// The Java binding's reentrant lock.
-pub(crate) const JAVA: Subject = Subject { name: "Leasehold", program: Program::JavaBinding };
+pub(crate) const JAVA: Subject = Subject { name: "Leasehold", program: Program::JavaBinding("locks") };
 /// The same, for a URL with Redisson's layout.
 pub(crate) const JAVA_REDISSON_LAYOUT: Subject =
-    Subject { name: "Leasehold, layout=redisson", program: Program::JavaBinding };
+    Subject { name: "Leasehold, layout=redisson", program: Program::JavaBinding("locks") };
+/// Firings of the Java binding's jobs.
+pub(crate) const JAVA_FIRINGS: Subject = Subject { name: "Leasehold", program: Program::JavaBinding("jobs") };
 /// The Node.js package.
 pub(crate) const NODE: Subject = Subject { name: "Leasehold", program: Program::Node("leasehold") };
 
@@ -119,6 +128,8 @@ pub(crate) const REDIS_PY: Subject = Subject { name: "redis-py", program: Progra
 /// The lock of redis-py, with asyncio.
 pub(crate) const REDIS_PY_ASYNCIO: Subject =
     Subject { name: "redis-py", program: Program::Python("redis-py-asyncio") };
+/// First calls of an idempotent function of Powertools for AWS Lambda.
+pub(crate) const POWERTOOLS: Subject = Subject { name: "Powertools", program: Program::Python("powertools") };
 /// The npm package `redlock`.
 pub(crate) const NODE_REDLOCK: Subject = Subject { name: "node-redlock", program: Program::Node("redlock") };
 /// The mutex of the npm package `redis-semaphore`.
@@ -143,9 +154,8 @@ pub(crate) const REDISSON_FENCED_CONTENDERS: Subject =
 pub(crate) const ADVISORY_LOCK: Subject = multi_thread("`pg_advisory_lock`", "advisory");
 /// The advisory lock of MySQL and MariaDB.
 pub(crate) const GET_LOCK: Subject = multi_thread("`GET_LOCK`", "advisory");
-/// ShedLock's JDBC provider.
-pub(crate) const SHEDLOCK: Subject =
-    Subject { name: "ShedLock JDBC", program: Program::Java(&["ShedLockPeer"]) };
+/// Firings under ShedLock's JDBC provider.
+pub(crate) const SHEDLOCK: Subject = Subject { name: "ShedLock", program: Program::Java(&["ShedLockPeer"]) };
 /// A row that is polled every 10 ms.
 pub(crate) const POLLING: Subject = one_thread("a polled row", "polling");
 /// An insert and a delete in SQLite.
@@ -173,7 +183,7 @@ impl Subject {
             Program::Go(library) => peers::go(library, &addresses(url)?),
             Program::Java(main) => peers::java(main, url, jvm_warm_up),
             Program::JavaContenders(library) => peers::java(&["ContendedPeer", library], url, jvm_warm_up),
-            Program::JavaBinding => peers::java_binding(url, jvm_warm_up),
+            Program::JavaBinding(what) => peers::java_binding(what, url, jvm_warm_up),
             Program::Baseline => {
                 let mut command = Command::new(std::env::var(BASELINE_VARIABLE)?);
                 command.args(["play", "ours", url]);
@@ -212,6 +222,7 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "ours" => run(&runtime, runtime.block_on(Library::open(url, Style::Default))?),
         "ours-fair" => run(&runtime, runtime.block_on(Library::open(url, Style::Fair))?),
         "ours-not-awaiting" => run(&runtime, runtime.block_on(Library::open(url, Style::NotAwaiting))?),
+        "calls" => run(&runtime, calls::Calls(runtime.block_on(leasehold::Leasehold::connect(url))?)),
         "replay" => run(&runtime, runtime.block_on(replay::Replay::open(url))?),
         "advisory" => run(&runtime, advisory::Advisory::new(url)),
         "etcd-lock" => run(&runtime, runtime.block_on(etcd::Etcd::open(url))?),

@@ -1,12 +1,33 @@
+import io.leasehold.JobResult;
 import io.leasehold.Leasehold;
+import java.time.Duration;
 
-/** Benchmarks the Java binding's reentrant lock. The only argument is a store URL. */
+/** Benchmarks the Java binding. The arguments are {@code locks} or {@code jobs}, and a store URL. */
 final class LeaseholdPeer {
+    private static final Duration STANDBY = Duration.ofMinutes(1);
+    private static final Duration OVERDUE = Duration.ofHours(1);
+    /** A job with a period keeps only its last two markers, so these must not pile up either. */
+    private static final Duration REMEMBER = Duration.ofSeconds(1);
+
     private LeaseholdPeer() {
     }
 
     public static void main(String[] args) {
-        Leasehold client = Leasehold.connect(args[0]);
-        Peer.serve(name -> client.lock(name).reentrant());
+        if (args[0].equals("jobs")) {
+            Peer.serveFirings(LeaseholdPeer::connect, args[1]);
+        } else {
+            Leasehold client = Leasehold.connect(args[1]);
+            Peer.serve(name -> client.lock(name).reentrant());
+        }
+    }
+
+    /** A period would allow a job only one firing per second, so each firing has a key instead. */
+    private static Peer.Firing connect(String url) {
+        Leasehold client = Leasehold.connect(url);
+        return (job, key) -> {
+            JobResult<String> result =
+                    client.job(job).key(key).remember(REMEMBER).standby(STANDBY).overdue(OVERDUE).run(run -> key);
+            return result instanceof JobResult.Ran;
+        };
     }
 }

@@ -45,11 +45,6 @@
       <artifactId>postgresql</artifactId>
       <version>42.7.15</version>
     </dependency>
-    <dependency>
-      <groupId>org.mariadb.jdbc</groupId>
-      <artifactId>mariadb-java-client</artifactId>
-      <version>3.5.11</version>
-    </dependency>
   </dependencies>
 
   <build>

@@ -13,7 +13,7 @@ use leasehold_harness::servers::standalone::Standalone;
 use super::{Rows, redis};
 use crate::durable;
 use crate::metrics::format_number;
-use crate::process::SubjectProcess;
+use crate::process::{SubjectProcess, leasehold_path};
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
@@ -23,7 +23,7 @@ const LEASES: usize = 1_000_000;
 
 pub(super) fn http(budget: Budget) -> Rows {
     let redis = redis::open().start()?;
-    let mut command = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
+    let mut command = Command::new(leasehold_path()?);
     command.args(["serve", "--listen", "127.0.0.1:0", "--store", &url(&redis)]);
     let (_server, line) = SubjectProcess::spawn("leasehold serve", &mut command)?;
     let address = line.strip_prefix("listening on http://").ok_or("the server did not start")?;

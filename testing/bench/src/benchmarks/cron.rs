@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::io;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
@@ -9,13 +10,16 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::BoxError;
-use leasehold_harness::servers::postgres;
+use leasehold_harness::servers::{Server, postgres};
+use tempfile::TempDir;
 
 use super::Rows;
 use crate::durable;
 use crate::metrics::format_number;
+use crate::process::leasehold_path;
 use crate::report::Row;
 use crate::runner::Budget;
+use crate::subjects::BASELINE_VARIABLE;
 use crate::usage::scheduled;
 
 const JOBS: usize = 1000;
@@ -23,18 +27,57 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The time in which the jobs are registered.
 const STARTUP: Duration = Duration::from_secs(20);
 const MAX_BURST: Duration = Duration::from_secs(600);
+/// How long after the burst a repeated run is noticed.
+const AFTERMATH: Duration = Duration::from_secs(10);
 
-/// A scheduler, which is killed when this is dropped.
-struct Scheduler(Child);
+/// A directory with a crontab, whose jobs append their names to a file.
+pub(super) struct Crontab(TempDir);
 
-impl Scheduler {
-    fn start(directory: &Path, url: &str) -> Result<Self, BoxError> {
-        let mut command = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
-        // The user's own settings must not apply.
-        command.env_clear().env("LEASEHOLD_STORE", url).current_dir(directory).stdin(Stdio::null());
-        Ok(Self(command.args(["cron", "crontab"]).spawn()?))
+impl Crontab {
+    pub(super) fn write(schedule: &str, jobs: usize) -> Result<Self, BoxError> {
+        let directory = tempfile::tempdir()?;
+        let mut table = "CRON_TZ=UTC\n".to_owned();
+        for job in 0..jobs {
+            writeln!(table, "{schedule} leasehold run job:{job} -c 'echo $LEASE_NAME >> done'")?;
+        }
+        std::fs::write(directory.path().join("crontab"), table)?;
+        Ok(Self(directory))
     }
 
+    /// Writes jobs that fire at this time since 1970, and every hour.
+    fn hourly(firing: Duration, jobs: usize) -> Result<Self, BoxError> {
+        Self::write(&format!("{} {} * * * *", firing.as_secs() % 60, firing.as_secs() / 60 % 60), jobs)
+    }
+
+    pub(super) fn start(&self, copies: usize, program: &Path, server: &Server) -> io::Result<Vec<Scheduler>> {
+        let mut command = Command::new(program);
+        // The user's own settings must not apply.
+        command.env_clear().env("LEASEHOLD_STORE", postgres::url(server));
+        // This is the default, but a baseline must have the same.
+        command.args(["cron", "--max-running", "16", "crontab"]).current_dir(&self.0).stdin(Stdio::null());
+        (0..copies).map(|_| command.spawn().map(Scheduler)).collect()
+    }
+
+    /// Returns the job's name for each run so far.
+    pub(super) fn runs(&self) -> Vec<String> {
+        let done = std::fs::read_to_string(self.0.path().join("done")).unwrap_or_default();
+        done.lines().map(str::to_owned).collect()
+    }
+
+    /// Returns whether there are this many runs within the limit.
+    pub(super) fn wait_for_runs(&self, count: usize, limit: Duration) -> bool {
+        let deadline = now() + limit;
+        while self.runs().len() < count && now() < deadline {
+            sleep(Duration::from_millis(100));
+        }
+        self.runs().len() >= count
+    }
+}
+
+/// A scheduler, which is killed when this is dropped.
+pub(super) struct Scheduler(Child);
+
+impl Scheduler {
     fn resident_megabytes(&self) -> Result<f64, BoxError> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
         let kilobytes =
@@ -50,52 +93,53 @@ impl Drop for Scheduler {
     }
 }
 
-/// Both copies idle for a minute, and then all jobs fire together.
-pub(super) fn hourly_jobs(_budget: Budget) -> Rows {
-    let server = durable::default_postgres()?;
-    let directory = tempfile::tempdir()?;
-    let clock = Clock::system();
-    let now = || Duration::from_micros(clock.wall_micros());
-    let firing = Duration::from_secs((now() + STARTUP + MINUTE).as_secs() + 2);
-    let schedule = format!("{} {} * * * *", firing.as_secs() % 60, firing.as_secs() / 60 % 60);
-    let mut table = "CRON_TZ=UTC\n".to_owned();
-    for job in 0..JOBS {
-        writeln!(table, "{schedule} leasehold run job:{job} -c 'echo $LEASE_NAME >> done'")?;
-    }
-    std::fs::write(directory.path().join("crontab"), table)?;
-    let start = || Scheduler::start(directory.path(), &postgres::url(&server));
-    let copies = [start()?, start()?];
+/// Returns the time since 1970.
+pub(super) fn now() -> Duration {
+    Duration::from_micros(Clock::system().wall_micros())
+}
 
+pub(super) fn idle(_budget: Budget) -> Rows {
+    let server = durable::default_postgres()?;
+    let crontab = Crontab::hourly(now() + 30 * MINUTE, JOBS)?;
+    let copies = crontab.start(2, &leasehold_path()?, &server)?;
     sleep(STARTUP);
     let (before, _) = scheduled(copies[0].0.id())?;
     sleep(MINUTE);
     let (after, _) = scheduled(copies[0].0.id())?;
     let percent = (after - before) / MINUTE.as_secs_f64() / 10_000.0;
-    let megabytes = copies[0].resident_megabytes()?;
+    let [percent, megabytes] = [percent, copies[0].resident_megabytes()?].map(format_number);
+    let what = "`leasehold cron`, idle with 1,000 hourly jobs";
+    Ok(vec![Row::single(what, format!("{percent}% of a core; {megabytes} MB"))])
+}
 
-    let done = || std::fs::read_to_string(directory.path().join("done")).unwrap_or_default();
-    while done().lines().count() < JOBS && now() < firing + MAX_BURST {
-        sleep(Duration::from_millis(100));
+/// All jobs fire together. A trial with rounds shorter than a second has fewer.
+pub(super) fn burst(budget: Budget) -> Rows {
+    let jobs = JOBS.min(budget.millis as usize);
+    let (seconds, megabytes) = time_burst(&leasehold_path()?, jobs)?;
+    let mut result = format!("each succeeded once, within {} s", format_number(seconds));
+    if let Some(bench) = std::env::var_os(BASELINE_VARIABLE) {
+        let (baseline, _) = time_burst(&std::path::absolute(bench)?.with_file_name("leasehold"), jobs)?;
+        let [ratio, baseline] = [seconds / baseline, baseline].map(format_number);
+        write!(result, ", which is {ratio} times the baseline's {baseline} s")?;
     }
+    write!(result, "; {} MB afterwards", format_number(megabytes))?;
+    let what = format!("Two `cron`s run {jobs} jobs at once, on PostgreSQL with 100 connections");
+    Ok(vec![Row::single(&what, result)])
+}
+
+/// Returns the seconds until the last job has run, and a scheduler's megabytes after that.
+fn time_burst(program: &Path, jobs: usize) -> Result<(f64, f64), BoxError> {
+    let server = durable::default_postgres()?;
+    let firing = Duration::from_secs((now() + STARTUP).as_secs());
+    let crontab = Crontab::hourly(firing, jobs)?;
+    let copies = crontab.start(2, program, &server)?;
+    let is_complete = crontab.wait_for_runs(jobs, STARTUP + MAX_BURST);
     let took = now().saturating_sub(firing);
-    // A repeated run would come now.
-    sleep(STARTUP);
-    let done = done();
-    let runs = done.lines().count();
-    let jobs = done.lines().collect::<BTreeSet<_>>().len();
-    if runs != JOBS || jobs != JOBS {
-        return Err(format!("{jobs} of {JOBS} jobs have run, {runs} times in all").into());
+    sleep(AFTERMATH);
+    let runs = crontab.runs();
+    let distinct = runs.iter().collect::<BTreeSet<_>>().len();
+    if !is_complete || runs.len() != jobs || distinct != jobs {
+        return Err(format!("{distinct} of {jobs} jobs have run, {} times in all", runs.len()).into());
     }
-    let [percent, megabytes, after_burst, seconds] =
-        [percent, megabytes, copies[0].resident_megabytes()?, took.as_secs_f64()].map(format_number);
-    Ok(vec![
-        Row::single(
-            "`leasehold cron`, idle with 1,000 hourly jobs",
-            format!("{percent}% of a core; {megabytes} MB, and {after_burst} MB after they have run"),
-        ),
-        Row::single(
-            "Two copies run those jobs at once, on PostgreSQL with 100 connections",
-            format!("each succeeded once, within {seconds} s"),
-        ),
-    ])
+    Ok((took.as_secs_f64(), copies[0].resident_megabytes()?))
 }

@@ -16,8 +16,9 @@ use crate::runner::Budget;
 const DELAY: Duration = Duration::from_millis(25);
 /// Long enough for a waiter to join the queue and subscribe, and shorter than the interval of its refreshes.
 const HOLD: Duration = Duration::from_millis(350);
-/// The first handoffs open connections and prepare statements, which takes six on PostgreSQL.
-const WARM_UP_HANDOFFS: usize = 8;
+/// The first handoffs open connections. On PostgreSQL, each client then spends round trips on preparing the statements
+/// that it has used eight times.
+const WARM_UP_HANDOFFS: usize = 24;
 
 pub(super) fn redis(budget: Budget) -> Rows {
     measure("Redis", &super::redis::open().start()?, redis::url, budget)
@@ -45,7 +46,7 @@ pub(super) fn zookeeper(budget: Budget) -> Rows {
 
 fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Budget) -> Rows {
     let proxy = DelayProxy::start(server.address(), DELAY)?;
-    let url = url(server).replace(&server.address().to_string(), &proxy.address().to_string());
+    let url = proxy.reroute(&url(server));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handoffs = runtime.block_on(take_turns(&url, &proxy, WARM_UP_HANDOFFS + budget.rounds))?;
     proxy.stop()?;

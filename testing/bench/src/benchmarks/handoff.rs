@@ -96,7 +96,7 @@ struct Contest {
 impl Contest {
     fn start(url: &str, server: SocketAddr, budget: Budget) -> Result<Self, BoxError> {
         let proxy = DelayProxy::start(server, ROUND_TRIP)?;
-        let url = url.replace(&server.to_string(), &proxy.address().to_string());
+        let url = proxy.reroute(url);
         let runner = Runner::new(url, budget).processes(CONTENDERS);
         Ok(Self { runner, proxy, begun: Clock::system().now(), baton: NamedTempFile::new()? })
     }

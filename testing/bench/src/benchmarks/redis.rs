@@ -11,6 +11,7 @@ use leasehold_harness::servers::redis::{Redis, query, tls_url, url};
 
 use super::{CONTENDERS, MANY, Rows};
 use crate::delay::DelayProxy;
+use crate::metrics::format_number;
 use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
@@ -128,7 +129,14 @@ pub(super) fn delay(budget: Budget) -> Rows {
     proxy.stop()?;
     Ok(vec![
         Row::latency("1 ms round trip, async", &awaiting, &one),
-        Row::latency("1 ms round trip, release not awaited", &not_awaiting, &one),
+        // A peer's lock has two round trips, so it is no comparison.
+        Row::single(
+            "One caller's lock with `release_in_background`, on Redis with a 1 ms round trip",
+            format!(
+                "{} µs, which includes only the acquire's round trip",
+                format_number(not_awaiting.metrics.p50)
+            ),
+        ),
         Row::rate("1 ms round trip, 256 tasks", &ours, &rslock),
     ])
 }

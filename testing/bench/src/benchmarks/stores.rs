@@ -10,14 +10,9 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    ADVISORY_LOCK, CURATOR, ETCD_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SHEDLOCK, SQLITE_STATEMENTS,
+    ADVISORY_LOCK, CURATOR, ETCD_LOCK, GET_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SQLITE_STATEMENTS,
     Subject, TWO_WRITES, ZOOKEEPER_RECIPE,
 };
-
-pub(super) fn postgres(budget: Budget) -> Rows {
-    let server = durable::postgres()?;
-    uncontended("PostgreSQL", postgres::url(&server), SHEDLOCK, 64, budget)
-}
 
 pub(super) fn advisory(budget: Budget) -> Rows {
     let server = durable::postgres()?;
@@ -26,7 +21,7 @@ pub(super) fn advisory(budget: Budget) -> Rows {
 
 pub(super) fn mariadb(budget: Budget) -> Rows {
     let server = durable::mariadb()?;
-    uncontended("MariaDB", mysql::url(&server), SHEDLOCK, 64, budget)
+    uncontended("MariaDB", mysql::url(&server), GET_LOCK, 64, budget)
 }
 
 pub(super) fn etcd(budget: Budget) -> Rows {

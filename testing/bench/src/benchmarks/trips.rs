@@ -1,6 +1,5 @@
 //! Counts the sequential round trips of `leasehold run --once daily`, on servers that demand a login.
 
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use leasehold_harness::BoxError;
@@ -12,6 +11,7 @@ use leasehold_harness::servers::{Server, mysql, postgres};
 
 use super::Rows;
 use crate::delay::DelayProxy;
+use crate::process::leasehold;
 use crate::report::Row;
 use crate::runner::Budget;
 
@@ -48,7 +48,7 @@ fn measure(store: &str, server: &Server, url: fn(&Server) -> String, budget: Bud
     run(&url, "earlier", true)?;
     let count = |job: &str, is_due| -> Result<u32, BoxError> {
         let proxy = DelayProxy::start(server.address(), DELAY)?;
-        run(&url.replace(&server.address().to_string(), &proxy.address().to_string()), job, is_due)?;
+        run(&proxy.reroute(&url), job, is_due)?;
         Ok(proxy.stop()?.trips)
     };
     let [mut first, mut daily, mut done] = [const { Vec::new() }; 3];
@@ -79,16 +79,4 @@ fn run(url: &str, job: &str, is_due: bool) -> Result<(), BoxError> {
     } else {
         Err(format!("`run {job}` printed {printed:?}").into())
     }
-}
-
-/// Returns the output of a successful command.
-fn leasehold(url: &str, args: &[&str]) -> Result<String, BoxError> {
-    let mut command = Command::new(std::env::current_exe()?.with_file_name("leasehold"));
-    // The user's own settings must not apply.
-    let output = command.env_clear().env("LEASEHOLD_STORE", url).stdin(Stdio::null()).args(args).output()?;
-    if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("`{}` ended with {}: {stderr}", args.join(" "), output.status).into());
-    }
-    Ok(String::from_utf8(output.stdout)?)
 }

@@ -13,11 +13,14 @@ pub(super) enum Table {
     Contended,
     Depth,
     Trips,
+    Work,
+    CallTrips,
+    Counts,
     Single,
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Rate,
         Self::Latency,
         Self::ServerTime,
@@ -25,6 +28,9 @@ impl Table {
         Self::Contended,
         Self::Depth,
         Self::Trips,
+        Self::Work,
+        Self::CallTrips,
+        Self::Counts,
         Self::Single,
     ];
 
@@ -62,6 +68,18 @@ impl Table {
                 "Sequential round trips of `leasehold run --once daily`",
                 "| Store | Daily run | A job's first run | Already done | Part |\n|---|--:|--:|--:|---|",
             ),
+            Self::Work => (
+                "First idempotent calls, or firings, per second",
+                "| Workload | Peer | Leasehold | Peer's | Ratio | p99 in ms, ours / peer's | Part |\n\
+                 |---|---|--:|--:|--:|--:|---|",
+            ),
+            Self::CallTrips => (
+                "Sequential round trips of an idempotent call",
+                "| Store | First call | Repeat | Part |\n|---|--:|--:|---|",
+            ),
+            Self::Counts => {
+                ("What calls and jobs cost PostgreSQL", "| Measure | Count | Part |\n|---|--:|---|")
+            }
             Self::Single => ("Other costs", "| Measure | Result | Part |\n|---|---|---|"),
         }
     }
@@ -82,6 +100,10 @@ type Metric = fn(&Metrics) -> f64;
 impl Row {
     pub(crate) fn rate(workload: &str, ours: &Measured, peer: &Measured) -> Self {
         Self::comparison(Table::Rate, workload, [ours, peer], |it| it.rate, &[|it| it.p99 / 1000.0])
+    }
+
+    pub(crate) fn work(workload: &str, ours: &Measured, peer: &Measured) -> Self {
+        Self { table: Table::Work, ..Self::rate(workload, ours, peer) }
     }
 
     pub(crate) fn latency(workload: &str, ours: &Measured, peer: &Measured) -> Self {
@@ -128,6 +150,15 @@ impl Row {
     pub(crate) fn trips(store: &str, counts: [u32; 3]) -> Self {
         let cells = [store.to_owned()].into_iter().chain(counts.map(|count| count.to_string())).collect();
         Self { table: Table::Trips, cells, speedup: None }
+    }
+
+    pub(crate) fn call_trips(store: &str, [first, repeat]: [f64; 2]) -> Self {
+        let cells = vec![store.to_owned(), first.to_string(), repeat.to_string()];
+        Self { table: Table::CallTrips, cells, speedup: None }
+    }
+
+    pub(crate) fn count(what: &str, result: String) -> Self {
+        Self { table: Table::Counts, ..Self::single(what, result) }
     }
 
     pub(crate) fn single(what: &str, result: String) -> Self {

@@ -95,7 +95,7 @@ pub(super) fn java(main: &[&str], url: &str, warm_up: u32) -> Result<Command, Bo
 }
 
 /// Compiles the Java binding, with the library beside this executable, and the program that measures it.
-pub(super) fn java_binding(url: &str, warm_up: u32) -> Result<Command, BoxError> {
+pub(super) fn java_binding(what: &str, url: &str, warm_up: u32) -> Result<Command, BoxError> {
     let out = output("binding")?.display().to_string();
     let here = std::env::current_exe()?.with_file_name("");
     let native = format!("-Dnative.directory={}", here.display());
@@ -104,7 +104,7 @@ pub(super) fn java_binding(url: &str, warm_up: u32) -> Result<Command, BoxError>
     let flags =
         ["-Xlint:all,-path", "-Werror", "-proc:none", "-d", &format!("{out}/peer"), "-cp", &class_path];
     build(Command::new(require("javac")?).args(flags).arg("LeaseholdPeer.java"), "java")?;
-    jvm(&class_path, &["LeaseholdPeer"], url, warm_up)
+    jvm(&class_path, &["LeaseholdPeer", what], url, warm_up)
 }
 
 fn peers_class_path() -> Result<String, BoxError> {

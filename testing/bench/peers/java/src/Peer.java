@@ -5,13 +5,16 @@ import java.lang.management.ManagementFactory;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Lock;
 import java.util.function.Function;
+import java.util.function.LongFunction;
 import java.util.regex.Pattern;
 import java.util.stream.LongStream;
 
@@ -21,6 +24,7 @@ final class Peer {
     static final int MAX_WARM_UP_SECONDS = Integer.getInteger("warm.up");
     /** The JIT compiler is quiet when it works less than this in a second. */
     private static final int QUIET_MILLIS = 50;
+    private static final Pattern URL = Pattern.compile("\"url\":\"([^\"]+)\"");
     private static final AtomicLong ORDERS = new AtomicLong();
     static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
@@ -35,6 +39,12 @@ final class Peer {
         void acquireAndRelease(String name) throws Exception;
     }
 
+    /** A library that runs jobs. */
+    interface Firing {
+        /** Runs a job whose work takes no time, and returns whether it ran. The key is new each time. */
+        boolean fire(String job, String key) throws Exception;
+    }
+
     private Peer() {
     }
 
@@ -44,7 +54,12 @@ final class Peer {
 
     /** Gives each caller a thread. */
     static Caller onThreads(Blocking library) {
+        return onThreadsById(id -> library);
+    }
+
+    private static Caller onThreadsById(LongFunction<Blocking> libraries) {
         return (id, end) -> CompletableFuture.supplyAsync(() -> {
+            Blocking library = libraries.apply(id);
             LongStream.Builder latencies = LongStream.builder();
             do {
                 long since = System.nanoTime();
@@ -68,13 +83,34 @@ final class Peer {
         }), 64, 150_000);
     }
 
+    /** Serves rounds in which each caller fires a job of its own. A round may name another URL. */
+    static void serveFirings(Function<String, Firing> connect, String firstUrl) {
+        Map<String, Caller> callers = new HashMap<>();
+        serveRounds(request -> {
+            String url = URL.matcher(request).results().findFirst().map(match -> match.group(1)).orElse(firstUrl);
+            return callers.computeIfAbsent(url, connect.andThen(Peer::firingOnThreads));
+        }, 64, 30_000);
+    }
+
+    private static Caller firingOnThreads(Firing library) {
+        return onThreadsById(id -> key -> {
+            if (!library.fire("job:" + id, key)) {
+                throw new IllegalStateException("a firing was skipped");
+            }
+        });
+    }
+
     /** Warms up, runs a round for each line of input, and ends the process. */
     static void serve(Caller caller, int warmUpCallers, int warmUpLocks) {
+        serveRounds(request -> caller, warmUpCallers, warmUpLocks);
+    }
+
+    private static void serveRounds(Function<String, Caller> callerOfRequest, int warmUpCallers, int warmUpLocks) {
         try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8))) {
-            warmUp(caller, warmUpCallers, warmUpLocks);
+            warmUp(callerOfRequest.apply("{}"), warmUpCallers, warmUpLocks);
             System.out.println("ready");
             for (String line = input.readLine(); line != null && !line.isEmpty(); line = input.readLine()) {
-                System.out.println(runRound(caller, field(line, "tasks"), field(line, "millis")));
+                System.out.println(runRound(callerOfRequest.apply(line), field(line, "tasks"), field(line, "millis")));
             }
         } catch (Exception error) {
             error.printStackTrace();
