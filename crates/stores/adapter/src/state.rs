@@ -95,6 +95,8 @@ pub(crate) struct Client<B: Backend> {
     turns: Turns,
     /// Limits the updates in progress in each lane.
     admissions: [Semaphore; 2],
+    /// The same for markers, so that the result of finished work does not wait behind a backlog of claims.
+    marker_admissions: Semaphore,
     copies: Mutex<HashMap<Key, Document<Version<B>>>>,
     /// The store's last time, and when the request for it was sent.
     sample: Mutex<Option<(BootTime, BootTime)>>,
@@ -114,6 +116,7 @@ impl<B: Backend> Client<B> {
             last_record: AtomicU64::new(0),
             turns: Turns::default(),
             admissions,
+            marker_admissions: Semaphore::new(MAX_REQUESTS),
             copies: Mutex::default(),
             sample: Mutex::default(),
             expects_new_names: AtomicBool::new(false),
@@ -219,7 +222,9 @@ impl<B: Backend> Client<B> {
         let mut conflicts = Conflicts::new(lane, self.link.clock.now());
         let _turn = self.turns.take(key).await;
         // In a burst, updates then finish one after another, and the later ones can guess.
-        let mut admission = self.admissions[lane as usize].acquire().await.ok();
+        let admissions =
+            if key.kind == Kind::Markers { &self.marker_admissions } else { &self.admissions[lane as usize] };
+        let mut admission = admissions.acquire().await.ok();
         let mut next = self.guess(key, lane);
         let mut may_be_stale = true;
         let mut is_quiet = true;

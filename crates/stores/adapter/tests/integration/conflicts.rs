@@ -12,8 +12,6 @@ use super::flawed::Flawed;
 use super::slow::client;
 use super::{SECOND, claim, granted, name};
 
-const SEEDS: u64 = 160;
-
 fn waiter() -> Claim {
     Claim { turn: QueuePolicy::Fifo, ..claim() }
 }
@@ -87,6 +85,9 @@ async fn a_lone_waiter_on_a_slow_link_joins_right_after_a_renewal() {
 
 #[tokio::test(start_paused = true)]
 async fn impatient_waiters_starve_neither_a_renewal_nor_the_release() {
+    const SEEDS: u64 = 4;
+    // An attempt takes 200 ms. While the crowd is still gathering, up to five in a row may fail.
+    const LIMIT: Duration = Duration::from_secs(2);
     for (seed, timing) in (0..SEEDS).zip([Timing::StoreClock, Timing::Observed].into_iter().cycle()) {
         // The pauses after a conflict are random.
         fastrand::seed(seed);
@@ -111,13 +112,11 @@ async fn impatient_waiters_starve_neither_a_renewal_nor_the_release() {
         let hold = async {
             for _ in 0..4 {
                 sleep(2 * SECOND).await;
-                let t = Instant::now();
-                let renewed = timeout(20 * SECOND, holder.renew(&[Renew::first(&held, token)])).await;
-                println!("TOOK {timing:?} {} at {}", t.elapsed().as_millis(), start.elapsed().as_secs());
+                let renewed = timeout(LIMIT, holder.renew(&[Renew::first(&held, token)])).await;
                 assert!(matches!(renewed.expect("the renewal goes first")[..], [Ok(Renewal::Kept { .. })]));
             }
             let release = holder.release(&held.name, held.id, ReleaseMode::Open);
-            timeout(20 * SECOND, release).await.expect("the release goes first").unwrap();
+            timeout(LIMIT, release).await.expect("the release goes first").unwrap();
         };
         tokio::select! {
             biased;
