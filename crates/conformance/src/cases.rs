@@ -9,6 +9,7 @@ use crate::requirement::Requirement;
 mod batch;
 mod cancellation;
 mod clocks;
+mod combined;
 mod conversion;
 mod cooldown;
 mod exclusion;
@@ -96,6 +97,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         lock_delay::CASES,
         fresh::CASES,
         ledger::CASES,
+        combined::CASES,
         sweeper::CASES,
         model::CASES,
         workload::CASES,

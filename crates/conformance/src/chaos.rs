@@ -304,6 +304,10 @@ impl Ledger for Chaos {
         self.call(Op::Ledger, async { self.inner_ledger()?.unmark(kind, name, key).await }).await
     }
 
+    fn transactions(&self) -> Option<&dyn leasehold_core::MarkerTransactions> {
+        None
+    }
+
     async fn record(&self, record: &Record) -> Result<RecordId> {
         self.call(Op::Ledger, async { self.inner_ledger()?.record(record).await }).await
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold_core::{
     BootTime, Capabilities, Claim, ClaimId, Clock, Expiry, LockMode, LockName, Note, Owner, QueuePolicy,
-    WAITER_TTL,
+    Store, WAITER_TTL,
 };
 
 use crate::client::{Allowance, Client};
@@ -60,6 +60,8 @@ pub(crate) struct Context {
     pub(crate) one: Client,
     /// A second client of the same store, or the first again if the subject has only one.
     pub(crate) two: Client,
+    /// The store of the first client, for the requests that no wrapper forwards.
+    pub(crate) unwrapped: Arc<dyn Store>,
     /// What the store supports.
     pub(crate) features: Features,
     clock: Clock,
@@ -92,6 +94,8 @@ impl Context {
         let features = Features {
             capabilities: (factory.override_capabilities)(store.capabilities()),
             ledger: store.ledger().is_some(),
+            combined: store.combined().is_some(),
+            marker_transactions: store.ledger().is_some_and(|ledger| ledger.transactions().is_some()),
             second: second.is_some(),
             clock: clock.clone(),
             one_clock,
@@ -105,13 +109,24 @@ impl Context {
         };
         let watch = |inner| Client::new(Arc::new(TrackedStore { inner, calls: calls.clone() }));
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));
-        let one = watch(store);
+        let one = watch(Arc::clone(&store));
         let factory = factory.clone();
         let calls = calls.clone();
         let clock = clock.unwrap_or_default();
         // Ids must not collide with those of another process that tests the same server.
         let salt = fastrand::u64(..);
-        Ok(Self { one, two, features, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
+        Ok(Self {
+            one,
+            two,
+            unwrapped: store,
+            features,
+            clock,
+            factory,
+            calls,
+            ids: AtomicU64::new(1),
+            salt,
+            _guard: guard,
+        })
     }
 
     /// Returns whether waiters need an allowance to be sure of their position, and the store gives one.

@@ -35,6 +35,10 @@ pub(crate) enum Requirement {
     Allowance,
     /// Markers and records.
     Ledger,
+    /// Requests that concern both a lock and its marker.
+    Combined,
+    /// Transactions of several markers.
+    MarkerTransactions,
     /// A ledger that removes skips before other records.
     SkipsFirst,
     /// One copy of the data, so that concurrent writes have one order.
@@ -54,6 +58,8 @@ pub(crate) enum Requirement {
 pub(crate) struct Features {
     pub(crate) capabilities: Capabilities,
     pub(crate) ledger: bool,
+    pub(crate) combined: bool,
+    pub(crate) marker_transactions: bool,
     pub(crate) second: bool,
     pub(crate) clock: Option<Clock>,
     pub(crate) one_clock: bool,
@@ -106,6 +112,8 @@ impl Requirement {
             Self::FullGrantWhenWoken => (features.full_grant_when_woken, "a woken waiter gets a short grant"),
             Self::Allowance => (features.honors_allowance, "the store ignores a waiter's allowance"),
             Self::Ledger => (features.ledger, "the store has no ledger"),
+            Self::Combined => (features.combined, "the store has no combined requests"),
+            Self::MarkerTransactions => (features.marker_transactions, "the ledger has no transactions"),
             Self::SkipsFirst => (features.trims_skips_first, "the ledger does not remove skips first"),
             Self::OneCopy => (!features.quorum, "the nodes of a quorum order concurrent writes differently"),
             Self::Second => (features.second, "the fixture has no second client"),

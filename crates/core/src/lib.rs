@@ -74,9 +74,10 @@ pub use status::{
     BatchResult, ClaimStatus, Entry, Grant, Release, ReleaseMode, Renew, Renewal, Snapshot, State, Tenure,
 };
 pub use store::{
-    Capabilities, Check, Direct, DirectReply, Doctor, Expiry, Fencing, Health, Ledger, LockModeSupport,
-    MAX_DURATION, Marker, MarkerKind, MarkerOutcome, OnResult, Queueing, Reach, Record, RecordId, RecordKind,
-    RecordPage, RecordScan, Store, SuspectedLoss, Sweeper, Swept, TokenSource, Wake,
+    Capabilities, Check, Combined, Direct, DirectReply, Doctor, Expiry, Fencing, Health, Ledger,
+    LockModeSupport, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, MarkerTransactions, OnResult, Queueing,
+    Reach, Record, RecordId, RecordKind, RecordPage, RecordScan, Removal, Store, SuspectedLoss, Sweeper,
+    Swept, TokenSource, UnlessMarked, Wake,
 };
 pub use sys::LivenessHandle;
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};

@@ -1,6 +1,7 @@
 //! The trait that every store implements. Its documentation is the store contract.
 
 mod capabilities;
+mod combined;
 mod data_loss;
 mod direct;
 mod doctor;
@@ -20,9 +21,11 @@ use crate::{
 };
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
+pub use combined::{Combined, MarkerTransactions, Removal, UnlessMarked};
 pub use data_loss::SuspectedLoss;
 pub use direct::{Direct, DirectReply};
 pub use doctor::{Check, Doctor, Health};
+pub use ledger::trial_marker;
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 pub use record_scan::{RecordPage, RecordScan};
 pub use sweeper::{Sweeper, Swept};
@@ -352,6 +355,12 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
 
     /// Returns the store's ledger of markers and history records, if it supports one.
     fn ledger(&self) -> Option<&dyn Ledger>;
+
+    /// Returns the requests that concern both a lock and its marker, if the store has any. The default is `None`, and
+    /// the library then makes separate requests.
+    fn combined(&self) -> Option<&dyn Combined> {
+        None
+    }
 
     /// Waits until the store suspects that it has lost unexpired leases. The engine then renews them
     /// immediately instead of on schedule, and after [`SuspectedLoss::Replaced`] also warns their holders.

@@ -22,6 +22,7 @@ mod unbatched;
 
 pub use crate::define_failure;
 pub use crate::error::ServerFull;
+pub use crate::store::trial_marker;
 pub use crate::url::check_unix_socket;
 pub use crate::url::files::{MemoryFile, RotatedFile, read_file};
 pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};

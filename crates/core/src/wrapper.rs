@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 
 use crate::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Direct, Doctor, Error, Ledger,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Combined, Cursor, Direct, Doctor, Error, Ledger,
     LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
     Store, SuspectedLoss,
 };
@@ -258,6 +258,11 @@ impl<W: Wrapper> Store for W {
 
     fn ledger(&self) -> Option<&dyn Ledger> {
         Wrapper::ledger(self)
+    }
+
+    /// Combined requests would bypass the wrapper's own methods.
+    fn combined(&self) -> Option<&dyn Combined> {
+        None
     }
 
     async fn suspected_loss(&self) -> SuspectedLoss {

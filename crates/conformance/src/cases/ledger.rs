@@ -28,14 +28,14 @@ const AGE_PRECISION: Duration = Duration::from_millis(10);
 /// How many times two clients race.
 const RACES: u64 = 125;
 
-fn ledger(ctx: &Context) -> Check<(&dyn Ledger, &dyn Ledger)> {
+pub(super) fn ledger(ctx: &Context) -> Check<(&dyn Ledger, &dyn Ledger)> {
     match (ctx.one.ledger(), ctx.two.ledger()) {
         (Some(one), Some(two)) => Ok((one, two)),
         _ => Err(Failure::new("one client has a ledger and the other has none")),
     }
 }
 
-fn mark(ctx: &Context, name: &LockName, key: &str) -> Marker {
+pub(super) fn mark(ctx: &Context, name: &LockName, key: &str) -> Marker {
     Marker {
         kind: MarkerKind::Once,
         name: name.clone(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::{LockName, RecordPage, RecordScan, Result, Sweeper};
+use crate::{LockName, MarkerTransactions, RecordPage, RecordScan, Result, Sweeper};
 
 /// The maximum lifetime of a marker or cooldown. "Forever" means fifty years, which keeps times in
 /// microseconds below 2^53.
@@ -213,6 +213,12 @@ pub trait Ledger: Send + Sync {
     /// [`ErrorDetail::MissedNodes`](crate::ErrorDetail::MissedNodes) if it reached a majority.
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool>;
 
+    /// Returns the means to change several markers with one commit. The default is `None`, and the library then changes
+    /// them one by one.
+    fn transactions(&self) -> Option<&dyn MarkerTransactions> {
+        None
+    }
+
     /// Appends a history record.
     ///
     /// For at least a day, a store keeps the last [100](Record::MIN_PER_LOCK) records of a lock, and those of the last
@@ -269,7 +275,8 @@ pub trait Ledger: Send + Sync {
 }
 
 /// Returns a marker that needs as much room as `marker`. A reader may see it, so it has none of that marker's text.
-fn trial_marker(marker: &Marker, index: usize) -> Marker {
+#[must_use]
+pub fn trial_marker(marker: &Marker, index: usize) -> Marker {
     Marker {
         key: format!("lh:room:{index}"),
         text: "-".repeat(marker.text.len()),

@@ -412,6 +412,10 @@ impl Store for Quorum {
         self.silent_majority(op, name)
     }
 
+    fn combined(&self) -> Option<&dyn leasehold_core::Combined> {
+        None
+    }
+
     fn ledger(&self) -> Option<&dyn Ledger> {
         self.0.nodes.iter().all(|node| node.store.ledger().is_some()).then_some(self as &dyn Ledger)
     }

@@ -33,7 +33,7 @@ pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {
               JOIN {t}name n ON n.name = w.name
          WHERE n.shut_until IS NULL AND n.last_token < began AND seen < began AND began <= not_after
            AND NOT EXISTS (SELECT 1 FROM {t}claim c WHERE c.name = w.name)
-           AND NOT EXISTS (SELECT 1 FROM {t}ended e WHERE e.id = w.id AND e.name = w.name)",
+           AND NOT EXISTS (SELECT 1 FROM {t}ended e WHERE e.id = w.id AND e.name = w.name) AND {unmarked}",
     note_grant: "UPDATE {t}name n JOIN {t}claim c ON c.name = n.name AND c.place = 1
                  SET n.version = n.version + 1, n.last_token = c.token + c.run - 1, n.used = c.since
                  WHERE n.name = ? AND c.id = ? AND ROW_COUNT() > 0",

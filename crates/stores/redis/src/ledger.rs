@@ -1,5 +1,6 @@
 //! Markers and history records.
 
+mod combined;
 mod records;
 
 use std::slice;
@@ -20,6 +21,8 @@ use crate::schema::script::{READ_MARKER, READ_MARKERS, REMOVE_MARKER, SET_MARKER
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
 /// The field separator in a record. Lock names and record kinds cannot contain it.
 const SEPARATOR: char = '\u{1f}';
+/// For how long the server's eviction policy is remembered. Every run that writes a marker asks for it.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Context {
     /// Converts a failure of a marker operation. An unreadable marker is reported with its key.
@@ -38,12 +41,10 @@ impl Context {
     }
 
     pub(crate) async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
+        let Marker { kind, name, key, .. } = mark;
         let markers = self.keys(name)?.markers(kind.word());
         let to_error = self.marker_error(name, &markers);
-        let lasting = (*lasting).min(MAX_DURATION).as_micros().to_string();
-        let by = by.replace(['|', SEPARATOR], " ");
-        let args = [key.clone(), lasting, by, text.clone()].map(String::into_bytes);
+        let args = marker_args(mark);
         let request = async {
             let (attempt, value) =
                 self.router.run_routed(&SET_MARKER, slice::from_ref(&markers), &args).await?;
@@ -51,9 +52,7 @@ impl Context {
             parse_reply(*kind, name, key, Reply::new(value)?)
         };
         let existing: error::Result<Option<Marker>> = request.await;
-        Ok(existing
-            .map_err(to_error)?
-            .map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
+        existing.map(outcome_of).map_err(to_error)
     }
 
     pub(crate) async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
@@ -102,11 +101,30 @@ impl Context {
     }
 
     pub(crate) async fn eviction_policy(&self) -> Option<String> {
+        let mut known = self.eviction.lock().await;
+        if let Some((_, policy)) =
+            known.as_ref().filter(|(at, _)| self.clock.now().since(*at) < EVICTION_INTERVAL)
+        {
+            return policy.clone();
+        }
         let nodes = self.router.all().await.ok()?;
         let settings = join_all(nodes.iter().map(|node| Eviction::of(node))).await;
-        let evicting = settings.into_iter().flatten().find(Eviction::may_evict)?;
-        Some(format!("maxmemory-policy {}", evicting.policy))
+        let evicting = settings.into_iter().flatten().find(Eviction::may_evict);
+        let policy = evicting.map(|evicting| format!("maxmemory-policy {}", evicting.policy));
+        *known = Some((self.clock.now(), policy.clone()));
+        policy
     }
+}
+
+/// Returns the arguments of set_marker.lua.
+fn marker_args(Marker { kind: _, name: _, key, by, text, lasting, age: _ }: &Marker) -> [Vec<u8>; 4] {
+    let lasting = (*lasting).min(MAX_DURATION).as_micros().to_string();
+    let by = by.replace(['|', SEPARATOR], " ");
+    [key.clone(), lasting, by, text.clone()].map(String::into_bytes)
+}
+
+fn outcome_of(existing: Option<Marker>) -> MarkerOutcome {
+    existing.map_or(MarkerOutcome::Made, |marker| MarkerOutcome::Already(Box::new(marker)))
 }
 
 /// Parses a reply that has the server's time and at most one marker.

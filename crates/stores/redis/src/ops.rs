@@ -20,6 +20,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
+use tokio::sync::Mutex;
 
 pub(crate) use self::acquire::Submission;
 use self::list::LatestScan;
@@ -56,7 +57,9 @@ pub(crate) struct Context {
     blocking: Arc<Lender>,
     has_custom_dialer: bool,
     latest_scan: LatestScan,
-    clock: Clock,
+    /// When the eviction policy was last read, and the result.
+    pub(crate) eviction: Mutex<Option<(BootTime, Option<String>)>>,
+    pub(crate) clock: Clock,
 }
 
 impl Context {
@@ -85,6 +88,7 @@ impl Context {
             renews_natively: AtomicBool::new(true),
             blocking: Arc::default(),
             latest_scan: LatestScan::default(),
+            eviction: Mutex::default(),
             clock,
         })
     }
@@ -126,6 +130,11 @@ impl Context {
     /// Returns whether a claim that is sent only once goes without a tombstone.
     fn skips_tombstones(&self) -> bool {
         !self.settings.always_tombstones && self.quorum.is_none()
+    }
+
+    /// Returns whether a lock and its marker can share a script.
+    pub(crate) fn allows_combined(&self) -> bool {
+        self.skips_tombstones() && !self.is_redisson()
     }
 
     /// Returns whether blocking callers can have a socket of their own.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Doctor, Error,
-    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
-    OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
-    ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Direct, Doctor,
+    Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind,
+    MarkerOutcome, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew,
+    Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
 };
 
 use crate::config::{Settings, Topology};
@@ -181,6 +181,10 @@ impl Store for RedisStore {
 
     fn ledger(&self) -> Option<&dyn Ledger> {
         Some(self)
+    }
+
+    fn combined(&self) -> Option<&dyn Combined> {
+        if self.0.allows_combined() { Some(&*self.0) } else { None }
     }
 
     async fn doubt(&self) -> SuspectedLoss {

@@ -2,11 +2,13 @@
 
 pub(crate) mod database;
 pub(crate) mod hosts;
+pub(crate) mod lane;
 mod migrate;
 pub(crate) mod pace;
 pub(crate) mod pipeline;
 pub(crate) mod pool;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,10 +126,10 @@ impl<D: Database> Client<D> {
         queries.iter().map(|text| Statement::new(text, Vec::new())).collect()
     }
 
-    /// Returns the statements that lock one queue against other writers.
-    pub(crate) fn lock_name_row(&self, name: &LockName) -> impl Iterator<Item = Statement> {
+    /// Returns the statements that lock these queues against other writers. The order prevents deadlocks.
+    pub(crate) fn lock_name_rows(&self, names: &BTreeSet<&LockName>) -> impl Iterator<Item = Statement> {
         let take = [&self.queries.insert_locks, &self.queries.lock_rows];
-        take.into_iter().filter_map(|text| text.of_each([name.as_str().into()]))
+        take.into_iter().filter_map(|text| text.of_each(names.iter().map(|name| name.as_str().into())))
     }
 
     /// Runs `writes` and commits.

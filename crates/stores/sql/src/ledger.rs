@@ -1,67 +1,142 @@
 //! The ledger: markers and records, stored alongside claims.
 
+pub(crate) mod combined;
+
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES};
-use leasehold_core::{Clock, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
+use leasehold_core::store_support::trial_marker;
+use leasehold_core::{
+    BootTime, Clock, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Removal,
+};
 
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pipeline::Kind;
 use crate::error::{Failure, Result};
+use crate::schema::queries::Queries;
 use crate::schema::rows::{micros, number};
 use crate::schema::statement::{Row, Statement, Value};
 use crate::schema::sweep::PAGE;
 
-/// Runs a transaction in one round trip, with retries. Returns the row of its last statement but one, and whether an
-/// earlier attempt may have committed.
-async fn write<D: Database>(
-    client: &Arc<Client<D>>,
-    kind: Kind,
-    name: &LockName,
-    statements: Vec<Statement>,
-) -> Result<(Option<Row>, bool)> {
-    let deadline = client.retry_deadline().await?;
-    let mut is_repeat = false;
-    loop {
-        match client.send(kind, Some(name), statements.clone()).await.flatten() {
-            Ok(results) => {
-                return Ok((results.into_iter().nth_back(1).and_then(|mut rows| rows.pop()), is_repeat));
-            }
-            Err(failure) => {
-                is_repeat |= failure.is_unknown();
-                deadline.sleep_or_fail(if is_repeat { failure.unknown() } else { failure }).await?;
-            }
-        }
+/// The number of statements that create a marker. The second returns the one that was there.
+const PUT_STATEMENTS: usize = 3;
+
+/// The response to a transaction.
+struct Written {
+    /// The rows of each statement.
+    results: Vec<Vec<Row>>,
+    /// When the first attempt began, if an earlier attempt than the last may have committed.
+    repeated_since: Option<BootTime>,
+}
+
+impl Written {
+    fn take_row(&mut self, statement: usize) -> Option<Row> {
+        self.results.get_mut(statement)?.pop()
+    }
+
+    /// Returns the outcome of a marker whose [statements](put_statements) began at this index.
+    fn outcome(&mut self, index: usize, marker: &Marker) -> Result<MarkerOutcome> {
+        let Some(existing) = self.take_row(index + 1) else { return Ok(MarkerOutcome::Made) };
+        let existing = decode_marker(existing, marker.kind, &marker.name)?;
+        // An equal marker that this owner made less than a round trip before the call passes for this one.
+        let is_own = (&existing.by, &existing.text) == (&marker.by, &marker.text)
+            && self.repeated_since.is_some_and(|since| existing.age <= Clock::system().now().since(since));
+        Ok(if is_own { MarkerOutcome::Made } else { MarkerOutcome::Already(Box::new(existing)) })
     }
 }
 
-/// The row of the lock name serializes changes to its markers.
+/// Runs a transaction in one round trip, with retries. The rows of the `names` serialize changes to their markers.
+async fn write<D: Database>(
+    client: &Arc<Client<D>>,
+    kind: Kind,
+    names: &[LockName],
+    statements: Vec<Statement>,
+) -> Result<Written> {
+    let started = Clock::system().now();
+    let deadline = client.retry_deadline().await?;
+    let mut repeated_since = None;
+    let mut response = client.send(kind, names, statements.clone()).await.flatten();
+    loop {
+        let failure = match response {
+            Ok(results) => return Ok(Written { results, repeated_since }),
+            Err(failure) => failure,
+        };
+        repeated_since = repeated_since.or(failure.is_unknown().then_some(started));
+        let was_blocked = failure.is_row_lock();
+        deadline.sleep_or_fail(if repeated_since.is_some() { failure.unknown() } else { failure }).await?;
+        response = if was_blocked {
+            client.send_apart(kind, names, statements.clone()).await.flatten()
+        } else {
+            client.send(kind, names, statements.clone()).await.flatten()
+        };
+    }
+}
+
+fn marker_id(kind: MarkerKind, name: &LockName, key: &str) -> Vec<Value> {
+    vec![kind.word().into(), name.as_str().into(), key.into()]
+}
+
+fn put_statements(queries: &Queries, marker: &Marker) -> Result<[Statement; PUT_STATEMENTS]> {
+    let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
+    Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
+    let id = marker_id(*kind, name, key);
+    let values = [&id[..], &[by.into(), text.into(), micros(*lasting)], &id[..]].concat();
+    Ok([
+        Statement::new(&queries.delete_expired_marker, id.clone()),
+        Statement::new(&queries.lock_marker, id),
+        Statement::new(&queries.put_marker, values),
+    ])
+}
+
 pub(crate) async fn put_marker<D: Database>(
     client: &Arc<Client<D>>,
     marker: &Marker,
 ) -> Result<MarkerOutcome> {
-    let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
-    Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
+    let statements = put_statements(&client.queries, marker)?.into();
+    write(client, Kind::Write, slice::from_ref(&marker.name), statements).await?.outcome(0, marker)
+}
+
+pub(crate) async fn change_markers<D: Database>(
+    client: &Arc<Client<D>>,
+    removals: &[Removal],
+    markers: &[Marker],
+) -> Result<Vec<MarkerOutcome>> {
     let queries = &client.queries;
-    let started = Clock::system().now();
-    let id: Vec<Value> = vec![kind.word().into(), name.as_str().into(), key.into()];
-    let values = [&id[..], &[by.into(), text.into(), micros(*lasting)], &id[..]].concat();
-    let statements = client.lock_name_row(name).chain([
-        Statement::new(&queries.delete_expired_marker, id.clone()),
-        Statement::new(&queries.lock_marker, id),
-        Statement::new(&queries.put_marker, values),
-    ]);
-    let statements = statements.collect();
-    let (existing, is_repeat) = write(client, Kind::Write, name, statements).await?;
-    let Some(existing) = existing else { return Ok(MarkerOutcome::Made) };
-    let existing = decode_marker(existing, *kind, name)?;
-    // An equal marker that this owner made less than a round trip before the call passes for this one.
-    let is_own = is_repeat
-        && (&existing.by, &existing.text) == (by, text)
-        && existing.age <= Clock::system().now().since(started);
-    Ok(if is_own { MarkerOutcome::Made } else { MarkerOutcome::Already(Box::new(existing)) })
+    let remove = |Removal { kind, name, key, text, .. }: &Removal| {
+        let mut values = marker_id(*kind, name, key);
+        values.extend(text.as_ref().map(Value::from));
+        Statement::new(
+            if text.is_some() { &queries.delete_marker_with_text } else { &queries.delete_marker },
+            values,
+        )
+    };
+    let mut statements: Vec<_> = removals.iter().map(remove).collect();
+    for marker in markers {
+        statements.extend(put_statements(queries, marker)?);
+    }
+    if statements.is_empty() {
+        return Ok(Vec::new());
+    }
+    let names = removals.iter().map(|removal| &removal.name).chain(markers.iter().map(|marker| &marker.name));
+    let mut written = write(client, Kind::Write, &Vec::from_iter(names.cloned()), statements).await?;
+    let indexes = (removals.len()..).step_by(PUT_STATEMENTS);
+    indexes.zip(markers).map(|(index, marker)| written.outcome(index, marker)).collect()
+}
+
+/// Inserts a row of each marker's size, and rolls that back. No other request has their keys, so it waits for none.
+pub(crate) async fn make_room<D: Database>(client: &Arc<Client<D>>, markers: &[Marker]) -> Result<()> {
+    let mut statements = Vec::new();
+    for marker in markers {
+        let [_, _, insert] = put_statements(&client.queries, &trial_marker(marker, fastrand::usize(..)))?;
+        statements.push(insert);
+    }
+    if statements.is_empty() {
+        return Ok(());
+    }
+    write(client, Kind::Trial, &[], statements).await.map(drop)
 }
 
 pub(crate) async fn remove_marker<D: Database>(
@@ -70,11 +145,9 @@ pub(crate) async fn remove_marker<D: Database>(
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let id: Vec<Value> = vec![kind.word().into(), name.as_str().into(), key.into()];
     let texts = [&client.queries.has_marker, &client.queries.delete_marker];
-    let statements =
-        client.lock_name_row(name).chain(texts.map(|text| Statement::new(text, id.clone()))).collect();
-    Ok(write(client, Kind::Write, name, statements).await?.0.is_some())
+    let statements = texts.map(|text| Statement::new(text, marker_id(kind, name, key))).into();
+    Ok(write(client, Kind::Write, slice::from_ref(name), statements).await?.take_row(0).is_some())
 }
 
 pub(crate) async fn append_record<D: Database>(client: &Arc<Client<D>>, record: &Record) -> Result<RecordId> {
@@ -90,7 +163,7 @@ pub(crate) async fn append_record<D: Database>(client: &Arc<Client<D>>, record: 
         Statement::new(&queries.last_record_id, Vec::new()),
         Statement::new(&queries.trim_records, vec![name.as_str().into(); 2]),
     ];
-    let (row, _) = write(client, Kind::Append, name, statements).await?;
+    let row = write(client, Kind::Append, slice::from_ref(name), statements).await?.take_row(2);
     Ok(RecordId(row.ok_or_else(|| Failure::invalid_data("a record has no id"))?.count()?))
 }
 
@@ -112,8 +185,7 @@ pub(crate) async fn marker<D: Database>(
     name: &LockName,
     key: &str,
 ) -> Result<Vec<Marker>> {
-    let values = vec![kind.word().into(), name.as_str().into(), key.into()];
-    let rows = client.read(Statement::new(&client.queries.read_marker, values)).await?;
+    let rows = client.read(Statement::new(&client.queries.read_marker, marker_id(kind, name, key))).await?;
     rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
 

@@ -9,7 +9,7 @@ mod refresh;
 mod release;
 mod renew;
 mod request;
-mod shortcuts;
+pub(crate) mod shortcuts;
 mod sweep;
 mod transaction;
 
@@ -39,7 +39,7 @@ pub(crate) struct Context<D: Database> {
     withdrawal_waits: Semaphore,
     gate: Option<Gate>,
     ungranted: UngrantedClaims,
-    shortcuts: Option<ShortcutState>,
+    pub(crate) shortcuts: Option<ShortcutState>,
     known: KnownLocks,
 }
 

@@ -8,15 +8,17 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use leasehold_core::store_support::{ClaimKind, never_connected};
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
-    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Doctor, Error,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode,
+    Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept,
+    TokenSource, UnlessMarked, Wake, Watch,
 };
 
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::error::Failure;
+use crate::ledger::combined::{self, MarkedClaims};
 use crate::ops::{Context, list};
 use crate::schema::{Setup, setup};
 use crate::{doctor, ledger};
@@ -27,6 +29,7 @@ pub struct SqlStore<D: Database>(Arc<Inner<D>>);
 /// Stops the listener when the last clone of the store is dropped. Tasks may keep the context alive for longer.
 struct Inner<D: Database> {
     context: Arc<Context<D>>,
+    marked_claims: Arc<MarkedClaims<D>>,
 }
 
 impl<D: Database> SqlStore<D> {
@@ -50,7 +53,7 @@ impl<D: Database> SqlStore<D> {
         let listener_id =
             u64::from_be_bytes(ClaimId::random()?.to_bytes()[..8].try_into().unwrap_or_default());
         let context = Arc::new(Context::new(client, format!("{listener_id:016x}").into()));
-        Ok(Self(Arc::new(Inner { context })))
+        Ok(Self(Arc::new(Inner { marked_claims: MarkedClaims::new(context.clone()), context })))
     }
 
     /// Keeps one connection instead of a pool and a listener, and gives it up while waiting if the server has none
@@ -208,6 +211,10 @@ impl<D: Database> Store for SqlStore<D> {
         Some(self)
     }
 
+    fn combined(&self) -> Option<&dyn Combined> {
+        self.context().shortcuts.as_ref().map(|_| self as _)
+    }
+
     async fn doubt(&self) -> SuspectedLoss {
         self.client().pool.suspected_loss().await
     }
@@ -224,7 +231,36 @@ impl<D: Database> Store for SqlStore<D> {
 }
 
 #[async_trait]
+impl<D: Database> Combined for SqlStore<D> {
+    async fn claim_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
+        self.0.marked_claims.claim(claim, marker).await.map_err(self.failed(Op::Claim, Some(&claim.name)))
+    }
+
+    async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
+        let result = combined::mark_and_release(self.context(), marker, id).await;
+        result.map_err(self.failed(Op::Ledger, Some(&marker.name)))
+    }
+}
+
+#[async_trait]
+impl<D: Database> MarkerTransactions for SqlStore<D> {
+    async fn change_markers(&self, removals: &[Removal], markers: &[Marker]) -> Result<Vec<MarkerOutcome>> {
+        let name = markers.first().map(|marker| &marker.name);
+        ledger::change_markers(self.client(), removals, markers).await.map_err(self.failed(Op::Ledger, name))
+    }
+}
+
+#[async_trait]
 impl<D: Database> Ledger for SqlStore<D> {
+    async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
+        let name = markers.first().map(|marker| &marker.name);
+        ledger::make_room(self.client(), markers).await.map_err(self.failed(Op::Ledger, name))
+    }
+
+    fn transactions(&self) -> Option<&dyn MarkerTransactions> {
+        Some(self)
+    }
+
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
         ledger::put_marker(self.client(), marker).await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }

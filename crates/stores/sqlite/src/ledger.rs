@@ -1,13 +1,17 @@
 //! The ledger: markers and records, stored alongside claims.
 
+pub(crate) mod combined;
+
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use leasehold_core::store_support::retention;
 use leasehold_core::store_support::row_limits::{
     MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES, select_list,
 };
-use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result};
+use leasehold_core::store_support::{retention, trial_marker};
+use leasehold_core::{
+    LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Removal, Result,
+};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use crate::error::{self, Failure};
@@ -16,6 +20,7 @@ use crate::schema::rows::{parse_name, wall_after};
 use crate::schema::time::{duration, nanos, to_sql};
 use crate::state::Client;
 use crate::state::db::WriteOptions;
+use crate::state::transaction::Transaction;
 
 /// The records that one step of pruning reads.
 const PRUNE_PAGE: usize = 250;
@@ -40,34 +45,76 @@ pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<Marke
     let request = marker.clone();
     client
         .run(Op::Ledger, Some(&marker.name), move |db, cancelled| {
-            let Marker { kind, name, key, by, text, lasting, age: _ } = &request;
-            Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
+            db.write(WriteOptions::DURABLE, cancelled, |tx| create_marker(tx, &request))
+        })
+        .await
+}
+
+pub(crate) async fn change_markers(
+    client: &Client,
+    removals: &[Removal],
+    markers: &[Marker],
+) -> Result<Vec<MarkerOutcome>> {
+    let name = markers.first().map(|marker| &marker.name);
+    let removals = removals.to_vec();
+    let markers = markers.to_vec();
+    client
+        .run(Op::Ledger, name, move |db, cancelled| {
             db.write(WriteOptions::DURABLE, cancelled, |tx| {
-                let now = to_sql(tx.at.boot.as_nanos());
-                if let Some(existing) = find_marker(tx.connection, *kind, name, key, now)? {
-                    return Ok(MarkerOutcome::Already(Box::new(existing)));
-                }
-                let mut insert = tx.connection.prepare_cached(
-                    "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until,
-                                                  until_wall, lasting)
-                     VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-                )?;
-                insert.execute(params![
-                    kind.word(),
-                    name.as_str(),
-                    key,
-                    by,
-                    text,
-                    now,
-                    to_sql(tx.time.wall_micros()),
-                    now.saturating_add(nanos(*lasting)),
-                    wall_after(tx.time, *lasting),
-                    nanos(*lasting),
-                ])?;
-                Ok(MarkerOutcome::Made)
+                removals.iter().try_for_each(|removal| delete_marker(tx, removal))?;
+                markers.iter().map(|marker| create_marker(tx, marker)).collect()
             })
         })
         .await
+}
+
+/// Writes and deletes a row of each marker's size, in a transaction that does not wait for the disk.
+pub(crate) async fn make_room(client: &Client, markers: &[Marker]) -> Result<()> {
+    let name = markers.first().map(|marker| &marker.name);
+    let trials: Vec<_> =
+        markers.iter().enumerate().map(|(index, marker)| trial_marker(marker, index)).collect();
+    client
+        .run(Op::Ledger, name, move |db, cancelled| {
+            db.write(WriteOptions::LEASE, cancelled, |tx| {
+                trials.iter().try_for_each(|trial| create_marker(tx, trial).map(drop))?;
+                trials.iter().try_for_each(|trial| delete_marker(tx, &Removal::of_marker(trial.clone())))
+            })
+        })
+        .await
+}
+
+fn create_marker(tx: &Transaction<'_>, marker: &Marker) -> error::Result<MarkerOutcome> {
+    let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
+    Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
+    let now = to_sql(tx.at.boot.as_nanos());
+    if let Some(existing) = find_marker(tx.connection, *kind, name, key, now)? {
+        return Ok(MarkerOutcome::Already(Box::new(existing)));
+    }
+    let mut insert = tx.connection.prepare_cached(
+        "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until, until_wall, lasting)
+         VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+    )?;
+    insert.execute(params![
+        kind.word(),
+        name.as_str(),
+        key,
+        by,
+        text,
+        now,
+        to_sql(tx.time.wall_micros()),
+        now.saturating_add(nanos(*lasting)),
+        wall_after(tx.time, *lasting),
+        nanos(*lasting),
+    ])?;
+    Ok(MarkerOutcome::Made)
+}
+
+fn delete_marker(tx: &Transaction<'_>, Removal { kind, name, key, text, .. }: &Removal) -> error::Result<()> {
+    let mut delete = tx.connection.prepare_cached(
+        "DELETE FROM mark WHERE kind = ? AND name = ? AND key = ? AND text = coalesce(?, text)",
+    )?;
+    delete.execute(params![kind.word(), name.as_str(), key, text])?;
+    Ok(())
 }
 
 pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
@@ -118,10 +165,7 @@ pub(crate) async fn remove_marker(
             db.write(WriteOptions::DURABLE, cancelled, |tx| {
                 let existed =
                     find_marker(tx.connection, kind, &request, &key, to_sql(tx.at.boot.as_nanos()))?;
-                let mut delete = tx
-                    .connection
-                    .prepare_cached("DELETE FROM mark WHERE kind = ? AND name = ? AND key = ?")?;
-                delete.execute(params![kind.word(), request.as_str(), key])?;
+                delete_marker(tx, &Removal::of_key(kind, request.clone(), key.clone()))?;
                 Ok(existed.is_some())
             })
         })

@@ -8,10 +8,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
-    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept, TokenSource, WaiterRegistry, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Doctor, Error,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode,
+    Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept,
+    TokenSource, UnlessMarked, WaiterRegistry, Watch,
 };
 
 use crate::config::Settings;
@@ -184,6 +185,10 @@ impl Store for SqliteStore {
         Some(self)
     }
 
+    fn combined(&self) -> Option<&dyn Combined> {
+        Some(self)
+    }
+
     async fn doubt(&self) -> SuspectedLoss {
         self.0.watcher.files_replaced(self.client()).await;
         // The renewal that follows gives a definite answer at once, so holders need no warning before it.
@@ -201,7 +206,33 @@ impl Store for SqliteStore {
 }
 
 #[async_trait]
+impl Combined for SqliteStore {
+    async fn claim_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
+        ledger::combined::claim_unless_marked(self.client(), claim, marker, self.1).await
+    }
+
+    async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
+        ledger::combined::mark_and_release(self.client(), marker, id).await
+    }
+}
+
+#[async_trait]
+impl MarkerTransactions for SqliteStore {
+    async fn change_markers(&self, removals: &[Removal], markers: &[Marker]) -> Result<Vec<MarkerOutcome>> {
+        ledger::change_markers(self.client(), removals, markers).await
+    }
+}
+
+#[async_trait]
 impl Ledger for SqliteStore {
+    async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
+        ledger::make_room(self.client(), markers).await
+    }
+
+    fn transactions(&self) -> Option<&dyn MarkerTransactions> {
+        Some(self)
+    }
+
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
         ledger::put_marker(self.client(), marker).await
     }

@@ -86,6 +86,10 @@ impl Ledger for Quorum {
             .into())
     }
 
+    fn transactions(&self) -> Option<&dyn leasehold_core::MarkerTransactions> {
+        None
+    }
+
     async fn record(&self, record: &Record) -> Result<RecordId> {
         self.unsupported_if_refused("history", self.write_record(record).await).await
     }

@@ -9,7 +9,7 @@ free AS (
          AS w (name, id, host, login, pid, program, tag, take, whole, reshape, turn, ttl, delay, at_least, note,
                run, seen, not_after)
        LEFT JOIN LATERAL (SELECT ctid AS row_id, version FROM {t}name WHERE name = w.name LIMIT 1) n ON true
-  WHERE w.seen < clock.now AND clock.now <= w.not_after
+  WHERE w.seen < clock.now AND clock.now <= w.not_after AND {unmarked}
     AND (SELECT place FROM {t}claim WHERE name = w.name ORDER BY place LIMIT 1) IS NULL
     AND (SELECT until_at FROM {t}ended WHERE id = w.id AND name = w.name) IS NULL),
 created AS (

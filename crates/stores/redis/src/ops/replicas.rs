@@ -18,13 +18,13 @@ impl Context {
     }
 
     /// Returns whether `min_replicas` replicas have every write that this connection has had a reply to.
-    pub(super) async fn are_writes_confirmed(&self, attempt: &Attempt) -> error::Result<bool> {
+    pub(crate) async fn are_writes_confirmed(&self, attempt: &Attempt) -> error::Result<bool> {
         let required = self.settings.min_replicas;
         Ok(required == 0 || Box::pin(attempt.node.link.wait_for_replicas(&attempt.conn, required)).await?)
     }
 
     /// Succeeds if new grants were confirmed, and releases them if too few replicas did so.
-    pub(super) async fn keep_or_undo(&self, confirmed: error::Result<bool>, claims: &[&Claim]) -> Result<()> {
+    pub(crate) async fn keep_or_undo(&self, confirmed: error::Result<bool>, claims: &[&Claim]) -> Result<()> {
         let name = claims.first().map(|claim| &claim.name);
         match confirmed {
             Ok(true) => Ok(()),

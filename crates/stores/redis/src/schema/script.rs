@@ -65,7 +65,11 @@ scripts! {
     /// Scans for keys that may be locks.
     SCAN = ["scan"];
     /// Sets a marker.
-    SET_MARKER = ["bounded", "marker_format", "set_marker"];
+    SET_MARKER = ["bounded", "marker_format", "set_marker", "marker_reply"];
+    /// Sets a marker, and releases a plain lease without waiters.
+    MARK_AND_RELEASE = ["bounded", "marker_format", "set_marker", "release_marked"];
+    /// Returns a marker, or else grants a free lock.
+    CLAIM_UNLESS_MARKED = ["bounded", "marker_format", "unless_marked", "claim_free"];
     /// Reads the markers of one name and kind.
     READ_MARKERS = ["bounded", "read_markers"];
     /// Reads one marker.

@@ -1,10 +1,12 @@
 //! Requests of one round trip. Those that start together share it, on one connection.
 //!
-//! Requests that wait for no row form one pipeline, and the writes to each lock's ledger another, so a locked row delays
-//! no other lock. A connection that can be [shared](crate::Connection::share) sends each request as it arrives. On any
-//! other they are merged into one batch, and sent separately only if the server refuses that.
+//! Requests that wait for no row form one pipeline. A connection that can be [shared](crate::Connection::share) sends each
+//! of them as it arrives, and on any other they are merged into one batch.
+//!
+//! The writes to the ledger form another pipeline, and share a transaction with its commit. A batch that the server
+//! refuses, or that waits a second for a row, is split up. So a locked row delays other locks no longer than that.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,6 +23,7 @@ use tokio::time::Sleep;
 
 use crate::conn::Client;
 use crate::conn::database::Database;
+use crate::conn::lane::MAX_BATCH;
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
 use crate::schema::statement::{Row, Statement, Value};
@@ -38,10 +41,18 @@ pub(crate) enum Kind {
     Read,
     /// A statement that releases leases, commits by itself, and skips locked rows.
     Release,
+    /// The body of a transaction that is rolled back, and waits for no row.
+    Trial,
     /// The body of a transaction that is safe to repeat.
     Write,
     /// The body of a transaction that must not run twice.
     Append,
+}
+
+impl Kind {
+    fn is_committed(self) -> bool {
+        matches!(self, Self::Write | Self::Append)
+    }
 }
 
 /// The rows of each statement. The outer error means that there was no connection to send them on.
@@ -50,6 +61,9 @@ type Response = Result<Result<Vec<Vec<Row>>>>;
 #[derive(Debug)]
 struct Call {
     kind: Kind,
+    /// The locks that it concerns. A [write](Kind::Write) locks their rows before its statements run.
+    names: Vec<LockName>,
+    /// It is not empty.
     statements: Vec<Statement>,
     reply: oneshot::Sender<Response>,
 }
@@ -62,11 +76,11 @@ impl Call {
 
     fn fail(self, mut failure: Failure, was_reused: bool) {
         if failure.recovery() == Recovery::Away {
-            if self.kind != Kind::Read {
+            if !matches!(self.kind, Kind::Read | Kind::Trial) {
                 failure = failure.unknown();
             }
             // The connection has probably died while it was idle.
-            if was_reused && matches!(self.kind, Kind::Read | Kind::Write) {
+            if was_reused && matches!(self.kind, Kind::Read | Kind::Trial | Kind::Write) {
                 failure = failure.with_recovery(Recovery::Again);
             }
         }
@@ -74,9 +88,12 @@ impl Call {
     }
 }
 
-/// The pipelines that may accept requests, by the lock whose rows they may wait for.
+/// The newest pipeline of each sort, which may still accept requests.
 #[derive(Debug, Default)]
-pub(super) struct Pipelines(Mutex<HashMap<Option<LockName>, UnboundedSender<Call>>>);
+pub(super) struct Pipelines {
+    commits: Mutex<Option<UnboundedSender<Call>>>,
+    others: Mutex<Option<UnboundedSender<Call>>>,
+}
 
 impl<D: Database> Client<D> {
     /// Runs a read-only query, with retries, and returns its rows.
@@ -89,49 +106,68 @@ impl<D: Database> Client<D> {
         if let Some(rows) = self.read_with_schema_check(queries).await? {
             return Ok(rows);
         }
-        self.retry(|| async { self.send(Kind::Read, None, queries.to_vec()).await.flatten() }).await
+        self.retry(|| async { self.send(Kind::Read, &[], queries.to_vec()).await.flatten() }).await
     }
 
-    /// Sends a request once. `name` is the lock whose rows it may wait for. The tables must have been checked.
+    /// Sends a request once. A write first locks the rows of the `names`. The tables must have been checked.
     pub(crate) async fn send(
         self: &Arc<Self>,
         kind: Kind,
-        name: Option<&LockName>,
+        names: &[LockName],
         statements: Vec<Statement>,
     ) -> Response {
         let (reply, response) = oneshot::channel();
-        self.enqueue(name, Call { kind, statements, reply });
+        self.enqueue(Call { kind, names: names.to_vec(), statements, reply });
         response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
     }
 
-    fn enqueue(self: &Arc<Self>, name: Option<&LockName>, call: Call) {
-        let name = name.cloned();
-        let mut pipelines = self.pipelines.0.lock().ignore_poison();
-        let refused = match pipelines.get(&name) {
+    /// Like [`send`](Self::send), for a request that has found a row locked and would delay the others again.
+    pub(crate) async fn send_apart(
+        self: &Arc<Self>,
+        kind: Kind,
+        names: &[LockName],
+        statements: Vec<Statement>,
+    ) -> Response {
+        let (reply, response) = oneshot::channel();
+        self.send_alone(Call { kind, names: names.to_vec(), statements, reply });
+        response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
+    }
+
+    fn enqueue(self: &Arc<Self>, call: Call) {
+        let Pipelines { commits, others } = &self.pipelines;
+        let mut newest = if call.kind.is_committed() { commits } else { others }.lock().ignore_poison();
+        let refused = match &*newest {
             Some(pipeline) => pipeline.send(call),
             None => Err(SendError(call)),
         };
         let Err(SendError(call)) = refused else { return };
         let (pipeline, queue) = unbounded_channel();
-        pipelines.insert(name.clone(), pipeline);
-        let client = self.clone();
-        tokio::spawn(async move {
-            client.serve(call, queue).await;
-            let mut pipelines = client.pipelines.0.lock().ignore_poison();
-            if pipelines.get(&name).is_some_and(UnboundedSender::is_closed) {
-                pipelines.remove(&name);
-            }
-        });
+        *newest = Some(pipeline);
+        self.start(vec![call], queue);
     }
 
     fn send_alone(self: &Arc<Self>, call: Call) {
+        self.start(vec![call], unbounded_channel().1);
+    }
+
+    fn start(self: &Arc<Self>, calls: Vec<Call>, queue: UnboundedReceiver<Call>) {
         let client = self.clone();
-        tokio::spawn(async move { client.serve(call, unbounded_channel().1).await });
+        tokio::spawn(async move { client.serve(calls, queue).await });
+    }
+
+    /// Sends the requests of a refused batch again: those of the same locks together, or else each alone.
+    fn split(self: &Arc<Self>, calls: Vec<Call>) {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        calls.into_iter().for_each(|call| groups.entry(call.names.clone()).or_default().push(call));
+        if groups.len() == 1 {
+            groups.into_values().flatten().for_each(|call| self.send_alone(call));
+        } else {
+            groups.into_values().for_each(|calls| self.start(calls, unbounded_channel().1));
+        }
     }
 
     /// Serves one pipeline. It has a task of its own, so that a caller that gives up cancels no other's request.
-    async fn serve(self: &Arc<Self>, first: Call, mut queue: UnboundedReceiver<Call>) {
-        let mut calls = vec![first];
+    async fn serve(self: &Arc<Self>, mut calls: Vec<Call>, mut queue: UnboundedReceiver<Call>) {
         let mut closing = pin!(tokio::time::sleep(MAX_OPEN));
         take_arrived(&mut queue, &mut calls);
         let is_urgent = calls.iter().any(|call| call.kind == Kind::Release);
@@ -141,7 +177,9 @@ impl<D: Database> Client<D> {
             () = self.collect(&mut queue, &mut calls, closing.as_mut()) => return,
         };
         match conn {
-            Ok(conn) if conn.share().is_some() => self.send_each(conn, calls, queue, closing).await,
+            Ok(conn) if conn.share().is_some() && !calls[0].kind.is_committed() => {
+                self.send_each(conn, calls, queue, closing).await
+            }
             Ok(conn) => {
                 if self.pool.pace.round_trip() >= LINGER_FROM && !self.pool.has_idle() {
                     tokio::time::sleep(LINGER).await;
@@ -222,10 +260,12 @@ impl<D: Database> Client<D> {
         for call in calls {
             bytes += call.text_bytes();
             // The server limits the size of a batch.
-            if merged.is_empty() || bytes <= MAX_MARKER_BYTES {
+            let has_room =
+                bytes <= MAX_MARKER_BYTES && (merged.len() < MAX_BATCH || !call.kind.is_committed());
+            if merged.is_empty() || has_room {
                 merged.push(call);
             } else {
-                self.send_alone(call);
+                self.enqueue(call);
             }
         }
         // An append locks the history of all locks, and must not go on to wait for a row.
@@ -239,13 +279,8 @@ impl<D: Database> Client<D> {
     async fn run(self: &Arc<Self>, conn: &mut PooledConnection<'_, D>, mut calls: Vec<Call>) -> Option<()> {
         calls.retain(|call| !call.reply.is_closed());
         let Some(last) = calls.last().map(|call| call.kind) else { return Some(()) };
-        let is_transaction = matches!(last, Kind::Write | Kind::Append);
-        let mut batch = if is_transaction { self.begin() } else { Vec::new() };
-        let first_result = batch.len();
-        batch.extend(calls.iter().flat_map(|call| call.statements.iter().cloned()));
-        if is_transaction {
-            batch = self.with_commit(batch, Vec::new());
-        }
+        let batch = self.batch_of(&calls);
+        let first_result = batch.iter().position(|it| Arc::ptr_eq(&it.text, &calls[0].statements[0].text))?;
         let idle_time = conn.idle_time();
         let send = async {
             if last == Kind::Append {
@@ -261,19 +296,49 @@ impl<D: Database> Client<D> {
         match result {
             Ok(results) => {
                 let mut results = results.into_iter().skip(first_result);
-                for Call { kind: _, statements, reply } in calls {
+                for Call { kind: _, names: _, statements, reply } in calls {
                     drop(reply.send(Ok(Ok(results.by_ref().take(statements.len()).collect()))));
                 }
                 return Some(());
             }
-            Err(failure) if calls.len() == 1 || failure.kind() == StoreErrorKind::Unavailable => {
+            Err(failure) if calls.len() == 1 || concerns_all(&failure, &calls) => {
                 calls.into_iter().for_each(|call| call.fail(failure.clone(), idle_time.is_some()));
             }
             // Nothing was committed, and a single request may be the cause.
-            Err(_) => calls.into_iter().for_each(|call| self.send_alone(call)),
+            Err(_) => self.split(calls),
         }
         None
     }
+
+    /// Returns the statements of these requests, within the transaction that they need.
+    fn batch_of(&self, calls: &[Call]) -> Vec<Statement> {
+        let statements = calls.iter().flat_map(|call| call.statements.iter().cloned());
+        if calls.iter().any(|call| call.kind.is_committed()) {
+            let names: BTreeSet<_> =
+                calls.iter().filter(|call| call.kind == Kind::Write).flat_map(|call| &call.names).collect();
+            let body = self.with_commit(self.lock_name_rows(&names).chain(statements).collect(), Vec::new());
+            let body =
+                if has_several_locks(calls) { self.pool.database.with_short_lock_waits(body) } else { body };
+            [self.begin(), body].concat()
+        } else if calls.iter().any(|call| call.kind == Kind::Trial) {
+            let rollback = self.queries.rollback.iter().map(|text| Statement::new(text, Vec::new()));
+            self.begin().into_iter().chain(statements).chain(rollback).collect()
+        } else {
+            statements.collect()
+        }
+    }
+}
+
+/// Returns whether some of the requests could be held up by a row that they do not need.
+fn has_several_locks(calls: &[Call]) -> bool {
+    calls.iter().any(|call| call.names != calls[0].names)
+}
+
+/// Returns whether each request of a batch would have failed alone too, or may have taken effect.
+fn concerns_all(failure: &Failure, calls: &[Call]) -> bool {
+    let is_blocked =
+        failure.recovery() == Recovery::Again && !failure.is_unknown() && has_several_locks(calls);
+    failure.kind() == StoreErrorKind::Unavailable && !is_blocked
 }
 
 fn take_arrived(queue: &mut UnboundedReceiver<Call>, calls: &mut Vec<Call>) {

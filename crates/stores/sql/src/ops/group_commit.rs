@@ -1,23 +1,21 @@
 //! Group commit: a client's concurrent claims and releases share a transaction, with its round trips and its
 //! disk sync.
 //!
-//! There are three lanes, so a release never waits behind a claim or a withdrawal. Each lane normally has one
-//! transaction in flight, and requests that arrive meanwhile form the next batch. If a transaction is slow, the next
-//! starts alongside it.
+//! There are three [lanes](Lane), so a release never waits behind a claim or a withdrawal.
 //!
 //! A request in a batch never waits for another request's row lock. Rows that are locked are skipped, and
 //! their requests are retried individually.
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::collections::HashSet;
+use std::sync::Arc;
 
-use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Counter, Moment, Queue};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::conn::RetryDeadline;
 use crate::conn::database::Database;
+use crate::conn::lane::{Lane, MAX_BATCH};
 use crate::conn::pool::Priority;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
@@ -25,13 +23,6 @@ use crate::ops::request::{Request, Response};
 use crate::ops::shortcuts::ShortcutState;
 use crate::ops::transaction::{Commit, OnLocked, QueueUpdate, Role, Target};
 use crate::state::contention::Contention;
-
-/// Maximum requests per transaction. More would hold row locks for too long.
-const MAX_BATCH: usize = 64;
-/// How long a batch waits for the previous one before it starts anyway.
-const MAX_BATCH_WAIT: Duration = Duration::from_millis(20);
-/// Maximum transactions in flight per lane. It matches the pool size.
-const MAX_IN_FLIGHT: usize = 6;
 
 /// An operation and the channel for its result.
 #[derive(Debug)]
@@ -73,13 +64,13 @@ impl LaneKind {
 
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    claims: Lane,
-    releases: Lane,
-    withdrawals: Lane,
+    claims: Lane<Job>,
+    releases: Lane<Job>,
+    withdrawals: Lane<Job>,
 }
 
 impl Lanes {
-    fn get(&self, kind: LaneKind) -> &Lane {
+    fn get(&self, kind: LaneKind) -> &Lane<Job> {
         match kind {
             LaneKind::Claims => &self.claims,
             LaneKind::Releases => &self.releases,
@@ -88,50 +79,12 @@ impl Lanes {
     }
 }
 
-#[derive(Debug, Default)]
-struct Lane(Mutex<Backlog>);
-
-#[derive(Debug, Default)]
-struct Backlog {
-    jobs: Vec<Job>,
-    /// Whether a task is serving this lane.
-    served: bool,
-}
-
-impl Lane {
-    /// Takes the next batch, with at most one request per lock. If there are none, marks the lane idle and
-    /// returns `None`.
-    fn next(&self) -> Option<Vec<Job>> {
-        let mut backlog = self.0.lock().ignore_poison();
-        // Drop requests whose caller has given up. Anything that it left behind is released by id.
-        backlog.jobs.retain(|job| !job.reply.is_closed());
-        let mut batch: Vec<Job> = Vec::with_capacity(backlog.jobs.len().min(MAX_BATCH));
-        let mut names = std::collections::HashSet::new();
-        let jobs = std::mem::take(&mut backlog.jobs);
-        for job in jobs {
-            if batch.len() < MAX_BATCH && names.insert(job.request.name().clone()) {
-                batch.push(job);
-            } else {
-                backlog.jobs.push(job);
-            }
-        }
-        backlog.served = !batch.is_empty();
-        backlog.served.then_some(batch)
-    }
-}
-
-/// Resets a lane if its task is dropped early, as happens when the runtime shuts down.
-struct ServeGuard<'a> {
-    lane: &'a Lane,
-    done: bool,
-}
-
-impl Drop for ServeGuard<'_> {
-    fn drop(&mut self) {
-        if !self.done {
-            *self.lane.0.lock().ignore_poison() = Backlog::default();
-        }
-    }
+/// Takes the next batch, with at most one request per lock.
+fn take_batch(backlog: &mut Vec<Job>) -> Vec<Job> {
+    // Drop requests whose caller has given up. Anything that it left behind is released by id.
+    backlog.retain(|job| !job.reply.is_closed());
+    let mut names = HashSet::new();
+    backlog.extract_if(.., |job| names.insert(job.request.name().clone())).take(MAX_BATCH).collect()
 }
 
 impl<D: Database> Context<D> {
@@ -140,29 +93,12 @@ impl<D: Database> Context<D> {
         let (reply, response) = oneshot::channel();
         let priority = request.priority();
         let kind = LaneKind::of(&request);
-        let was_idle = {
-            let mut backlog = self.lanes.get(kind).0.lock().ignore_poison();
-            backlog.jobs.push(Job { request, reply, was_turned_away: false });
-            !std::mem::replace(&mut backlog.served, true)
-        };
-        if was_idle {
-            tokio::spawn(self.serve(kind, priority));
+        if self.lanes.get(kind).push(Job { request, reply, was_turned_away: false }) {
+            tokio::spawn(async move {
+                self.lanes.get(kind).serve(take_batch, |batch| self.clone().run_batch(priority, batch)).await;
+            });
         }
         response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
-    }
-
-    async fn serve(self: Arc<Self>, kind: LaneKind, priority: Priority) {
-        let mut guard = ServeGuard { lane: self.lanes.get(kind), done: false };
-        let mut in_flight = JoinSet::new();
-        while let Some(batch) = guard.lane.next() {
-            in_flight.spawn(self.clone().run_batch(priority, batch));
-            let _ = tokio::time::timeout(MAX_BATCH_WAIT, in_flight.join_next()).await;
-            while in_flight.len() >= MAX_IN_FLIGHT {
-                in_flight.join_next().await;
-            }
-        }
-        guard.done = true;
-        in_flight.detach_all();
     }
 
     async fn run_batch(self: Arc<Self>, priority: Priority, mut batch: Vec<Job>) {

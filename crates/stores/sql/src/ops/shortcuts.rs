@@ -10,8 +10,8 @@ use std::time::Duration;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{ClaimKind, claim_status};
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockMode, Notification, QueuePolicy, Release, ReleaseMode,
-    ServerTime, State, Token, WaiterTag,
+    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockMode, LockName, Notification, QueuePolicy, Release,
+    ReleaseMode, ServerTime, State, Token, WaiterTag,
 };
 use tokio::sync::OnceCell;
 
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 const MAX_UNSETTLED: usize = 10_000;
 
 #[derive(Debug)]
-enum Statements {
+pub(crate) enum Statements {
     Batched(ShortcutQueries),
     /// They wait for the lock's row, so they serve only a request that is alone.
     Single(SingleQueries),
@@ -44,7 +44,7 @@ enum Statements {
 /// The statements, and what decides whether they are tried.
 #[derive(Debug)]
 pub(crate) struct ShortcutState {
-    statements: Statements,
+    pub(crate) statements: Statements,
     pub(crate) contended: ContendedLocks,
     /// The leases whose releases are never settled, but worth a statement too: anchored ones that a statement has
     /// granted, and those that were granted after a wait.
@@ -152,7 +152,7 @@ impl<D: Database> Context<D> {
             }
             (Statements::Batched(queries), Request::Release { .. }) => {
                 let statement = queries.release(each.map(|it| (it.name(), it.id(), !it.is_settled())));
-                let result = self.client.send(Kind::Release, None, vec![statement]).await?;
+                let result = self.client.send(Kind::Release, &[], vec![statement]).await?;
                 self.rows_of(shortcuts, None, result, 0)?
             }
             (Statements::Single(queries), _) if requests.len() == 1 => {
@@ -177,7 +177,10 @@ impl<D: Database> Context<D> {
                     }
                     granted(claim, decode_token(row.int()?)?)
                 }
-                None => self.released(shortcuts, request, row.maybe_id()?.map(ClaimId::from_bytes)),
+                None => {
+                    self.note_release(shortcuts, request.name(), request.id(), row)?;
+                    Response::Released(Release::Released)
+                }
             }))
         };
         requests.iter().map(respond).collect()
@@ -285,14 +288,22 @@ impl<D: Database> Context<D> {
         Ok(has_joined.then(|| Response::Claimed(Box::new(Ok(timed)))))
     }
 
-    /// Ends this client's waits after a statement has released a lease: on that lease, and for the `next` entry's turn.
-    fn released(&self, shortcuts: &ShortcutState, request: &Request, next: Option<ClaimId>) -> Response {
+    /// Ends this client's waits after a statement has released a lease: on that lease, and for the turn of the next entry,
+    /// whose id is the next column of `row`.
+    pub(crate) fn note_release(
+        &self,
+        shortcuts: &ShortcutState,
+        name: &LockName,
+        id: ClaimId,
+        mut row: Row,
+    ) -> Result<()> {
+        let next = row.maybe_id()?.map(ClaimId::from_bytes);
         let contention = if next.is_some() { Contention::Exclusive } else { Contention::None };
-        shortcuts.contended.set(request.name(), contention);
-        for id in [request.id()].into_iter().chain(next) {
+        shortcuts.contended.set(name, contention);
+        for id in [id].into_iter().chain(next) {
             self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
         }
-        Response::Released(Release::Released)
+        Ok(())
     }
 
     /// Sends a batch that commits claims, and returns the rows of one statement. There are none if the server refused it.
@@ -348,11 +359,14 @@ fn is_plain_waiter(claim: &Claim) -> bool {
         && claim.proposed.is_none()
 }
 
-/// Returns the response to a claim that a statement has granted. Its token is the server's time.
-fn granted(claim: &Claim, token: Token) -> Response {
+/// Returns the status of a claim that a statement has granted. Its token is the server's time.
+pub(crate) fn granted_status(claim: &Claim, token: Token) -> ClaimStatus {
     let grant = Grant { token, tokens: claim.tokens.max(1), ttl: claim.ttl };
-    let status = status(claim, State::Granted(grant), token.get());
-    Response::Claimed(Box::new(Ok(TimedStatus::of(status, Duration::ZERO))))
+    status(claim, State::Granted(grant), token.get())
+}
+
+fn granted(claim: &Claim, token: Token) -> Response {
+    Response::Claimed(Box::new(Ok(TimedStatus::of(granted_status(claim, token), Duration::ZERO))))
 }
 
 fn status(claim: &Claim, state: State, now: u64) -> ClaimStatus {

@@ -40,6 +40,7 @@ pub(crate) struct Queries {
     pub(crate) put_tombstone: Arc<str>,
     pub(crate) now: Arc<str>,
     pub(crate) commit: Vec<Arc<str>>,
+    pub(crate) rollback: Vec<Arc<str>>,
     pub(crate) read_queue: Arc<str>,
     pub(crate) delete_claim: Arc<str>,
     pub(crate) insert_claims: Template,
@@ -59,6 +60,10 @@ pub(crate) struct Queries {
     pub(crate) put_marker: Arc<str>,
     pub(crate) delete_expired_marker: Arc<str>,
     pub(crate) delete_marker: Arc<str>,
+    pub(crate) delete_marker_with_text: Arc<str>,
+    /// Inserts an expired row in the place of a marker, if a claim with this id holds its lock.
+    pub(crate) reserve_marker: Arc<str>,
+    pub(crate) any_claim: Arc<str>,
     pub(crate) lock_records: Arc<str>,
     pub(crate) put_record: Arc<str>,
     pub(crate) last_record_id: Arc<str>,
@@ -132,6 +137,7 @@ impl Queries {
             )),
             now: expand("SELECT {now}"),
             commit: all(dialect.commit),
+            rollback: dialect.commit.iter().map(|text| expand(&text.replace("COMMIT", "ROLLBACK"))).collect(),
             // A single statement, so that it reads a consistent snapshot.
             read_queue: expand(&format!(
                 "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, {claim} FROM (SELECT 1 AS one) o
@@ -185,6 +191,12 @@ impl Queries {
             )),
             delete_expired_marker: expand(&format!("DELETE {one_marker} AND until_at <= {{now}}")),
             delete_marker: expand(&format!("DELETE {one_marker}")),
+            delete_marker_with_text: expand(&format!("DELETE {one_marker} AND body = ?")),
+            reserve_marker: expand(&format!(
+                "INSERT INTO {{t}}mark ({MARKER_COLUMNS}) SELECT ?, c.name, ?, ?, ?, 0, 0 FROM {{t}}claim c
+                 WHERE c.name = ? AND c.place = 1 AND c.id = ? AND NOT EXISTS (SELECT 1 {one_marker})"
+            )),
+            any_claim: expand("SELECT place FROM {t}claim WHERE name = ? ORDER BY place LIMIT 1"),
             // Serialize record inserts. Concurrent ids can commit out of order, and a reader that resumes
             // from the highest id would miss one.
             lock_records: expand("SELECT version FROM {t}layout FOR UPDATE"),

@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
-use leasehold_core::{Claim, ClaimId, LONG_WAIT, LockMode, LockName, TOMBSTONE_TTL, Token, WAITER_TTL};
+use leasehold_core::{
+    Claim, ClaimId, LONG_WAIT, LockMode, LockName, Marker, TOMBSTONE_TTL, Token, WAITER_TTL,
+};
 
 use crate::schema::dialect::Dialect;
 use crate::schema::rows::{encode_policy, micros, number};
@@ -13,12 +15,18 @@ use crate::schema::statement::{Statement, Value};
 /// The index of the statement in a transaction that [locks the row first](ShortcutQueries::behind_row_lock).
 pub(crate) const BEHIND_ROW_LOCK: usize = 2;
 
+/// The condition in a grant that there is no marker, for each syntax. Its parameters are the marker's kind and key.
+const UNMARKED: &str = "(SELECT made FROM {t}mark
+                         WHERE kind = $20 AND name = w.name AND mark_key = $21 AND until_at > clock.now) IS NULL";
+const SINGLE_UNMARKED: &str = "NOT EXISTS (SELECT 1 FROM {t}mark m
+                                           WHERE m.kind = ? AND m.name = w.name AND m.mark_key = ? AND m.until_at > began)";
+
 /// The SQL of the shortcuts, in PostgreSQL's syntax. Each does what the queue state machine would, or nothing. Each
 /// checks under the lock's row lock that its snapshot is still good enough. `$1` is the listener id.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Shortcuts {
-    /// Grants claims on empty queues.
+    /// Grants claims on empty queues. `{unmarked}` is a further condition on each claim `w`.
     pub grant: &'static str,
     /// Releases leases, with a tombstone for each that asks for one, and notifies the waiters whose turn has come.
     pub release: &'static str,
@@ -39,7 +47,7 @@ pub struct Shortcuts {
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct SingleShortcuts {
-    /// Inserts a lease into an empty queue. Parameters: those of [`Shortcuts::grant`].
+    /// Inserts a lease into an empty queue. Parameters, and `{unmarked}` after them: as in [`Shortcuts::grant`].
     pub insert_lease: &'static str,
     /// Updates the lock's row for that lease. Parameters: the name and the id.
     pub note_grant: &'static str,
@@ -65,6 +73,7 @@ pub struct SingleShortcuts {
 #[derive(Debug)]
 pub(crate) struct SingleQueries {
     grant: [Arc<str>; 3],
+    insert_unless_marked: Arc<str>,
     take_turn: [Arc<str>; 3],
     release: [Arc<str>; 4],
     listener_id: Value,
@@ -77,8 +86,9 @@ impl SingleQueries {
         tables: &str,
         listener_id: Option<&str>,
     ) -> Self {
-        let expand = |text| expand(text, dialect, tables);
+        let expand = |text: &str| expand(text, dialect, tables);
         Self {
+            insert_unless_marked: expand(&sql.insert_lease.replace("{unmarked}", SINGLE_UNMARKED)),
             grant: [sql.insert_lease, sql.note_grant, sql.granted].map(expand),
             take_turn: [sql.note_turn, sql.take_turn, sql.granted].map(expand),
             release: [sql.note_release, sql.delete_lease, sql.insert_tombstone, sql.released].map(expand),
@@ -97,6 +107,13 @@ impl SingleQueries {
             Statement::new(note, lease.to_vec()),
             Statement::new(granted, lease.to_vec()),
         ]
+    }
+
+    pub(crate) fn grant_unless_marked(&self, claim: &Claim, marker: &Marker) -> Vec<Statement> {
+        let mut grant = self.grant(claim);
+        grant[0].text = self.insert_unless_marked.clone();
+        grant[0].values.extend(marker_values(marker));
+        grant
     }
 
     pub(crate) fn take_turn(&self, claim: &Claim) -> Vec<Statement> {
@@ -130,6 +147,7 @@ impl SingleQueries {
 
 fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
     let words = [
+        ("{unmarked}", "true".to_owned()),
         ("{later}", dialect.later.to_owned()),
         ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
         ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
@@ -144,6 +162,7 @@ fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
 #[derive(Debug)]
 pub(crate) struct ShortcutQueries {
     grant: Arc<str>,
+    grant_unless_marked: Arc<str>,
     release: Arc<str>,
     join: Arc<str>,
     take_turn: Arc<str>,
@@ -158,6 +177,7 @@ impl ShortcutQueries {
         let expand = |text: &str| expand(&text.replace("{durable}", sql.durable), dialect, tables);
         Self {
             grant: expand(sql.grant),
+            grant_unless_marked: expand(&sql.grant.replace("{unmarked}", UNMARKED)),
             release: expand(sql.release),
             join: expand(sql.join),
             take_turn: expand(sql.take_turn),
@@ -170,6 +190,16 @@ impl ShortcutQueries {
 
     pub(crate) fn grant<'a>(&self, claims: impl Iterator<Item = &'a Claim>) -> Statement {
         self.statement(&self.grant, arrays(claims.map(claim_values)))
+    }
+
+    /// The marker of each claim has the kind and key of `marker`.
+    pub(crate) fn grant_unless_marked<'a>(
+        &self,
+        claims: impl Iterator<Item = &'a Claim>,
+        marker: &Marker,
+    ) -> Statement {
+        let values = arrays(claims.map(claim_values)).into_iter().chain(marker_values(marker));
+        self.statement(&self.grant_unless_marked, values)
     }
 
     /// Each lease comes with whether it needs a tombstone.
@@ -213,6 +243,10 @@ impl ShortcutQueries {
 /// the index entries of earlier holders as dead. A bitmap scan would visit them all until the next vacuum.
 fn max_entries() -> Value {
     number(MAX_QUEUE_ENTRIES as u64)
+}
+
+fn marker_values(marker: &Marker) -> [Value; 2] {
+    [marker.kind.word().into(), (&marker.key).into()]
 }
 
 fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {

@@ -22,7 +22,7 @@ pub(crate) enum Lifetime {
 }
 
 /// The queue's answer to a claim.
-type Submitted = std::result::Result<ClaimStatus, Rejection>;
+pub(crate) type Submitted = std::result::Result<ClaimStatus, Rejection>;
 
 pub(crate) async fn claim(
     client: &Client,
@@ -49,7 +49,12 @@ pub(crate) async fn claim_fresh(
     client.run_all(Op::Claim, operations, report).await;
 }
 
-fn operation(client: &Client, claim: &Claim, kind: ClaimKind, lifetime: Lifetime) -> Operation<Submitted> {
+pub(crate) fn operation(
+    client: &Client,
+    claim: &Claim,
+    kind: ClaimKind,
+    lifetime: Lifetime,
+) -> Operation<Submitted> {
     let request = claim.clone();
     let check = client.worker.progress.claim_check();
     let work = move |tx: &mut Transaction<'_>| {

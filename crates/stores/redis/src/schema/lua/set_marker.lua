@@ -1,5 +1,5 @@
 -- Sets a marker unless it exists. KEYS: the markers of this name and kind. ARGV: key, lifetime in microseconds, author,
--- text. Returns the server time, and the existing marker if there is one.
+-- text. Leaves the server time in `now`, and the marker that was there in `existing`.
 --
 -- Removing the expired markers takes a sweep of the whole hash, because the documented ACL has no HSCAN. A large hash
 -- therefore has a schedule: `<next sweep>|0|<writes until then>|<last expiry>`. That is an expired marker, so readers
@@ -57,4 +57,3 @@ if writes and ARGV[1] ~= SCHEDULE and (not schedule or expiry_of(schedule) <= no
 end
 -- Also for an existing marker: WAIT covers it only after a write on this connection.
 redis.call('PEXPIREAT', KEYS[1], string.format('%.0f', math.ceil(last / 1000)))
-return bounded({now, existing})

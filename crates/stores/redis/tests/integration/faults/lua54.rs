@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use leasehold_core::{
-    BatchResult, Clock, Doctor, Ledger, Note, Record, RecordId, RecordKind, ReleaseMode, Store, Sweeper,
+    BatchResult, Clock, Doctor, Ledger, MarkerOutcome, Note, Record, RecordId, RecordKind, ReleaseMode,
+    Store, Sweeper, UnlessMarked,
 };
 use leasehold_redis::RedisNodes;
 use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
@@ -93,6 +94,17 @@ async fn use_ledger(store: &RedisStore) {
         store.mark(&marker(&at.to_string())).await.unwrap();
     }
     let Marker { kind, name, .. } = marker("");
+    let combined = store.combined().unwrap();
+    let call = claim(name.as_str());
+    assert_eq!(
+        combined.mark_and_release(&marker("done"), call.id).await.unwrap(),
+        (MarkerOutcome::Made, false)
+    );
+    assert!(matches!(
+        combined.claim_unless_marked(&call, &marker("done")).await,
+        Ok(UnlessMarked::Marked(_))
+    ));
+    assert!(store.unmark(kind, &name, "done").await.unwrap());
     assert!(store.unmark(kind, &name, "0").await.unwrap());
     assert_eq!(store.marks(kind, &name).await.unwrap().len(), 130);
     assert_eq!(store.marks_with_key(kind, &name, "1").await.unwrap().len(), 1);

@@ -1,0 +1,1 @@
+return bounded({now, existing})

@@ -1,0 +1,66 @@
+//! The requests that concern a lock and one of its markers. They share transactions as claims and releases do.
+
+use leasehold_core::store_support::ClaimKind;
+use leasehold_core::{
+    Claim, ClaimId, ClaimStatus, Marker, MarkerOutcome, Op, QueuePolicy, Release, Result, State, UnlessMarked,
+};
+use rusqlite::params;
+
+use super::{create_marker, find_marker};
+use crate::ops::acquire::{self, Lifetime};
+use crate::schema::time::to_sql;
+use crate::state::Client;
+use crate::state::db::WriteOptions;
+use crate::state::group_commit::Operation;
+use crate::state::transaction::Transaction;
+
+pub(crate) async fn claim_unless_marked(
+    client: &Client,
+    claim: &Claim,
+    marker: &Marker,
+    lifetime: Lifetime,
+) -> Result<UnlessMarked> {
+    // A repeat must not wait for the write lock.
+    if let Some(existing) = super::marker(client, marker.kind, &marker.name, &marker.key).await? {
+        return Ok(UnlessMarked::Marked(Box::new(existing)));
+    }
+    let attempt = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+    let Operation { name, options, needs_liveness, work: mut submit } =
+        acquire::operation(client, &attempt, ClaimKind::Ordinary, lifetime);
+    let Marker { kind, name: _, key, by, text, .. } = marker.clone();
+    let lock = name.clone();
+    let work = move |tx: &mut Transaction<'_>| {
+        if let Some(existing) = find_marker(tx.connection, kind, &lock, &key, to_sql(tx.at.boot.as_nanos()))?
+        {
+            return Ok(UnlessMarked::Marked(Box::new(existing)));
+        }
+        let Ok(status @ ClaimStatus { state: State::Granted(_), .. }) = submit(tx)? else {
+            return Ok(UnlessMarked::Declined);
+        };
+        // An expired row keeps the room, until the marker replaces it or a sweep removes it.
+        let mut reserve = tx.connection.prepare_cached(
+            "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until, until_wall, lasting)
+             VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0, 0)",
+        )?;
+        reserve.execute(params![kind.word(), lock.as_str(), key, by, "-".repeat(text.len())])?;
+        Ok(UnlessMarked::Granted(status))
+    };
+    client.run_batched(Op::Claim, Operation { name, options, needs_liveness, work: Box::new(work) }).await
+}
+
+pub(crate) async fn mark_and_release(
+    client: &Client,
+    marker: &Marker,
+    id: ClaimId,
+) -> Result<(MarkerOutcome, bool)> {
+    let name = marker.name.clone();
+    let marker = marker.clone();
+    let work = move |tx: &mut Transaction<'_>| {
+        let outcome = create_marker(tx, &marker)?;
+        Ok((outcome, tx.release_settled(&marker.name, id)? == Release::Released))
+    };
+    let options = WriteOptions::DURABLE;
+    client
+        .run_batched(Op::Ledger, Operation { name, options, needs_liveness: false, work: Box::new(work) })
+        .await
+}
