@@ -41,12 +41,12 @@
 
 pub use async_trait::async_trait;
 pub use leasehold_core::{
-    Backoff, BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Direct,
-    DirectReply, Doctor, Entry, Expiry, Fencing, Grant, Ledger, LivenessHandle, LockDelay, LockMode,
-    LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, OnResult, Owner, Queue,
-    QueuePolicy, Queueing, Reach, Record, RecordId, RecordKind, Release, ReleaseMode, Renew, Renewal,
-    SHORT_GRANT, ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept, TOMBSTONE_TTL, Tenure,
-    Token, TokenSource, Verdict, WAITER_TTL, Wake, admit, wrapper,
+    Backoff, BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Combined, Cooldown, Cursor,
+    Direct, DirectReply, Doctor, Entry, Expiry, Fencing, Grant, Ledger, LivenessHandle, LockDelay, LockMode,
+    LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, MarkerTransactions, Moment, OnResult,
+    Owner, Queue, QueuePolicy, Queueing, Reach, Record, RecordId, RecordKind, Release, ReleaseMode, Removal,
+    Renew, Renewal, SHORT_GRANT, ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept,
+    TOMBSTONE_TTL, Tenure, Token, TokenSource, UnlessMarked, Verdict, WAITER_TTL, Wake, admit, wrapper,
 };
 
 pub use crate::client::ledger::AsyncLedger;

@@ -31,6 +31,7 @@ use crate::client::builder::Builder;
 use crate::client::key_prefix::KeyPrefix;
 use crate::client::schedulers::Schedulers;
 use crate::config::{Config, Origin, Overrides, StoreChoice};
+use crate::engine::context::admission::Urgency;
 use crate::engine::errors;
 use crate::engine::ops::release;
 use crate::engine::shared::Shared;
@@ -75,6 +76,8 @@ pub struct Leasehold {
     pub(crate) shares_shedlock: bool,
     /// The URL's option `prefix`.
     pub(crate) url_prefix: Option<Arc<str>>,
+    /// The order in which its requests to the ledger are sent, in a burst.
+    pub(crate) urgency: Urgency,
 }
 
 /// State shared by all clones of a client.

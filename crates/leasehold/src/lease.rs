@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 pub(crate) mod admin;
 pub(crate) mod break_marker;
 mod deadline;
+mod marked;
 pub(crate) mod outer;
 pub(crate) mod refcount;
 pub(crate) mod set;
@@ -33,6 +34,7 @@ use crate::engine::state::LeaseInner;
 use crate::engine::state::caller::is_blocking_caller;
 use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine, ops};
+use crate::lease::marked::EarlyEnd;
 use crate::lease::refcount::{End, ScopeRef};
 use crate::lease::sharing::Announcement;
 use crate::lease::ticket::LeaseTicket;
@@ -82,11 +84,13 @@ struct Extras {
     span: Span,
     /// Set while a job works under the lease of a script.
     announcement: Option<Announcement>,
+    /// Set once the release has been sent with a marker.
+    early_end: Option<EarlyEnd>,
 }
 
 impl Extras {
     fn new(span: Span) -> Box<Self> {
-        Box::new(Self { scope_ref: None, span, announcement: None })
+        Box::new(Self { scope_ref: None, span, announcement: None, early_end: None })
     }
 }
 
@@ -355,6 +359,9 @@ impl Lease {
         self.released = true;
         if self.shared.is_forked() {
             return Err(Lost::new(LostReason::Forked).into());
+        }
+        if let Some(early_end) = self.extras.as_mut().and_then(|extras| extras.early_end.take()) {
+            return early_end.release().await;
         }
         // Check now, so that a lease that expired unnoticed is not reported as released successfully.
         let validity = self.shared.check();

@@ -7,6 +7,7 @@ mod ops;
 mod persist;
 mod slot;
 mod spec;
+mod transaction;
 
 pub use crontab::first_skipped_firing;
 pub(crate) use ops::{Put, Remove, Written, list, list_for, withdraw, write};
@@ -17,3 +18,4 @@ pub(crate) use slot::{
 };
 pub use slot::{PeriodSlot, is_alias, token_of};
 pub use spec::OnceSpec;
+pub(crate) use transaction::Transaction;

@@ -160,7 +160,8 @@ async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Resul
     };
     let options =
         Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
-    let mut lease = Acquire::new(lock.client().clone(), options, wait, true).one().await?;
+    let check = wait.and(lock.marker_check.clone());
+    let mut lease = Acquire::new(lock.client().clone(), options, wait, true).checking(check).one().await?;
     lease.keeps_on_drop = id.is_some();
     // Its holder chooses the cooldown when it releases the lease.
     lease.shared().mark_unused();

@@ -290,7 +290,14 @@ impl Builder {
         let store = opening.await.map_err(|_| errors::client_closed())??;
         let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
         let client = Client::new(opened, shared, Some(handle), key_prefix);
-        let client = Leasehold { client, namespace, config: None, shares_shedlock, url_prefix };
+        let client = Leasehold {
+            client,
+            namespace,
+            config: None,
+            shares_shedlock,
+            url_prefix,
+            urgency: Default::default(),
+        };
         for warning in client.store_warning_lines() {
             // That path no longer exists.
             let warning = ca_path.iter().fold(warning, |text, path| text.replace(path, "TRUST_STORE.pem"));
@@ -303,7 +310,14 @@ impl Builder {
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         let (namespace, shared) = self.into_shared();
         let client = Client::new(Opened { store, created: None }, shared, None, None);
-        Leasehold { client, namespace, config: None, shares_shedlock: false, url_prefix: None }
+        Leasehold {
+            client,
+            namespace,
+            config: None,
+            shares_shedlock: false,
+            url_prefix: None,
+            urgency: Default::default(),
+        }
     }
 
     /// Creates a client with a new in-memory store.
@@ -350,6 +364,7 @@ impl Builder {
             expiry: Arc::default(),
             paths: Default::default(),
             sweeps: Sweeps::new(Retention::new(&namespace, history_keep, history_rules)),
+            backlog_moved_at: Default::default(),
             breaker: circuit_breaker.map(|interval| Breaker::new(interval, timeout)),
             on_local_set,
             idle,

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
+use leasehold_core::{
+    Claim, ClaimId, Direct, LockDelay, LockName, Op, QueuePolicy, Release, ReleaseMode, Result,
+};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
@@ -46,7 +48,8 @@ impl Client {
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
-        if !can_block || !is_plain || waiter.is_set() || !options.allows_direct_claim() {
+        let is_combined = options.policy == QueuePolicy::Now && waiter.request.marker_check.is_some();
+        if !can_block || !is_plain || is_combined || waiter.is_set() || !options.allows_direct_claim() {
             return None;
         }
         let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options).ok()? };

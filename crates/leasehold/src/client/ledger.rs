@@ -1,16 +1,25 @@
 //! Access to the store's ledger, which holds markers and history records.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use leasehold_core::{Op, Result, Store};
+use leasehold_core::{Ledger, Op, Result, Store};
 
-use crate::client::Leasehold;
+use crate::client::{Client, Leasehold};
+use crate::engine::Engine;
+use crate::engine::context::admission::Urgency;
+
+impl Client {
+    pub(crate) fn has_combined_requests(&self) -> bool {
+        self.store.combined().is_some()
+    }
+}
 
 impl Leasehold {
     /// Runs `work` with the store's ledger on the client's background thread, bounded by the client's
-    /// timeout.
+    /// timeout. In a burst it waits for its turn first, for as long as the store answers other such requests.
     ///
     /// # Errors
     ///
@@ -20,7 +29,12 @@ impl Leasehold {
     ///
     /// `work` continues in the background.
     pub async fn with_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T>) -> Result<T> {
-        self.client.request(Op::Ledger, None, move |store| in_ledger(store, work)).await
+        let urgency = self.urgency;
+        let request = move |engine: Rc<Engine>| async move {
+            let work = in_ledger(engine.store.clone(), work);
+            engine.in_turn(urgency, engine.call(Op::Ledger, None, engine.shared.timeout, work)).await
+        };
+        self.client.on_engine(move |engine| request(engine).boxed_local()).await?
     }
 
     /// Like [`with_ledger`](Self::with_ledger), for read-only work. Retries until the client's timeout while
@@ -34,7 +48,22 @@ impl Leasehold {
     ///
     /// Dropping the future has no effect.
     pub async fn read_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T> + Clone) -> Result<T> {
-        self.client.request_with_retry(Op::Ledger, None, move |store| in_ledger(store, work.clone())).await
+        let urgency = self.urgency;
+        let request = move |engine: Rc<Engine>| async move {
+            let send = || in_ledger(engine.store.clone(), work.clone());
+            engine.in_turn(urgency, engine.call_with_retries(Op::Ledger, None, send)).await
+        };
+        self.client.on_engine(move |engine| request(engine).boxed_local()).await?
+    }
+
+    /// Returns the same client, with another place in the queue for the ledger.
+    pub(crate) fn with_urgency(&self, urgency: Urgency) -> Self {
+        Self { urgency, ..self.clone() }
+    }
+
+    /// Returns whether the ledger can change several markers with one commit.
+    pub(crate) fn has_marker_transactions(&self) -> bool {
+        self.client.store.ledger().and_then(Ledger::transactions).is_some()
     }
 }
 
@@ -51,18 +80,18 @@ fn in_ledger<T: Send + 'static>(
     .boxed()
 }
 
-/// An async operation on a [`Ledger`](leasehold_core::Ledger). Implemented for closures that return a boxed
+/// An async operation on a [`Ledger`]. Implemented for closures that return a boxed
 /// future.
 pub trait AsyncLedger<T>: Send + 'static {
     /// Runs the operation.
-    fn run(self, ledger: &dyn leasehold_core::Ledger) -> BoxFuture<'_, Result<T>>;
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<T>>;
 }
 
 impl<T, F> AsyncLedger<T> for F
 where
-    F: for<'a> FnOnce(&'a dyn leasehold_core::Ledger) -> BoxFuture<'a, Result<T>> + Send + 'static,
+    F: for<'a> FnOnce(&'a dyn Ledger) -> BoxFuture<'a, Result<T>> + Send + 'static,
 {
-    fn run(self, ledger: &dyn leasehold_core::Ledger) -> BoxFuture<'_, Result<T>> {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<T>> {
         self(ledger)
     }
 }

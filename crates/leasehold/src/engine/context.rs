@@ -1,5 +1,6 @@
 //! The state of a client that lives on the engine's thread.
 
+pub(crate) mod admission;
 pub(crate) mod cleanup;
 mod latency;
 pub(crate) mod outbox;
@@ -18,6 +19,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use self::admission::Admission;
 use self::cleanup::{CleanupTracker, PendingRelease};
 use self::latency::Latency;
 use self::outbox::Outbox;
@@ -45,6 +47,7 @@ pub(crate) struct Engine {
     pub(super) first_attempts: Outbox<Admitted>,
     pub(super) settled_releases: Outbox<PendingRelease>,
     pub(super) claim_permits: Semaphore,
+    pub(super) ledger_requests: Admission,
     pub(super) loss_lookups: Semaphore,
     /// The waiters whose claims wait in the store, by sequence number.
     pub(super) blocked: RefCell<BTreeMap<u64, Arc<Waiter>>>,
@@ -69,6 +72,7 @@ impl Engine {
             first_attempts: Outbox::new(),
             settled_releases: Outbox::new(),
             claim_permits: Semaphore::new(MAX_CLAIMS_IN_FLIGHT),
+            ledger_requests: Admission::new(shared.timeout),
             loss_lookups: Semaphore::new(MAX_LOSS_LOOKUPS),
             blocked: RefCell::default(),
             watchdog: Watchdog::new(shared.clock.clone(), shared.queues.clone()),

@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod breaks;
+pub(crate) mod combined;
 pub(crate) mod convert;
 pub(super) mod deadlock;
 pub(crate) mod deliver;

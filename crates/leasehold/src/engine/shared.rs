@@ -7,6 +7,7 @@ pub(crate) mod expiry;
 pub(crate) mod handoff;
 pub(crate) mod idle;
 pub(crate) mod inbox;
+pub(crate) mod marker_check;
 pub(crate) mod nesting;
 pub(crate) mod paths;
 mod queue;
@@ -15,6 +16,7 @@ pub(crate) mod sweeps;
 pub(crate) mod waiter;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Owner};
@@ -49,6 +51,8 @@ pub(crate) struct Shared {
     pub(crate) expiry: Arc<ExpiryTimer>,
     pub(crate) paths: PathCounters,
     pub(crate) sweeps: Sweeps,
+    /// When the last marker that had to wait for its turn was sent, in nanoseconds on the boot clock.
+    pub(crate) backlog_moved_at: AtomicU64,
     pub(crate) breaker: Option<Breaker>,
     /// Whether the engine runs as a task on the current thread instead of on a thread of its own.
     pub(crate) on_local_set: bool,

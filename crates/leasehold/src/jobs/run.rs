@@ -17,6 +17,7 @@ pub(crate) mod begin;
 pub(crate) mod busy;
 pub(crate) mod finish;
 pub(crate) mod job_run;
+mod keyed;
 mod leases;
 pub(crate) mod record;
 mod running;

@@ -13,6 +13,7 @@ use tracing::Span;
 
 use crate::client::Client;
 use crate::engine::options::AcquireOptions;
+use crate::engine::shared::marker_check::MarkerCheck;
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::waiter::{PerLock, Reply, ReplySlot, Request, Waiter};
 use crate::engine::state::LeaseInner;
@@ -43,7 +44,7 @@ impl Acquire {
         wait: Option<Duration>,
         identify_holder: bool,
     ) -> Self {
-        Self::of(client, Request { locks: [options].into(), wait, identify_holder })
+        Self::of(client, Request { locks: [options].into(), wait, identify_holder, marker_check: None })
     }
 
     pub(crate) fn of(client: Arc<Client>, request: Request) -> Self {
@@ -66,6 +67,14 @@ impl Acquire {
         self
     }
 
+    /// Lets a marker end the acquire with an error.
+    pub(crate) fn checking(mut self, check: Option<Arc<MarkerCheck>>) -> Self {
+        if let Some(request) = &mut self.request {
+            request.marker_check = check;
+        }
+        self
+    }
+
     /// Returns the lease of a request for one lock.
     pub(crate) fn one(self) -> impl Future<Output = Result<Lease>> {
         self.map(|leases| Ok(leases?.remove(0)))
@@ -81,7 +90,8 @@ impl Acquire {
             // so that the holder in the error comes from the store.
             let options =
                 Arc::new(AcquireOptions { policy: QueuePolicy::Now, ..AcquireOptions::clone(options) });
-            request = Request { locks: [options].into(), wait: None, identify_holder: true };
+            request =
+                Request { locks: [options].into(), wait: None, identify_holder: true, marker_check: None };
         }
         let seq = client.next_seq();
         let requested_at = client.clock().now();
@@ -131,6 +141,13 @@ impl Acquire {
     }
 
     fn not_acquired(&self, waiter: &Waiter, error: &Error) {
+        if let Some(check) = &waiter.request.marker_check {
+            // The caller of such a try goes on with an ordinary acquire.
+            let is_declined = waiter.options().policy == QueuePolicy::Now && matches!(error, Error::Busy(_));
+            if is_declined || check.has_found_marker() {
+                return;
+            }
+        }
         // After a refused set, its locks are tried one at a time.
         if !waiter.is_set() {
             let name = waiter.options().name.clone();

@@ -9,6 +9,7 @@ use leasehold_core::{Backoff, Error, Result};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::engine::Engine;
+use crate::engine::context::admission::Urgency;
 use crate::engine::errors::is_permanent;
 use crate::engine::options::{self, JITTER};
 
@@ -25,6 +26,7 @@ pub(crate) async fn persist<T: Send + 'static>(
     request: impl AsyncLedger<T> + Clone,
     retry: &mut impl FnMut(&Error) -> bool,
 ) -> Result<T> {
+    let client = &client.with_urgency(Urgency::Result);
     let mut backoff = BACKOFF;
     let mut was_logged_in = false;
     loop {

@@ -77,6 +77,11 @@ impl SlotMarker {
     pub(crate) fn into_markers(self) -> Vec<Marker> {
         std::iter::once(self.marker).chain(self.alias).collect()
     }
+
+    /// Returns the marker, unless it needs an alias or may have another key.
+    pub(crate) fn into_only_marker(self) -> Option<Marker> {
+        (self.alias.is_none() && self.slot.constant_key().is_some()).then_some(self.marker)
+    }
 }
 
 /// Whether the marker only exists for older versions.
@@ -326,6 +331,12 @@ impl PeriodSlot {
         let is_earlier_alias =
             self.spec.weekday_advice().is_some() && fields(marker)["period"] == self.period().to_string();
         is_alias(marker) || is_old(marker) || is_earlier_alias
+    }
+
+    /// Returns the marker that this slot's alias will replace.
+    pub(crate) fn old_alias<'a>(&self, markers: &'a [Marker]) -> Option<&'a Marker> {
+        let key = self.old_key()?;
+        markers.iter().find(|marker| marker.key == key && self.may_replace_with_alias(marker))
     }
 
     /// Whether the marker would make an older version skip this slot.

@@ -10,6 +10,7 @@ use leasehold_core::{
 use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TTL};
 use crate::engine::options::{self, AcquireOptions};
+use crate::engine::shared::marker_check::MarkerCheck;
 use crate::lease::acquire::Acquire;
 use crate::lease::{Lease, outer};
 use crate::primitives::reentrant::Scope;
@@ -42,6 +43,7 @@ pub struct Lock {
     pub(crate) releases_in_background: bool,
     is_job: bool,
     has_fallback: bool,
+    pub(crate) marker_check: Option<Arc<MarkerCheck>>,
     lock_delay: LockDelay,
     /// The reentrant scope that acquires this lock, if any.
     pub(crate) scope: Option<Scope>,
@@ -81,6 +83,7 @@ impl Lock {
             releases_in_background: false,
             is_job: false,
             has_fallback: false,
+            marker_check: None,
             lock_delay: LockDelay::NONE,
             scope: None,
             config_error: None,
@@ -288,7 +291,10 @@ impl Lock {
         let mut lease = match &self.scope {
             // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,
-            None => Acquire::new(self.client.clone(), options, wait, identify_holder).one().await,
+            None => {
+                let acquire = Acquire::new(self.client.clone(), options, wait, identify_holder);
+                acquire.checking(self.marker_check.clone()).one().await
+            }
         }?;
         lease.releases_in_background = self.releases_in_background;
         Ok(lease)

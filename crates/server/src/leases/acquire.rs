@@ -71,7 +71,7 @@ impl Leases {
         }
     }
 
-    /// Returns `None` if the request goes on standing by.
+    /// Returns `None` if the request goes on standing by, or must read the marker that has ended its wait.
     async fn attempt(
         &self,
         request: &Request,
@@ -88,6 +88,9 @@ impl Leases {
         let Request { name, lock, owner, job, .. } = request;
         let left = request.received.after(request.wait).since(self.client.clock().now());
         let wait = if request.stands_by() { Duration::ZERO } else { left };
+        let checking =
+            job.as_ref().filter(|_| !wait.is_zero()).and_then(|job| job.checking_lock(&self.client, lock));
+        let lock = checking.as_ref().unwrap_or(lock);
         let acquire = detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id });
         let acquired = match job {
             Some(job) => Box::pin(job.while_waiting(&self.client, acquire)).await,
@@ -95,6 +98,7 @@ impl Leases {
         };
         match acquired {
             Ok(lease) => Box::pin(self.finish(request, lease)).await,
+            Err(_) if Attempt::has_found_marker(lock) => Ok(None),
             Err(error) if self.stays_after(request, &error) => Ok(None),
             Err(Error::Busy(found)) => {
                 if request.idempotent.is_some() {

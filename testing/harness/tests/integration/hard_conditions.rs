@@ -5,6 +5,7 @@
 #![cfg_attr(xtask, alone)]
 
 mod aged;
+mod burst;
 mod cases;
 mod clients;
 mod cold_client;

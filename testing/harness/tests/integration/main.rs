@@ -8,6 +8,7 @@
 
 mod adapters;
 mod bank;
+mod combined;
 mod contention;
 mod every_store;
 mod faults;

@@ -4,7 +4,9 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use leasehold_core::{Capabilities, Claim, Error, QueuePolicy, Queueing, Result, WAITER_TTL, fault};
+use leasehold_core::{
+    Busy, Capabilities, Claim, Error, Marker, Op, QueuePolicy, Queueing, Result, WAITER_TTL, fault,
+};
 
 use crate::engine::claim::REFRESH;
 use crate::engine::claim::policy::{Kind, OnBusy, Outage, Outlasts, Policy};
@@ -14,6 +16,7 @@ use crate::engine::ops::driver::{Driver, FirstAttempt};
 use crate::engine::ops::refusal::{self, Refusal};
 use crate::engine::options::{AcquireOptions, Sharing};
 use crate::engine::shared::Status;
+use crate::engine::shared::marker_check::{Finding, MarkerCheck};
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::waiter::{Admitted, PerLock, Waiter};
 use crate::telemetry::event::Event;
@@ -165,6 +168,11 @@ async fn drive(
                 waiter.reply.probe(now, waiter.max_stall(WAITER_TTL - REFRESH / 2)).then_some(())?;
             }
         }
+        if let Some(check) = waiter.request.marker_check.as_ref().filter(|_| driver.is_woken())
+            && Box::pin(share_marker(engine, waiter, check)).await.is_some()
+        {
+            return Some(Err(Refusal::Error(marked_error(waiter))));
+        }
         if let Some(result) = driver.step().await {
             if let (Err(Refusal::Busy(busy)), false) = (&result, waiter.is_set()) {
                 engine.shared.queues.report(waiter.options(), waiter.seq, Status::Blocked(busy.ahead));
@@ -172,6 +180,32 @@ async fn drive(
             return Some(result);
         }
     }
+}
+
+/// Reads the marker that would make a waiter's claim needless. If it exists, ends the wait of each task behind that looks
+/// for it too. A failed read proves nothing, and the claim goes ahead.
+async fn share_marker(engine: &Engine, waiter: &Waiter, check: &MarkerCheck) -> Option<()> {
+    let Marker { kind, name, key, .. } = &check.planned;
+    let sent = engine.clock.now();
+    let read = engine.store.ledger()?.marks_with_key(*kind, name, key);
+    let marker =
+        engine.call(Op::Ledger, Some(name), engine.latency.lookup(), read).await.ok()?.into_iter().next()?;
+    let is_served = |other: &Waiter| {
+        other.requested_at <= sent
+            && other.request.marker_check.as_ref().is_some_and(|it| it.looks_for(&marker))
+    };
+    for other in engine.shared.queues.take_if(waiter.options(), is_served) {
+        other.request.marker_check.iter().for_each(|it| it.report(Finding::Marked(Box::new(marker.clone()))));
+        other.reply.fail(marked_error(&other));
+    }
+    check.report(Finding::Marked(Box::new(marker)));
+    Some(())
+}
+
+/// Returns the error that ends a wait whose marker was found.
+fn marked_error(waiter: &Waiter) -> Error {
+    let busy = Box::new(Busy::unknown(waiter.options().name.clone(), None));
+    Error::TimedOut { waited: waiter.request.wait.unwrap_or_default(), busy }
 }
 
 fn report_waiting(engine: &Engine, waiter: &Admitted, ahead: Option<u32>) {

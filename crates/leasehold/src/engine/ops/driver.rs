@@ -94,6 +94,11 @@ impl Driver {
         matches!(self.step, Some(Step::Wait { .. })).then_some((&*self.busy, &self.cursor))
     }
 
+    /// Returns whether the next step repeats the claim, because the lock has changed.
+    pub(super) fn is_woken(&self) -> bool {
+        matches!(self.step, Some(Step::Send { kind: ClaimKind::Woken, .. }))
+    }
+
     /// Returns the outage if a request has just failed. After the backoff, it may be over.
     pub(super) fn outage(&self) -> Option<&Outage> {
         self.machine.outage().filter(|_| matches!(self.step, Some(Step::BackOff { .. } | Step::Fail(_))))

@@ -7,12 +7,12 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, Result, State};
+use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, QueuePolicy, Result, State};
 
 use crate::engine::context::Engine;
 use crate::engine::ops::deliver::{self, Granted};
 use crate::engine::ops::driver::FirstAttempt;
-use crate::engine::ops::{acquire, refusal};
+use crate::engine::ops::{acquire, combined, refusal};
 use crate::engine::shared::Status;
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::queues::{Due, TimedOut};
@@ -25,7 +25,18 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 type Members = RefCell<Vec<Option<Admitted>>>;
 
 pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted) {
-    if !waiter.is_set()
+    if let Some(check) =
+        waiter.request.marker_check.clone().filter(|_| waiter.options().policy == QueuePolicy::Now)
+    {
+        let owned = engine.clone();
+        engine.spawn_tracked(async move {
+            if let Some(FirstAttempt { claim, sent, response }) =
+                combined::claim(&owned, &waiter, &check).await
+            {
+                settle(&owned, waiter, &claim, sent, response);
+            }
+        });
+    } else if !waiter.is_set()
         && waiter.options().allows_fresh_claim()
         && !acquire::may_follow_release(engine, &waiter)
     {
@@ -79,6 +90,8 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
     if claims.is_empty() {
         return;
     }
+    let jobs = members.iter().flatten().filter(|waiter| waiter.options().is_job).count();
+    let _jobs = (jobs > 0).then(|| engine.ledger_requests.count_claims(jobs));
     let members = Members::new(members);
     let sent = engine.clock.now();
     let on_result = |index: usize, response| {
@@ -90,7 +103,12 @@ pub(crate) async fn send(engine: Rc<Engine>, batch: Vec<Admitted>) {
     let call = async |on_result: OnResult<'_, ClaimStatus>| {
         engine.with_room_for(claims.len(), engine.store.claim_fresh(&claims, on_result)).await;
     };
-    let on_response = |index, response| on_result(index, Some(response));
+    let on_response = |index, response: Result<_>| {
+        if jobs > 0 && response.is_ok() {
+            engine.ledger_requests.note_response(engine.clock.now());
+        }
+        on_result(index, Some(response));
+    };
     let batch = engine.call_batch(Op::Claim, &claims, |claim| &claim.name, call, on_response);
     let abandoned = poll_fn(|context| {
         let is_wanted =

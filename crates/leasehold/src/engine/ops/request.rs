@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -15,6 +16,7 @@ use leasehold_core::{
 use smallvec::SmallVec;
 
 use crate::engine::context::Engine;
+use crate::engine::context::admission::Urgency;
 use crate::engine::context::outbox::MAX_BATCH;
 use crate::engine::errors::{call_panicked, is_permanent};
 use crate::engine::options::STORE_BACKOFF;
@@ -43,6 +45,34 @@ impl Engine {
         }
         drop(permits);
         send.await
+    }
+
+    /// Starts a request to the ledger once it has its turn. It waits for as long as the store answers those ahead of it.
+    pub(crate) async fn in_turn<T>(
+        &self,
+        urgency: Urgency,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let (turn, admitted) = self.ledger_requests.enter(urgency);
+        if let Some(mut admitted) = admitted {
+            let since = self.clock.now();
+            loop {
+                let timeout = self.shared.timeout.saturating_add(self.store.extra_time());
+                let left =
+                    self.ledger_requests.last_response().max(since).after(timeout).since(self.clock.now());
+                if left.is_zero() {
+                    return Err(self.no_response(Op::Ledger, None, timeout));
+                }
+                if self.clock.within(left, &mut admitted).await.is_some() {
+                    break;
+                }
+            }
+            if urgency == Urgency::Result {
+                self.shared.backlog_moved_at.store(self.clock.now().as_nanos(), Ordering::Relaxed);
+            }
+        }
+        let sent = self.clock.now();
+        request.await.inspect(|_| turn.answered(sent, self.clock.now()))
     }
 
     /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link. A request

@@ -11,6 +11,7 @@ use leasehold_core::{BootTime, Error};
 use smallvec::SmallVec;
 
 use crate::engine::options::AcquireOptions;
+use crate::engine::shared::marker_check::MarkerCheck;
 use crate::engine::shared::paths::Path;
 use crate::engine::state::LeaseInner;
 use crate::engine::state::caller::Caller;
@@ -28,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) wait: Option<Duration>,
     /// Whether a refusal should look up the holder.
     pub(crate) identify_holder: bool,
+    /// A try checks for this marker as it claims, and a wait whenever it is woken.
+    pub(crate) marker_check: Option<Arc<MarkerCheck>>,
 }
 
 /// A task that waits for a lock.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use leasehold_core::{Error, LockName, Marker, MarkerKind, MarkerOutcome, Result};
+use leasehold_core::{Error, LockName, Marker, MarkerKind, MarkerOutcome, Removal, Result};
 use serde::{Deserialize, Serialize};
 
 use super::retry::{Patience, unless_denied};
@@ -141,7 +141,7 @@ impl<'a> Series<'a> {
         patience: Patience<'_>,
         may_retry: impl Fn() -> bool,
     ) -> Result<Option<StoredAttempt>> {
-        let marker = text.marker(self.name.clone(), lasting);
+        let marker = self.marker(text, lasting);
         Ok(match patience.put(marker.clone(), may_retry).await? {
             MarkerOutcome::Already(first) if first.text != marker.text => {
                 StoredAttempt::of(*first, self.slot)
@@ -164,13 +164,24 @@ impl<'a> Series<'a> {
         async move { client.with_ledger(Put(marker)).await.map(drop) }
     }
 
-    /// Removes, in the background, the markers that the attempt with this token replaces. One that stays is harmless.
-    pub(crate) fn remove_outdated(&self, attempts: Vec<StoredAttempt>, token: u64) {
+    /// Returns the marker of an attempt.
+    pub(crate) fn marker(&self, text: &AttemptText, lasting: Duration) -> Marker {
+        text.marker(self.name.clone(), lasting)
+    }
+
+    /// Returns the removals of the markers that the attempt with this token replaces.
+    pub(crate) fn outdated(attempts: Vec<StoredAttempt>, token: u64) -> Vec<Removal> {
         let is_outdated = |attempt: &StoredAttempt| {
             attempt.text.token != token && matches!(attempt.relation, Relation::Same | Relation::Earlier)
         };
-        for StoredAttempt { marker, .. } in attempts.into_iter().filter(is_outdated) {
-            drop(self.client.with_ledger(Remove(marker.name, marker.key)).now_or_never());
+        let markers = attempts.into_iter().filter(is_outdated).map(|attempt| attempt.marker);
+        markers.map(|marker| Removal::of_key(marker.kind, marker.name, marker.key)).collect()
+    }
+
+    /// Makes those removals in the background. A marker that stays is harmless.
+    pub(crate) fn remove(&self, outdated: Vec<Removal>) {
+        for Removal { name, key, .. } in outdated {
+            drop(self.client.with_ledger(Remove(name, key)).now_or_never());
         }
     }
 }

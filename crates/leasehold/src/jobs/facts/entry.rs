@@ -11,7 +11,7 @@ use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all, try_join_all};
-use leasehold_core::{Ledger, LockName, MAX_DURATION, Marker, MarkerKind, NameError, Result};
+use leasehold_core::{Ledger, LockName, MAX_DURATION, Marker, MarkerKind, NameError, Removal, Result};
 use serde::{Deserialize, Serialize};
 
 use super::days::Days;
@@ -21,6 +21,7 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
 use crate::jobs::settings::JobSettings;
+use crate::markers::Transaction;
 
 /// The most keys that one marker names. Any others wait for a later marker.
 const MAX_REPLACED: usize = 64;
@@ -353,6 +354,26 @@ impl Write {
         }
     }
 
+    /// Returns the markers of these facts, and makes each fact name those of `entry` that it replaces.
+    fn markers(&self, entry: &Entry, facts: &mut [Dated]) -> Vec<Marker> {
+        let is_retired = facts.iter().any(|dated| matches!(dated.fact, Fact::Retired));
+        let marker = |dated: &mut Dated| {
+            let replaced = entry.keys.iter().filter(|(kind, _)| is_retired || *kind == dated.fact.kind());
+            dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
+            let key = format!("{:016x}", fastrand::u64(..));
+            let text = serde_json::to_string(dated);
+            self.marker(&self.name.full, key, text.unwrap_or_default())
+        };
+        facts.iter_mut().map(marker).collect()
+    }
+
+    /// Returns it as a transaction. Its facts must not add the job to the list, or retire it.
+    pub(crate) fn to_transaction(&self) -> Transaction {
+        let removal = |key: &String| Removal::of_key(MarkerKind::Job, self.name.full.clone(), key.clone());
+        let removals = self.known.redundant.iter().take(MAX_REPLACED).map(removal).collect();
+        Transaction { removals, markers: self.markers(&self.known, &mut self.facts.clone()) }
+    }
+
     /// Adds the job to the index, which changes nothing if it is there.
     pub(crate) async fn index(&self, ledger: &dyn Ledger) -> Result<()> {
         let Names { short, index, key, full: _ } = &self.name;
@@ -377,14 +398,7 @@ impl AsyncLedger<Entry> for Write {
                 self.index(ledger).await?;
             }
             let is_retired = has(|fact| matches!(fact, Fact::Retired));
-            let marker = |dated: &mut Dated| {
-                let replaced = entry.keys.iter().filter(|(kind, _)| is_retired || *kind == dated.fact.kind());
-                dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
-                let key = format!("{:016x}", fastrand::u64(..));
-                let text = serde_json::to_string(dated);
-                self.marker(&self.name.full, key, text.unwrap_or_default())
-            };
-            let markers: Vec<_> = facts.iter_mut().map(marker).collect();
+            let markers = self.markers(&entry, &mut facts);
             let marked = try_join_all(markers.iter().map(|marker| ledger.mark(marker)));
             join(marked, self.remove_redundant(ledger, &mut entry)).await.0?;
             for (marker, dated) in markers.into_iter().zip(facts) {

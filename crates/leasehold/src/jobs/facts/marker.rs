@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Error, Ledger, LockName, Marker, Result};
 
-use super::retry::{Patience, is_full};
+use super::retry::{Patience, is_full, may_pass};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::jobs::outcome::Warning;
@@ -54,16 +54,26 @@ impl OwnMarker {
     }
 
     /// Writes the marker. After an error, it tries again only if `may_retry`.
+    ///
+    /// `combined` may send it with other changes first, and returns whether that has stored it.
     pub(crate) async fn write(
         &self,
         marker: SlotMarker,
+        combined: impl Future<Output = Option<Result<bool>>>,
         patience: Patience<'_>,
         may_retry: impl Fn(&Error) -> bool,
     ) -> Result<Option<Warning>> {
         *self.state() = State { marker: Some(marker.clone()), progress: Progress::Writing };
         let mut retries = patience.retries();
-        let write =
-            markers::write(patience.client, &marker, |error| retries.allow(error) && may_retry(error));
+        let write = async {
+            let mut retry = |error: &Error| retries.allow(error) && may_retry(error);
+            match combined.await {
+                Some(Ok(true)) => Ok(Written::Made),
+                Some(Err(error)) if may_pass(&error) && !retry(&error) => Err(error),
+                // Another of those changes may have been refused.
+                Some(_) | None => markers::write(patience.client, &marker, retry).await,
+            }
+        };
         let written = patience.within(Box::pin(write)).await;
         let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
         let mut state = self.state();

@@ -9,6 +9,7 @@ use super::statement::RunningWork;
 use super::target::Target;
 use super::{marker, pauses, schedules};
 use crate::client::Leasehold;
+use crate::engine::context::admission::Urgency;
 use crate::jobs::settings::JobSettings;
 use crate::lease::break_marker;
 use crate::markers::{self, PeriodSlot, Relation};
@@ -23,6 +24,8 @@ pub(crate) struct Facts {
     pub(crate) are_pauses_hidden: bool,
     /// The marker that says that the slot is done.
     pub(crate) marker: Option<Marker>,
+    /// The marker that the alias of the slot's own will replace.
+    pub(crate) old_alias: Option<Marker>,
     /// Whether the next slot has begun, by this host's clock.
     pub(crate) is_slot_over: bool,
     /// Whether a later slot has begun to run.
@@ -59,6 +62,8 @@ impl Facts {
         lock: LockState,
         scope: Scope<'_>,
     ) -> Result<Self> {
+        let is_held = matches!(lock, LockState::Own(_));
+        let client = &client.with_urgency(if is_held { Urgency::Ordinary } else { Urgency::NewWork });
         let markers = async {
             let Some(slot) = &target.slot else { return Ok(Vec::new()) };
             marker::read(client, &target.marker_name, slot).await
@@ -84,6 +89,7 @@ impl Facts {
             let own = if let LockState::Own(token) = lock { Token::new(token) } else { None };
             let own = own.filter(|_| target.nested_lock.is_none());
             facts.marker = slot.find(&markers, now).filter(|it| !markers::is_start_of(it, own)).cloned();
+            facts.old_alias = slot.old_alias(&markers).cloned();
             facts.is_slot_over = once.slot(now).key() != slot.key();
             facts.is_superseded |= scope.other_runs && slot.has_later_marker(&markers, now);
         }

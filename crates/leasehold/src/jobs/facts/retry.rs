@@ -1,6 +1,7 @@
 //! Repeats a change to a marker for a limited time.
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -38,14 +39,25 @@ impl<'a> Patience<'a> {
     }
 
     /// Runs `change`, or returns the limit that it exceeded. However short the time, the first request gets the client's
-    /// whole timeout.
+    /// whole timeout. The limit also waits for a backlog of markers that the store is working off.
     pub(crate) async fn within<T>(self, change: impl Future<Output = T>) -> Result<T, Duration> {
         if self.time.is_zero() {
             return Ok(change.await);
         }
         let client = &self.client.client;
         let limit = self.time.max(client.shared.timeout);
-        match select(pin!(change), pin!(client.sleep(limit))).await {
+        let time_out = async {
+            let mut left = limit;
+            while !left.is_zero() {
+                client.sleep(left).await?;
+                let moved_at = client.shared.backlog_moved_at.load(Ordering::Relaxed);
+                let ends =
+                    (moved_at > 0).then(|| BootTime::from_nanos(moved_at).after(client.shared.timeout));
+                left = ends.map_or(Duration::ZERO, |ends| ends.since(client.clock().now()));
+            }
+            Ok::<_, Error>(())
+        };
+        match select(pin!(change), pin!(time_out)).await {
             Either::Left((done, _)) => Ok(done),
             Either::Right((Ok(()), _)) => Err(limit),
             // The client is closed, which the change reports.

@@ -91,6 +91,8 @@ pub(super) struct State {
     pub(super) end_progress: Progress,
     /// The marker that says what it does, from when the store may have it.
     pub(super) work_marker: Option<WorkMarker>,
+    /// The marker that its alias will replace, as its start has read it.
+    pub(super) old_alias: Option<Marker>,
     /// The read that was started for the record.
     pub(super) past: Option<PendingPast>,
     /// What its start has found, for its record to report.

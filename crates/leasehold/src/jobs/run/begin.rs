@@ -9,10 +9,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::attempt::{Attempt, Runner};
 use super::job_run::JobRun;
+use super::keyed;
 use super::leases::{self, Unused};
 use super::running::{Running, marker_error, warn, write_record};
 use crate::client::Leasehold;
 use crate::config::Wait;
+use crate::engine::shared::marker_check::Finding;
 use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
 use crate::jobs::facts::marker::Progress;
 use crate::jobs::facts::pauses;
@@ -78,6 +80,9 @@ async fn outlast_others(
     requested: BootTime,
 ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
     let ttl = lock.options(true)?.ttl;
+    if let Some(begun) = Box::pin(attempt.begin_at_once(client, lock)).await? {
+        return Ok(begun.map_break(Stop::Refused).map_continue(|lease| vec![lease]));
+    }
     // Without a wait or a slot, one check under the lock is enough.
     let is_checked = attempt.settings().wait.is_some() || attempt.slot().is_some();
     loop {
@@ -114,12 +119,23 @@ async fn start(
     let wait = attempt.settings().wait;
     let started = client.clock().now();
     let mut was_lost = false;
+    let mut checking = wait.and_then(|_| attempt.checking_lock(client, lock));
     loop {
         let left = wait.map(|wait| match wait {
             Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
             Wait::Forever => wait,
         });
-        let leases = attempt.while_waiting(client, leases::acquire(client, attempt, lock, left)).await?;
+        let acquire = leases::acquire(client, attempt, checking.as_ref().unwrap_or(lock), left);
+        let leases = attempt.while_waiting(client, acquire).await;
+        if let (Err(_), Some(Finding::Marked(marker))) = (&leases, checking.as_ref().and_then(keyed::finding))
+        {
+            if let Some(refusal) = attempt.decide_on(client, Some(&marker)) {
+                return Ok(ControlFlow::Break(Stop::Refused(refusal)));
+            }
+            checking = None;
+            continue;
+        }
+        let leases = leases?;
         let mut unused = Unused { leases, attempt, client };
         let all: Vec<_> = borrowed.into_iter().chain(&unused.leases).collect();
         let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };

@@ -3,8 +3,9 @@
 use std::sync::Once;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{OptionFuture, join, join3};
-use leasehold_core::{Error, LockName, Lost, Result};
+use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
 
 use super::attempt::{Attempt, Runner};
 use super::record::PendingRecord;
@@ -17,6 +18,7 @@ use crate::jobs::facts::result::Stored;
 use crate::jobs::facts::retry::{Patience, is_full};
 use crate::jobs::outcome::{AttemptEnd, RunEnd, Warning};
 use crate::jobs::policy::IfUnmarked;
+use crate::markers::{SlotMarker, Transaction};
 
 /// What the record of a success says if its release has found the lease gone.
 const LOST_AT_THE_END: &str = "its lease was lost as it ended";
@@ -25,6 +27,12 @@ const LOST_AT_THE_END: &str = "its lease was lost as it ended";
 pub trait HeldLease {
     /// Releases it, with a cooldown and its note. Without one, the lock's own applies.
     fn release_with(&self, cooldown: Option<(Duration, String)>) -> impl Future<Output = Result<()>>;
+
+    /// Sends the marker of its work together with its release, if it can. [`release_with`](Self::release_with) still
+    /// follows, and only then may the store release it without that marker.
+    fn mark_and_release(&self, _marker: Marker) -> impl Future<Output = Option<Result<MarkerOutcome>>> {
+        async { None }
+    }
 
     /// Gives it up without waiting for the store.
     fn abandon(&self) {}
@@ -143,17 +151,19 @@ impl Attempt {
         self.store_end_while(patience, &|| true).await
     }
 
+    fn unstored_end(&self) -> Option<AttemptText> {
+        let state = self.state();
+        let own = state.own.clone().filter(|_| state.end_progress != Progress::Written)?;
+        Some(AttemptText { end: state.ended.map(|(end, _)| end), ..own })
+    }
+
     async fn store_end_while(
         &self,
         patience: Patience<'_>,
         may_retry: &impl Fn() -> bool,
     ) -> Option<Warning> {
-        let text = {
-            let mut state = self.state();
-            let own = state.own.clone().filter(|_| state.end_progress != Progress::Written)?;
-            state.end_progress = Progress::Writing;
-            AttemptText { end: state.ended.map(|(end, _)| end), ..own }
-        };
+        let text = self.unstored_end()?;
+        self.state().end_progress = Progress::Writing;
         let put = Box::pin(async {
             let Some((series, lasting)) = self.series(patience.client)? else { return Ok(()) };
             series.put(&text, lasting, patience, may_retry).await.map(drop)
@@ -173,7 +183,7 @@ impl Attempt {
         lease: &impl HeldLease,
     ) -> (Result<bool>, Option<Warning>) {
         if settlement.marker == MarkerChange::Write {
-            let mark = self.mark_done(client, runner, end.remembered.clone(), lease);
+            let mark = self.mark_done(client, runner, (end.remembered.clone(), settlement), lease);
             return match lease.supervise(Step::Mark, Box::pin(mark)).await {
                 None => (Ok(false), None),
                 Some(Ok(warning)) => (Ok(true), warning),
@@ -199,7 +209,7 @@ impl Attempt {
         &self,
         client: &Leasehold,
         runner: Runner<'_>,
-        remembered: Option<String>,
+        (remembered, settlement): (Option<String>, Settlement),
         lease: &impl HeldLease,
     ) -> Result<Option<Warning>> {
         let usual_end = client.clock().now().after(runner.retry_for);
@@ -216,11 +226,46 @@ impl Attempt {
             goes_on
         };
         let patience = self.patience(client, limit);
-        let marker = self.write_with_result(patience, runner, remembered, &may_retry);
+        let slot_marker = self.slot_marker(client, runner, remembered.clone())?;
+        let combined = Box::pin(self.send_combined(client, slot_marker, settlement, lease)).shared();
+        let marker = self.write_with_result(patience, runner, (remembered, combined.clone()), &may_retry);
         // Once the marker says that the slot is done, the ending of the attempt may be missing.
         let is_needed = || may_retry() && self.marker.progress() == Progress::Writing;
         let may_retry_end = || is_needed() || client.clock().now() < usual_end;
-        join(marker, self.store_end_while(patience, &may_retry_end)).await.0
+        let end = async {
+            let is_unanswered =
+                combined.await.is_some_and(|sent| sent.is_err_and(|error| error.outcome_unknown()));
+            if !is_unanswered || client.clock().now() < usual_end || limit > runner.retry_for {
+                self.store_end_while(patience, &may_retry_end).await;
+            }
+        };
+        join(marker, end).await.0
+    }
+
+    /// Sends the marker of a success together with the release, or with its alias and the ending of its attempt. Returns
+    /// whether all those markers were new, or `None` if the store needs separate requests.
+    async fn send_combined(
+        &self,
+        client: &Leasehold,
+        marker: Option<SlotMarker>,
+        settlement: Settlement,
+        lease: &impl HeldLease,
+    ) -> Option<Result<bool>> {
+        let marker = marker.filter(|_| self.marker.progress() != Progress::Written)?;
+        if self.needs_only_its_marker() && settlement.cooldown.unwrap_or_default().is_zero() {
+            let outcome = lease.mark_and_release(marker.into_only_marker()?).await?;
+            return Some(outcome.map(|outcome| outcome == MarkerOutcome::Made));
+        }
+        let mut transaction = Transaction::of_slot(marker, self.state().old_alias.take());
+        let end = self.unstored_end().zip(self.series(client).ok().flatten());
+        transaction
+            .markers
+            .extend(end.as_ref().map(|(text, (series, lasting))| series.marker(text, *lasting)));
+        let committed = transaction.commit(client).await?;
+        if committed.is_ok() && end.is_some() {
+            self.state().end_progress = Progress::Written;
+        }
+        Some(committed)
     }
 
     /// Writes the marker, and leaves out a result for which the store has no room.
@@ -228,16 +273,18 @@ impl Attempt {
         &self,
         patience: Patience<'_>,
         runner: Runner<'_>,
-        mut remembered: Option<String>,
+        (mut remembered, combined): (Option<String>, impl Future<Output = Option<Result<bool>>>),
         may_retry: &impl Fn() -> bool,
     ) -> Result<Option<Warning>> {
         let mut refusal = None;
+        let mut combined = Some(combined);
         while self.marker.progress() != Progress::Written
             && let Some(marker) = self.slot_marker(patience.client, runner, remembered.clone())?
         {
             let has_result = remembered.is_some();
             let retries = |error: &Error| may_retry() && !(has_result && is_full(error));
-            match (self.marker.write(marker, patience, retries).await, remembered) {
+            let first = OptionFuture::from(combined.take()).map(Option::flatten);
+            match (self.marker.write(marker, first, patience, retries).await, remembered) {
                 (Err(error), Some(text)) if is_full(&error) => {
                     remembered = Stored::shortened(&text);
                     refusal = Some(Warning::WithoutResult(error));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{Busy, Error, LockName, Op, Result, StoreError, StoreErrorKind};
+use leasehold_core::{Busy, Error, LockName, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
 use tokio_util::sync::CancellationToken;
 
 use super::attempt::Attempt;
@@ -192,6 +192,11 @@ impl HeldLease for OwnLeases {
             None => lease.release().await,
         };
         join_all(leases.into_iter().map(release)).await.into_iter().collect()
+    }
+
+    async fn mark_and_release(&self, marker: Marker) -> Option<Result<MarkerOutcome>> {
+        let outcome = self.leases.lock().ignore_poison().first_mut()?.mark_and_release(marker)?;
+        outcome.await
     }
 
     fn abandon(&self) {

@@ -1,5 +1,6 @@
 //! The stage between the claim and the work: a run decides again under its lease, and stores that it has started.
 
+use std::future::ready;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -11,12 +12,13 @@ use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::history::{Outcome, RecordText, host_of, micros, utc};
 use crate::jobs::decide::next::Next;
-use crate::jobs::facts::attempts::{AttemptText, Count, StoredAttempt};
+use crate::jobs::facts::attempts::{AttemptText, Count, Series, StoredAttempt};
 use crate::jobs::facts::definition::Counts;
 use crate::jobs::facts::entry::{self, Entry, Names};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::marker::{self, Progress};
 use crate::jobs::facts::read::Facts;
+use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, GiveUp, Refusal, Warning};
 use crate::markers;
@@ -49,9 +51,10 @@ impl Attempt {
             self.make_room(client, runner).await
         });
         let read = self.read(client, LockState::Own(runner.token.get()));
-        let (facts, entry, prepared) = join3(read, self.read_entry(client), prepare).await;
+        let (facts, mut entry, prepared) = join3(read, self.read_entry(client), prepare).await;
         let facts = facts?;
         self.state().are_pauses_hidden = facts.are_pauses_hidden;
+        self.state().old_alias.clone_from(&facts.old_alias);
         if let Some(warning) = self.pause_warning() {
             tracing::warn!(target: "leasehold::job", "{warning}");
         }
@@ -59,7 +62,7 @@ impl Attempt {
             Next::Skip(refusal) => Some(refusal),
             next => {
                 prepared?;
-                Box::pin(self.store_start(client, runner, (facts, next), is_held)).await?
+                Box::pin(self.store_start(client, runner, (facts, next), &mut entry, is_held)).await?
             }
         };
         if let Some(refusal) = refusal {
@@ -101,11 +104,13 @@ impl Attempt {
         series.put(&text, lasting, self.patience(client, Duration::ZERO), || false).await.map(drop)
     }
 
+    /// Takes `entry` if it has also noted the start in the list of jobs.
     async fn store_start(
         &self,
         client: &Leasehold,
         runner: Runner<'_>,
         (mut facts, mut next): (Facts, Next),
+        entry: &mut Option<Entry>,
         is_held: impl Fn() -> bool,
     ) -> Result<Option<Refusal>> {
         let count = loop {
@@ -126,7 +131,7 @@ impl Attempt {
         if self.settings.marks_after(OnceAfter::Start) {
             return self.mark_started(client, runner, is_held).await;
         }
-        self.store_attempt(client, runner, (facts, count), is_held).await.map(|()| None)
+        self.store_attempt(client, runner, (facts, count), entry, is_held).await.map(|()| None)
     }
 
     async fn store_attempt(
@@ -134,6 +139,7 @@ impl Attempt {
         client: &Leasehold,
         runner: Runner<'_>,
         (facts, count): (Facts, Count),
+        entry: &mut Option<Entry>,
         is_held: impl Fn() -> bool,
     ) -> Result<()> {
         let Some((series, lasting)) = self.series(client)?.filter(|_| self.settings.recovery.is_some())
@@ -141,8 +147,27 @@ impl Attempt {
             return Ok(());
         };
         let Some(own) = self.adopt(runner, count) else { return Ok(()) };
+        let outdated = Series::outdated(facts.attempts, own.token);
+        if client.has_marker_transactions() {
+            let listed = entry.clone().filter(|known| self.is_listed_as_known(known));
+            let listed = listed.map(|known| self.start_in_list(client, runner, known)).transpose()?.flatten();
+            let mut transaction = listed.as_ref().map(entry::Write::to_transaction).unwrap_or_default();
+            transaction.markers.push(series.marker(&own, lasting));
+            transaction.removals.extend(outdated.iter().cloned());
+            match transaction.commit(client).await {
+                Some(Ok(_)) => {
+                    entry.take_if(|_| listed.is_some());
+                    return Ok(());
+                }
+                Some(Err(error)) if may_pass(&error) && (runner.retry_for.is_zero() || !is_held()) => {
+                    return Err(error);
+                }
+                Some(Err(error)) => (self.on_retry)(&error),
+                None => {}
+            }
+        }
         series.put(&own, lasting, self.patience(client, runner.retry_for), is_held).await?;
-        series.remove_outdated(facts.attempts, own.token);
+        series.remove(outdated);
         Ok(())
     }
 
@@ -185,12 +210,18 @@ impl Attempt {
     ) -> Result<Option<Refusal>> {
         let Some(marker) = self.slot_marker(client, runner, None)? else { return Ok(None) };
         let own = Some(runner.token).filter(|_| self.enclosed.is_none());
-        Ok(match self.marker.write(marker, self.patience(client, runner.retry_for), |_| is_held()).await? {
-            Some(Warning::RanTwice(other)) if !markers::is_start_of(&other, own) => {
-                Some(Refusal::Done(*other))
-            }
-            _ => None,
-        })
+        Ok(
+            match self
+                .marker
+                .write(marker, ready(None), self.patience(client, runner.retry_for), |_| is_held())
+                .await?
+            {
+                Some(Warning::RanTwice(other)) if !markers::is_start_of(&other, own) => {
+                    Some(Refusal::Done(*other))
+                }
+                _ => None,
+            },
+        )
     }
 
     /// Fails if the marker that follows the work could not be stored.
@@ -217,14 +248,9 @@ impl Attempt {
                 self.write_work_marker(client, runner).await
             };
         }
-        let run = match &self.enclosed {
-            Some(enclosed) => enclosed.outer.clone(),
-            None => self.running_work(runner.token),
-        };
         let change = known.new_definition(settings);
-        let facts = known.on_start(settings, &runner.owner.host, run);
-        let name = Names::new(client, self.name())?;
-        let write = entry::Write { name, by: runner.owner.id(), known, facts }.send(client);
+        let Some(write) = self.start_in_list(client, runner, known)? else { return Ok(()) };
+        let write = write.send(client);
         let Some(definition) = change else {
             // The work does not wait for the time of its start alone, which goes on in the background.
             drop(write.now_or_never());
@@ -233,6 +259,29 @@ impl Attempt {
         drop(write.await);
         self.state().start_warning = definition.zone_warning();
         Ok(())
+    }
+
+    /// Returns whether the list needs only the fact of this start.
+    fn is_listed_as_known(&self, known: &Entry) -> bool {
+        self.listed_as()
+            .is_some_and(|job| known.counts(job) == Counts::Fully && known.new_definition(job).is_none())
+    }
+
+    /// Returns the write that notes the start of a run that counts fully.
+    fn start_in_list(
+        &self,
+        client: &Leasehold,
+        runner: Runner<'_>,
+        known: Entry,
+    ) -> Result<Option<entry::Write>> {
+        let Some(settings) = self.listed_as() else { return Ok(None) };
+        let run = match &self.enclosed {
+            Some(enclosed) => enclosed.outer.clone(),
+            None => self.running_work(runner.token),
+        };
+        let facts = known.on_start(settings, &runner.owner.host, run);
+        let name = Names::new(client, self.name())?;
+        Ok(Some(entry::Write { name, by: runner.owner.id(), known, facts }))
     }
 
     async fn write_work_marker(&self, client: &Leasehold, runner: Runner<'_>) -> Result<()> {

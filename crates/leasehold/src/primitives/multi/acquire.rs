@@ -149,7 +149,12 @@ impl MultiAcquire<'_> {
 
     async fn try_atomically(&self, rest: &[Arc<AcquireOptions>], held: &[Lease]) -> Result<Step, Stopped> {
         let identify_holder = self.wait_mode == WaitMode::Try { identify_holder: true };
-        let request = Request { locks: rest.iter().cloned().collect(), wait: self.wait(), identify_holder };
+        let request = Request {
+            locks: rest.iter().cloned().collect(),
+            wait: self.wait(),
+            identify_holder,
+            marker_check: None,
+        };
         match Acquire::of(self.client.clone(), request).continuing(!held.is_empty()).await {
             Ok(leases) => {
                 leases.iter().for_each(|lease| lease.shared().tie_to(self.heartbeat));

@@ -1,0 +1,159 @@
+//! Sends the [`Combined`] requests. Each only supplies a first response, from which the usual paths go on.
+
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use leasehold_core::{
+    Busy, Claim, Combined, Error, Lost, LostReason, Marker, MarkerOutcome, Op, Release, ReleaseMode, Renew,
+    Result, State, StoreErrorKind, UnlessMarked,
+};
+use tokio::sync::oneshot;
+
+use crate::engine::claim::Record;
+use crate::engine::context::Engine;
+use crate::engine::context::admission::Urgency;
+use crate::engine::context::cleanup::Ending;
+use crate::engine::ops::driver::FirstAttempt;
+use crate::engine::ops::{acquire, renew};
+use crate::engine::options::Validity;
+use crate::engine::shared::marker_check::{Finding, MarkerCheck};
+use crate::engine::shared::waiter::Admitted;
+use crate::engine::state::LeaseInner;
+
+/// Makes a try that checks for a marker. Returns the attempt to go on from, or `None` if the waiter has failed: as busy,
+/// if the request has found the marker or was declined.
+pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerCheck) -> Option<FirstAttempt> {
+    let options = waiter.options();
+    let is_simple = options.allows_fresh_claim() && !acquire::may_follow_release(engine, waiter);
+    let busy = || Error::Busy(Box::new(Busy::unknown(options.name.clone(), None)));
+    let (Some(store), Ok(claim)) =
+        (engine.store.combined().filter(|_| is_simple), acquire::new_claim(engine, options))
+    else {
+        waiter.reply.fail(busy());
+        return None;
+    };
+    let mut attempt = None;
+    let request = async {
+        let claim = Claim { not_after: engine.not_after(), ..claim };
+        let attempt = attempt.insert(FirstAttempt { claim, sent: engine.clock.now(), response: None });
+        send_claim(engine, store, attempt, &check.planned).await
+    };
+    let response = tokio::select! {
+        biased;
+        () = poll_fn(|context| waiter.reply.poll_over(context)) => Err(None),
+        () = engine.closing.cancelled() => Err(None),
+        response = engine.in_turn(Urgency::NewWork, request) => response.map_err(Some),
+    };
+    let error = match (response, attempt) {
+        (Ok(UnlessMarked::Granted(status)), Some(attempt)) => {
+            if let State::Granted(grant) = &status.state {
+                check.report(Finding::Unmarked(grant.token));
+            }
+            return Some(FirstAttempt { response: Some(Ok(status)), ..attempt });
+        }
+        (Ok(UnlessMarked::Marked(marker)), _) => {
+            check.report(Finding::Marked(marker));
+            busy()
+        }
+        (Ok(_), _) => busy(),
+        // Separate requests show which part was refused, and may still find the marker.
+        (Err(Some(error)), _) if is_refusal(&error) => busy(),
+        (Err(error), Some(attempt)) => return Some(FirstAttempt { response: error.map(Err), ..attempt }),
+        (Err(error), None) => error.unwrap_or_else(|| engine.shared.queues.rejection()),
+    };
+    waiter.reply.fail(error);
+    None
+}
+
+async fn send_claim(
+    engine: &Engine,
+    store: &dyn Combined,
+    FirstAttempt { claim, sent, .. }: &FirstAttempt,
+    marker: &Marker,
+) -> Result<UnlessMarked> {
+    let name = Some(&claim.name);
+    let response =
+        engine.timed(Op::Claim, name, engine.shared.timeout, store.claim_unless_marked(claim, marker)).await;
+    if response.is_ok() {
+        engine.latency.record(*sent, engine.clock.now());
+    }
+    // A request that has only read must not bring a sweep nearer.
+    let op = if matches!(response, Ok(UnlessMarked::Granted(_)) | Err(_)) { Op::Claim } else { Op::Ledger };
+    engine.shared.report_request(op, name, *sent, response.as_ref().err());
+    response
+}
+
+fn is_refusal(error: &Error) -> bool {
+    let is_outage = matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Unavailable);
+    !is_outage && !error.outcome_unknown()
+}
+
+/// The channels of [`release`].
+#[derive(Debug)]
+pub(crate) struct MarkedRelease {
+    /// It is dropped if no request was sent.
+    pub(crate) marked: oneshot::Sender<Result<MarkerOutcome>>,
+    /// It closes once the caller has stored the marker by other means, or has given up.
+    pub(crate) may_release: oneshot::Receiver<Infallible>,
+    pub(crate) released: oneshot::Sender<Result<()>>,
+}
+
+/// Ends a lease for its holder, and sends its release together with a marker. If the store does not release it, the claim
+/// is renewed until the caller is done with the marker.
+pub(crate) fn release(engine: &Rc<Engine>, lease: Arc<LeaseInner>, marker: Marker, channels: MarkedRelease) {
+    let MarkedRelease { marked, may_release, released } = channels;
+    let Some(renewal) = engine.watchdog.remove(&lease) else {
+        drop(released.send(Err(Lost::new(LostReason::Released).into())));
+        return;
+    };
+    let mut ending = Ending::new(lease, renewal, &engine.shared);
+    let owned = engine.clone();
+    engine.spawn_until_exit(async move {
+        let engine = owned;
+        let is_settled = ending.renewal.record == Record::Fresh && ending.lost.is_none();
+        let first = async {
+            let Some(store) = engine.store.combined().filter(|_| is_settled) else {
+                drop(marked);
+                drop(may_release.await);
+                return None;
+            };
+            let request = store.mark_and_release(&marker, ending.renewal.claim_id);
+            let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
+            let response = engine.in_turn(Urgency::Result, request).await;
+            drop(marked.send(response.clone().map(|(outcome, _)| outcome)));
+            match response {
+                Ok((_, is_released)) => is_released.then_some(Ok(Release::Released)),
+                Err(error) => {
+                    drop(may_release.await);
+                    error.outcome_unknown().then_some(Err(error))
+                }
+            }
+        };
+        let first = tokio::select! {
+            biased;
+            first = first => first,
+            never = keep_renewing(&engine, &ending) => match never {},
+        };
+        ending.ended_at = engine.clock.now();
+        ending.send(&engine, ReleaseMode::Open, first, Some(released));
+    });
+}
+
+/// Renews the claim of a lease that has ended, for as long as the store has it.
+async fn keep_renewing(engine: &Engine, Ending { lease, renewal, lost, .. }: &Ending) -> Infallible {
+    let mut validity = Validity { sent: renewal.sent, ttl: renewal.granted };
+    let mut renewals = renewal.renewals;
+    while lost.is_none() {
+        engine.clock.sleep_until(validity.renew_at()).await;
+        let renew = Renew { claim: Arc::new(lease.to_claim(renewal)), tenure: lease.tenure(), renewals };
+        match Box::pin(renew::now(engine, &renew)).await {
+            Ok(renewed) => validity = renewed,
+            Err(Error::Lost(_)) => break,
+            Err(_) => validity.sent = engine.clock.now(),
+        }
+        renewals += 1;
+    }
+    pending().await
+}
