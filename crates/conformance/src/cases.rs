@@ -149,7 +149,7 @@ mod tests {
         let mut names = HashSet::new();
         for case in all() {
             assert!(names.insert(case.name), "{} is listed twice", case.name);
-            let unnumbered = ["close_", "ledger_", "random_", "workload_"];
+            let unnumbered = ["close_", "combined_", "ledger_", "random_", "workload_"];
             let known = case.clause().is_some_and(|clause| clauses().contains(&clause));
             assert!(known || unnumbered.iter().any(|start| case.name.starts_with(start)), "{}", case.name);
         }

@@ -365,6 +365,7 @@ impl Builder {
             paths: Default::default(),
             sweeps: Sweeps::new(Retention::new(&namespace, history_keep, history_rules)),
             backlog_moved_at: Default::default(),
+            keeps_markers_until: Default::default(),
             breaker: circuit_breaker.map(|interval| Breaker::new(interval, timeout)),
             on_local_set,
             idle,

@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     pub(crate) sweeps: Sweeps,
     /// When the last marker that had to wait for its turn was sent, in nanoseconds on the boot clock.
     pub(crate) backlog_moved_at: AtomicU64,
+    /// Until when the store is taken to evict no markers, in the same unit.
+    pub(crate) keeps_markers_until: AtomicU64,
     pub(crate) breaker: Option<Breaker>,
     /// Whether the engine runs as a task on the current thread instead of on a thread of its own.
     pub(crate) on_local_set: bool,

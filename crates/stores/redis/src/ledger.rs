@@ -21,8 +21,6 @@ use crate::schema::script::{READ_MARKER, READ_MARKERS, REMOVE_MARKER, SET_MARKER
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
 /// The field separator in a record. Lock names and record kinds cannot contain it.
 const SEPARATOR: char = '\u{1f}';
-/// For how long the server's eviction policy is remembered. Every run that writes a marker asks for it.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Context {
     /// Converts a failure of a marker operation. An unreadable marker is reported with its key.
@@ -101,18 +99,10 @@ impl Context {
     }
 
     pub(crate) async fn eviction_policy(&self) -> Option<String> {
-        let mut known = self.eviction.lock().await;
-        if let Some((_, policy)) =
-            known.as_ref().filter(|(at, _)| self.clock.now().since(*at) < EVICTION_INTERVAL)
-        {
-            return policy.clone();
-        }
         let nodes = self.router.all().await.ok()?;
         let settings = join_all(nodes.iter().map(|node| Eviction::of(node))).await;
-        let evicting = settings.into_iter().flatten().find(Eviction::may_evict);
-        let policy = evicting.map(|evicting| format!("maxmemory-policy {}", evicting.policy));
-        *known = Some((self.clock.now(), policy.clone()));
-        policy
+        let evicting = settings.into_iter().flatten().find(Eviction::may_evict)?;
+        Some(format!("maxmemory-policy {}", evicting.policy))
     }
 }
 

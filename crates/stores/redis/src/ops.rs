@@ -20,7 +20,6 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Op, Result};
-use tokio::sync::Mutex;
 
 pub(crate) use self::acquire::Submission;
 use self::list::LatestScan;
@@ -57,9 +56,7 @@ pub(crate) struct Context {
     blocking: Arc<Lender>,
     has_custom_dialer: bool,
     latest_scan: LatestScan,
-    /// When the eviction policy was last read, and the result.
-    pub(crate) eviction: Mutex<Option<(BootTime, Option<String>)>>,
-    pub(crate) clock: Clock,
+    clock: Clock,
 }
 
 impl Context {
@@ -88,7 +85,6 @@ impl Context {
             renews_natively: AtomicBool::new(true),
             blocking: Arc::default(),
             latest_scan: LatestScan::default(),
-            eviction: Mutex::default(),
             clock,
         })
     }

@@ -1,6 +1,8 @@
 //! Writes and withdraws the marker that says that a slot is done.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
@@ -11,6 +13,9 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::jobs::outcome::Warning;
 use crate::markers::{self, PeriodSlot, SlotMarker, Written};
+
+/// How often a client asks a store that evicts nothing whether that has changed. Each check is a round trip.
+const EVICTION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What one run knows of its own marker.
 #[derive(Debug, Default)]
@@ -124,7 +129,16 @@ pub(crate) async fn remove(client: &Leasehold, name: &LockName, slot: &PeriodSlo
 
 /// Returns a warning if the store may evict a marker before it expires.
 pub(crate) async fn eviction_warning(client: &Leasehold) -> Option<String> {
-    markers::eviction_warning(client, "marker").await
+    let known_until = &client.client.shared.keeps_markers_until;
+    let now = client.clock().now();
+    if now.as_nanos() < known_until.load(Ordering::Relaxed) {
+        return None;
+    }
+    let warning = markers::eviction_warning(client, "marker").await;
+    if warning.is_none() {
+        known_until.store(now.after(EVICTION_CHECK_INTERVAL).as_nanos(), Ordering::Relaxed);
+    }
+    warning
 }
 
 /// Fails if the store has no room for this marker. The job would otherwise run at every attempt.
