@@ -68,7 +68,9 @@ def test_ctrl_c_ends_the_loop(python, client, seconds):
         signal.signal(signal.SIGINT, signal.default_int_handler)
         def work():
             print("started")
-            time.sleep({seconds})
+            # CPython does not interrupt a sleep for a signal that has arrived just as it began.
+            for _ in range({seconds} * 10):
+                time.sleep(0.1)
         try:
             leasehold.connect(URL).job("a", period={EACH_SECOND!r}).schedule(work)
         except KeyboardInterrupt:
