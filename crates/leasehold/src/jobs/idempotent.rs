@@ -252,7 +252,7 @@ impl IdempotentRun {
         }
         run.set_remembered(stored.text());
         if let Err(error) = run.finish(Ending::default()).await {
-            tracing::warn!(target: "leasehold::idempotent", %name, %error, "another caller may repeat the work, or may have");
+            tracing::warn!(target: "leasehold::idempotent", %name, %error, "the work may be repeated, or may have run twice");
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Ending {
     /// Why the lease had already ended, if it had.
     pub(crate) lost: Option<LostReason>,
     pub(crate) ended_at: BootTime,
+    /// Whether a request with a marker may have released it already.
+    pub(crate) may_be_released: bool,
 }
 
 /// A release that the store has not acknowledged yet.

@@ -113,30 +113,33 @@ pub(crate) fn release(engine: &Rc<Engine>, lease: Arc<LeaseInner>, marker: Marke
     engine.spawn_until_exit(async move {
         let engine = owned;
         let is_settled = ending.renewal.record == Record::Fresh && ending.lost.is_none();
-        let first = async {
+        // Returns whether the store has released it, if that is known.
+        let send = async {
             let Some(store) = engine.store.combined().filter(|_| is_settled) else {
                 drop(marked);
                 drop(may_release.await);
-                return None;
+                return Some(false);
             };
             let request = store.mark_and_release(&marker, ending.renewal.claim_id);
             let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
             let response = engine.in_turn(Urgency::Result, request).await;
             drop(marked.send(response.clone().map(|(outcome, _)| outcome)));
             match response {
-                Ok((_, is_released)) => is_released.then_some(Ok(Release::Released)),
+                Ok((_, is_released)) => Some(is_released),
                 Err(error) => {
                     drop(may_release.await);
-                    error.outcome_unknown().then_some(Err(error))
+                    (!error.outcome_unknown()).then_some(false)
                 }
             }
         };
-        let first = tokio::select! {
+        let is_released = tokio::select! {
             biased;
-            first = first => first,
+            is_released = send => is_released,
             never = keep_renewing(&engine, &ending) => match never {},
         };
         ending.ended_at = engine.clock.now();
+        ending.may_be_released = is_released.is_none();
+        let first = (is_released == Some(true)).then_some(Ok(Release::Released));
         ending.send(&engine, ReleaseMode::Open, first, Some(released));
     });
 }

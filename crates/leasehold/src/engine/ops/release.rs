@@ -110,7 +110,7 @@ impl Ending {
         } else if renewal.occupies_name {
             shared.queues.mark_releasing(&lease);
         }
-        Self { lease, renewal, lost, ended_at }
+        Self { lease, renewal, lost, ended_at, may_be_released: false }
     }
 
     /// Releases the lease in the store. `first` is the response to an attempt on a direct connection.
@@ -126,7 +126,8 @@ impl Ending {
         let is_settled = self.renewal.record == Record::Fresh && mode == ReleaseMode::Open;
         let pending =
             PendingRelease::new(engine, &lease.name, self.renewal.claim_id, lease.ttl(), self.ended_at);
-        let pending = PendingRelease { mode, ending: Some(self), reply, ..pending };
+        let may_be_released = self.may_be_released;
+        let pending = PendingRelease { mode, may_be_released, ending: Some(self), reply, ..pending };
         match first {
             Some(response) => pending.resume(engine, response),
             None if is_settled => engine.settled_releases.push(pending),
