@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold::backend::async_trait;
 use leasehold::backend::wrapper::Wrapper;
-use leasehold::{JobOutcome, Lease, Leasehold, LockName, Op, Store};
+use leasehold::{Error, JobOutcome, Lease, Leasehold, LockName, Op, Store, StoreErrorKind};
 use leasehold_harness::faults::proxy::{Fault, Proxy};
 use leasehold_harness::servers::postgres::{self, LOGIN, Postgres};
 use leasehold_harness::servers::redis::Redis;
@@ -138,6 +138,24 @@ async fn postgres_keeps_the_lease_while_the_result_is_refused() {
     assert_eq!(tokio::join!(charge.run(work), repair).0.unwrap(), Ok(17));
     assert_eq!(call(&client, 1, 0).await, 17);
     assert!(client.inspect("charge:1").await.unwrap().holders.is_empty());
+}
+
+#[tokio::test]
+async fn postgres_without_room_for_the_marker_starts_no_work() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let client = connect(&postgres_url(&server)).await;
+    assert_eq!(call(&client, 1, 17).await, 17);
+    let fill =
+        "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE disk_full; END $$;
+                CREATE TRIGGER refuse BEFORE INSERT ON leasehold_mark FOR EACH ROW EXECUTE FUNCTION refuse()";
+    postgres::query(&server, fill).unwrap();
+    let never = || -> Result<(), ()> { panic!("the work has started") };
+    let of_call = client.idempotent("charge:2").run(async |_| never()).await.unwrap_err();
+    let of_job = client.job("report").period("daily").run(async |_| never()).await.unwrap_err();
+    for error in [of_call, of_job] {
+        assert!(matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Full), "{error}");
+    }
+    assert_eq!(call(&client, 1, 0).await, 17);
 }
 
 #[derive(Debug)]
