@@ -1,6 +1,6 @@
 //! The quorum store (*Redlock*): a lease is valid when a majority of independent nodes has granted it.
 //!
-//! `docs/design/stores/redlock.md` describes the algorithm, and `docs/stores/redlock.md` its guarantees and limits.
+//! `crates/stores/redis/DESIGN.md` describes the algorithm, and `docs/stores/redlock.md` its guarantees and limits.
 
 mod batch;
 mod broadcast;

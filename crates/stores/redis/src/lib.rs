@@ -40,9 +40,9 @@
 //!   Leasehold lease is shortened again on the next claim for its lock.
 //! - Replicas are rejected. With Sentinel (`redis+sentinel://s1,s2,s3/main`), the client discovers the master
 //!   and drops its connection to the old one as soon as a sentinel reports a failover; see
-//!   docs/stores/redis-sentinel.md. [`RedisNodes`] opens several independent servers for use as a quorum.
+//!   docs/stores/redis.md. [`RedisNodes`] opens several independent servers for use as a quorum.
 //! - In a cluster, locks in a migrating slot cannot be acquired or released, and names in different slots
-//!   cannot be claimed atomically. docs/stores/redis-cluster.md lists the other differences.
+//!   cannot be claimed atomically. docs/stores/redis.md lists the other differences.
 //! - Third-party holders send no notification on release, so the first waiter polls every 0.1 s or less. With
 //!   keyspace events enabled (`notify-keyspace-events Kgx`), it notices immediately.
 //! - A lock with thousands of concurrent holders is slow, because each claim reads them all. Listing scans
