@@ -1,7 +1,7 @@
 //! `run`'s side of the guard process: spawns it and exchanges messages with it.
 //!
 //! The guard is `run`'s child and the command's parent. It ensures that the command is dead before the lease
-//! expires, whatever happens to `run`. See `docs/design/guard.md`.
+//! expires, whatever happens to `run`. See `crates/cli/DESIGN.md`.
 
 mod cgroup;
 mod event_loop;

@@ -1,7 +1,7 @@
 //! The claim state machine: every rule of acquiring, without I/O or a clock.
 //!
 //! [`Machine::advance`] takes the result of the last step and the time, and returns the next step. Only the machine knows
-//! whether the store may have the claim. `docs/design/engine.md` lists the steps.
+//! whether the store may have the claim. `crates/leasehold/DESIGN.md` gives the reasons for its rules.
 //!
 //! The types are public only for the model in `testing/models`, which runs this machine.
 

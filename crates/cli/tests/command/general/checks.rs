@@ -1,4 +1,4 @@
-//! Every check in `docs/checks.md` has a test on every store. A test carries its check's number in its name.
+//! Every check in `tests/command/README.md` has a test on every store. A test carries its check's number in its name.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use crate::fixture::{Finish as _, Fixture};
 
 #[test]
 fn every_check_has_tests_for_files_and_servers() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/checks.md")).unwrap();
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command/README.md")).unwrap();
     let documented: BTreeSet<u8> =
         page.lines().filter_map(|row| row.split('|').nth(1)?.trim().parse().ok()).collect();
     assert_eq!(documented, (1..=25).collect());
