@@ -9,6 +9,8 @@ use super::mirror::{conversions, mirror};
 use crate::config::OnceAfter;
 use crate::jobs::once::OnceOutcome;
 
+/// Older API: use [`Job`] or [`Idempotent`](super::Idempotent) instead.
+///
 /// A reusable handle to a job that should run once. Blocking version of [`crate::Once`].
 ///
 /// ```

@@ -21,6 +21,8 @@ pub(super) fn done() -> OnceSpec {
     Period::Text(DONE.to_owned()).into()
 }
 
+/// Older API: use [`Job`] or [`Idempotent`](crate::Idempotent) instead.
+///
 /// A handle to a job that should run once. The handle does nothing by itself and can be reused.
 ///
 /// | Method | If the job is running elsewhere |
@@ -47,6 +49,8 @@ pub(super) fn done() -> OnceSpec {
 pub struct Once(pub(crate) Job);
 
 impl Leasehold {
+    /// Older API: use [`Leasehold::idempotent`] instead.
+    ///
     /// Returns a handle to a job that runs once for `key`, such as an order ID or a report date. This does
     /// not contact the store. The key is also the lock name; an invalid key is reported on first use.
     ///
@@ -75,6 +79,8 @@ impl Leasehold {
         self.once_in(key.as_ref(), Ok(done()))
     }
 
+    /// Older API: use [`Leasehold::job`] instead.
+    ///
     /// Returns a handle to a job that runs once per period. An invalid period or name is reported on first
     /// use.
     ///
@@ -110,6 +116,8 @@ impl Leasehold {
     }
 }
 
+/// Older API: use [`JobOutcome`] instead.
+///
 /// The result of running a [`Once`].
 #[derive(Debug, Clone)]
 #[must_use = "it has the work's error, if the work has failed"]

@@ -43,10 +43,13 @@ pub(crate) struct AcquireOptions {
     /// Whether waiters are served strictly in order. Across servers, this holds for the first 64 of each.
     pub(crate) fair: Option<bool>,
     /// Whether this is a job that takes every `[[lock]]` rule of the server's configuration, as `leasehold run` does.
+    /// Set it for every job: without it, a job follows the older rules, and takes only `tz` and `overdue` from there.
     pub(crate) job: Option<bool>,
     /// A period in which the job must succeed only once: `hourly`, `daily`, `weekly`, `monthly`, a duration such as
     /// `15m`, or a cron expression. Any other text gets status 400.
     pub(crate) period: Option<String>,
+    /// Older API: use `period` or `once_key` instead.
+    ///
     /// Like `period`, but any other text is a constant key, for which the job succeeds once and is then skipped.
     pub(crate) once: Option<String>,
     /// A key for which the job must succeed only once.
