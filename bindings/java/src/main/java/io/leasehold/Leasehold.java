@@ -184,7 +184,9 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
-     * Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
+     * Older API: use {@link #idempotent} instead.
+     *
+     * <p>Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
      *
      * @param key its name
      * @return the job
@@ -194,7 +196,9 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
-     * Returns a job that succeeds once per period.
+     * Older API: use {@link #job} with {@link Job#period} instead.
+     *
+     * <p>Returns a job that succeeds once per period.
      *
      * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
      *     expression of five fields, or six with seconds first

@@ -4,12 +4,18 @@ import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
 
-/** A job that succeeds once, or once per period. It is immutable, and shares its markers with {@code leasehold run}. */
+/**
+ * Older API: use {@link Leasehold#idempotent} or {@link Leasehold#job} instead.
+ *
+ * <p>A job that succeeds once, or once per period. It is immutable, and shares its markers with {@code leasehold run}.
+ */
 public final class Once {
     private final JobSpec spec;
 
     /**
-     * The work of a job.
+     * Older API: use {@link Leasehold#idempotent} or {@link Leasehold#job} instead.
+     *
+     * <p>The work of a job.
      *
      * @param <T> the type of its result
      * @param <E> the type of its checked exception

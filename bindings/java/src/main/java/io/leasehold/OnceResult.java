@@ -4,7 +4,9 @@ import java.time.Duration;
 import java.util.Optional;
 
 /**
- * What {@link Once#run} did.
+ * Older API: use {@link Leasehold#idempotent} or {@link Leasehold#job} instead.
+ *
+ * <p>What {@link Once#run} did.
  *
  * @param <T> the type of the job's result
  */
