@@ -78,7 +78,9 @@ class JobOptions(TypedDict, total=False):
 
 
 class OnceOptions(TypedDict, total=False):
-    """The keyword arguments of `once` and `once_per`.
+    """Older API: use `JobOptions` or `IdempotentOptions` instead.
+
+    The keyword arguments of `once` and `once_per`.
 
     Attributes:
         remember: How long a success is remembered.
@@ -97,7 +99,9 @@ class OnceOptions(TypedDict, total=False):
 
 
 class OnlyOneOptions(LockOptions, total=False):
-    """The keyword arguments of `only_one`: those of a lock, of which `wait` is ignored with a warning, and one more.
+    """Older API: use `JobOptions` instead.
+
+    The keyword arguments of `only_one`: those of a lock, of which `wait` is ignored with a warning, and one more.
 
     Attributes:
         respect_pauses: Whether ``leasehold pause`` skips a call. The default is the configuration key of the same name.

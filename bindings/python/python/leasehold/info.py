@@ -107,7 +107,10 @@ class Skipped:
 
 @dataclass(frozen=True)
 class AlreadyDone:
-    """The job was done `age` seconds ago, by the process that `by` names."""
+    """Older API: use `job` or `idempotent` instead.
+
+    The job was done `age` seconds ago, by the process that `by` names.
+    """
 
     by: str
     age: float
@@ -118,7 +121,10 @@ class AlreadyDone:
 
 @dataclass(frozen=True)
 class InProgress:
-    """Another caller is running the job, or its lock is in cooldown. A pause that it respects shows as a cooldown."""
+    """Older API: use `job` or `idempotent` instead.
+
+    Another caller is running the job, or its lock is in cooldown. A pause that it respects shows as a cooldown.
+    """
 
     busy: BusyInfo
 

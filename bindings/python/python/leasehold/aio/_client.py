@@ -44,7 +44,10 @@ class LockOptions(_base.LockOptions, total=False):
 
 
 class OnlyOneOptions(LockOptions, _jobs.OnlyOneOptions, total=False):
-    """The options of `leasehold.OnlyOneOptions`, and `on_lost`."""
+    """Older API: use `JobOptions` instead.
+
+    The options of `leasehold.OnlyOneOptions`, and `on_lost`.
+    """
 
 
 async def connect(
@@ -164,7 +167,10 @@ class Client(_Locks, _base.BaseClient):
     def only_one(
         self, name: Name, **options: Unpack[OnlyOneOptions]
     ) -> Callable[[Callable[_P, Awaitable[_R]]], Callable[_P, Coroutine[Any, Any, _R | None]]]:
-        """Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`."""
+        """Older API: use `job` instead.
+
+        Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`.
+        """
         on_lost = options.pop("on_lost", "raise")
         named = _jobs.describe(self._client, "only_one", name, options)
         runner: Runner[Skipped] = Runner(named, on_lost)
@@ -182,11 +188,17 @@ class Client(_Locks, _base.BaseClient):
         return decorate
 
     def once(self, key: Name, **options: Unpack[OnceOptions]) -> Once:
-        """Describes a job that runs once for this key. See `OnceOptions`."""
+        """Older API: use `idempotent` instead.
+
+        Describes a job that runs once for this key. See `OnceOptions`.
+        """
         return Once(_jobs.describe(self._client, "once", key, options), "raise")
 
     def once_per(self, period: str | timedelta, name: Name, **options: Unpack[OnceOptions]) -> Once:
-        """Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``."""
+        """Older API: use `job` instead.
+
+        Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``.
+        """
         period = check_name(_options.period_text(period), "a period")
         return Once(_jobs.describe(self._client, "once_per", name, dict(period=period, **options)), "raise")
 

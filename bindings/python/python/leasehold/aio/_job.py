@@ -260,4 +260,7 @@ class Job(Runner[Skipped]):
 
 
 class Once(Runner[AlreadyDone | InProgress]):
-    """A job that one caller runs, however many ask for it. It can also decorate a function."""
+    """Older API: use `Job` or `Idempotent` instead.
+
+    A job that one caller runs, however many ask for it. It can also decorate a function.
+    """
