@@ -12,7 +12,7 @@ def test_an_older_api_names_its_replacement_first(module):
         module.Client.once_per: "`job`",
         module.Client.only_one: "`job`",
         module.Once: "`Job` or `Idempotent`",
-        module.OnlyOneOptions: "`JobOptions`",
+        leasehold.OnlyOneOptions: "`JobOptions`",
         leasehold.AlreadyDone: "`job` or `idempotent`",
         leasehold.InProgress: "`job` or `idempotent`",
     }
