@@ -87,7 +87,7 @@ def finish(process: subprocess.Popen[str], *, succeeds: bool = True) -> str:
 
 def migration(shell: Shell, tool: str, schema: str) -> str:
     """Returns the recipe for a tool, with Leasehold's tables in `schema`."""
-    page = "../recipes/migrations.md"
+    page = "../recipes/README.md"
     text = block("sh", "leasehold init", page) + block("sh", tool, page)
     return adapt(text, {"postgres://app@db-1/shop?schema=leasehold": f"{shell.url}?schema={schema}"})
 
@@ -140,7 +140,7 @@ def slow_backup(shell: Shell, tool: str, name: str) -> str:
     pipe = shell.directory / "dump"
     os.mkfifo(pipe)
     edits = {"run backup": f"run {name} --ttl 15s", "/backup/shop.sql shop": f"{pipe} {shell.database}"}
-    backup = shell.start(adapt(block("sh", tool, "../recipes/backups.md"), edits))
+    backup = shell.start(adapt(block("sh", tool, "../recipes/README.md"), edits))
     # A blocking open would wait forever for a tool that has failed.
     with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), errors="replace") as reader:
         until(lambda: backup.poll() is not None or select.select([reader], [], [], 0)[0])

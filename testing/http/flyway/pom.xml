@@ -1,4 +1,4 @@
-<!-- Flyway, for the test of docs/recipes/migrations.md. It is configured with FLYWAY_* variables. -->
+<!-- Flyway, for the test of the migrations in docs/recipes/README.md. It is configured with FLYWAY_* variables. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.leasehold</groupId>

@@ -145,8 +145,9 @@ done
 fn the_container_recipe_excludes_the_host() {
     let Some(namespace) = namespace() else { return };
     let fixture = start();
-    let page = include_str!("../../../../../docs/recipes/containers.md");
-    let sample = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let page = include_str!("../../../../../docs/recipes/README.md");
+    let section = page.split_once("## SQLite in containers\n").unwrap().1;
+    let sample = section.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
     let [host, inside] = ["host", "box"].map(|name| fixture.path(name).display().to_string());
     let sample = sample.replace("/srv/leasehold", &host).replace("/locks", &inside).replace("\\\n", "");
     let lines: Vec<_> =
