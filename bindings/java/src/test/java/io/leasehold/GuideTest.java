@@ -56,10 +56,7 @@ class GuideTest {
     void theSamplesRun(@TempDir Path project) throws Exception {
         List<String> samples = new ArrayList<>(blocks("java.md", "java"));
         samples.addAll(blocks("jobs.md", "java"));
-        // The samples of the ShedLock provider need libraries that this project lacks.
-        blocks("../reference/java.md", "java").stream()
-                .filter(sample -> !sample.contains("LeaseholdLockProvider")).forEach(samples::add);
-        samples.addAll(blocks("../reference/older-java-apis.md", "java"));
+        samples.addAll(blocks("../upgrading.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
         Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));
         Files.writeString(sources.resolve("Stock.java"), samples.get(0));
@@ -72,9 +69,9 @@ class GuideTest {
                 .resolve("leasehold-" + version + ".jar");
         String classPath = "target/classes:" + jar;
         assertThat(run(project, Child.java(List.of("-cp", classPath, "Fragments"))))
-                .startsWith("shipping with token ").doesNotContain("WARNING", "stopping")
-                .contains("importing on", "account:42=", "charging", "writing", "built report.pdf", "leading",
-                        "led by 10.0.0.7:80", "next export at", "same receipt: true");
+                .startsWith("importing on ").doesNotContain("WARNING", "stopping")
+                .contains("account:42=", "charging", "writing", "built report.pdf", "leading", "led by 10.0.0.7:80",
+                        "next export at", "same receipt: true");
         checkTheFirstExample(project, Child.java(List.of("-cp", classPath, "Stock")));
     }
 

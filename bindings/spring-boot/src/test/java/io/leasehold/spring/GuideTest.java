@@ -3,6 +3,7 @@ package io.leasehold.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.leasehold.BusyException;
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
@@ -15,14 +16,13 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
-import org.springframework.beans.BeanUtils;
 import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.jdbc.BadSqlGrammarException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.test.util.ReflectionTestUtils;
@@ -37,15 +37,11 @@ class GuideTest extends WithLedger {
             import jakarta.persistence.*;
             import java.time.Duration;
             import java.util.*;
-            import org.junit.jupiter.api.Test;
             import org.springframework.jdbc.core.JdbcTemplate;
             import org.springframework.scheduling.annotation.Scheduled;
             import org.springframework.stereotype.Service;
             import org.springframework.transaction.annotation.Transactional;
-            import org.springframework.transaction.support.TransactionTemplate;
             import reactor.core.publisher.*;
-            import static org.junit.jupiter.api.Assertions.*;
-            import static org.mockito.Mockito.*;
             """;
 
     static List<String> blocks(String page, String language) throws Exception {
@@ -56,10 +52,10 @@ class GuideTest extends WithLedger {
 
     @Test
     void theSamplesRun(CapturedOutput output) throws Exception {
-        List<String> samples = new ArrayList<>(blocks("java-spring.md", "java"));
-        samples.addAll(blocks("../reference/spring.md", "java"));
-        List<String> names = List.of("Orders", "Shipments", "Cleanup", "Payments", "Wallets", "Welcome",
-                "OrdersTest", "Accounts", "Prices");
+        // The sample of the ShedLock provider is a fragment of a configuration class.
+        List<String> samples = blocks("java-spring.md", "java").stream()
+                .filter(sample -> !sample.contains("LeaseholdLockProvider")).toList();
+        List<String> names = List.of("Orders", "Prices", "Cleanup", "Payments", "Wallets");
         assertThat(samples).hasSameSizeAs(names);
         List<String> arguments = new ArrayList<>(
                 List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
@@ -76,11 +72,8 @@ class GuideTest extends WithLedger {
         StoreTest.withDataSource(store).withPropertyValues("leasehold.store=datasource").run(
                 context -> new JdbcTemplate(context.getBean(DataSource.class)).execute("CREATE SCHEMA " + schema));
         try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
-            Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Welcome"),
-                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class,
-                loader.loadClass("shop.Shipments"), loader.loadClass("shop.Accounts"), loader.loadClass("shop.Prices")};
-            ReflectionTestUtils.invokeMethod(
-                    BeanUtils.instantiateClass(loader.loadClass("shop.OrdersTest")), "shipsWithItsToken");
+            Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Prices"),
+                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class};
             StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
                     .withPropertyValues(blocks("java-spring.md", "properties").get(0).split("\n"))
                     .withPropertyValues("spring.datasource.hikari.schema=" + schema)
@@ -93,8 +86,8 @@ class GuideTest extends WithLedger {
                     .run(context -> {
                         JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
                         jdbc.execute("CREATE TABLE orders AS SELECT 17 AS id, 'new' AS state, 0::bigint AS token");
-                        checkShipping(context.getBean(beans[5]), context.getBean(Leasehold.class), jdbc);
-                        checkForms(context.getBean(beans[6]), context.getBean(beans[7]), jdbc);
+                        checkShipping(context.getBean(beans[0]), context.getBean(Leasehold.class), jdbc);
+                        checkPrices(context.getBean(beans[1]));
 
                         Object payments = context.getBean(beans[2]);
                         Object receipt = ReflectionTestUtils.invokeMethod(payments, "charge", 17L, 4990L);
@@ -103,14 +96,6 @@ class GuideTest extends WithLedger {
                         jdbc.execute("UPDATE orders SET state = 'cancelled'");
                         ReflectionTestUtils.invokeMethod(context.getBean(beans[3]), "removeCancelledOrders");
                         assertThat(jdbc.queryForList("SELECT * FROM orders")).isEmpty();
-
-                        Object bonuses = context.getBean(beans[1]);
-                        Runnable grant = () -> ReflectionTestUtils.invokeMethod(bonuses, "grantBonus", 7L);
-                        assertThatThrownBy(grant::run).isInstanceOf(BadSqlGrammarException.class);
-                        jdbc.execute("CREATE TABLE bonus (id bigint)");
-                        grant.run();
-                        grant.run();
-                        assertThat(jdbc.queryForList("SELECT id FROM bonus", Long.class)).containsExactly(7L);
                         assertThat(jdbc.queryForList("SELECT * FROM " + schema + ".leasehold_mark")).isNotEmpty();
                     });
             assertThat(output).contains("The job cleanup fires next at").doesNotContain("WARN");
@@ -130,22 +115,18 @@ class GuideTest extends WithLedger {
                 });
     }
 
-    private static void checkShipping(Object shipments, Leasehold client, JdbcTemplate jdbc) throws Exception {
-        Function<Long, String> ship = id -> ReflectionTestUtils.invokeMethod(shipments, "ship", id);
-        assertThat(ship.apply(18L)).isEqualTo("no open order 18");
+    private static void checkShipping(Object orders, Leasehold client, JdbcTemplate jdbc) throws Exception {
+        Consumer<Long> ship = id -> ReflectionTestUtils.invokeMethod(orders, "ship", id);
+        assertThatThrownBy(() -> ship.accept(18L)).hasMessage("no open order 18");
         try (Lease busy = client.lock("order:17").acquire()) {
-            assertThat(ship.apply(17L)).isEqualTo("try again later");
+            assertThatThrownBy(() -> ship.accept(17L)).isInstanceOf(BusyException.class);
             assertThat(busy.isValid()).isTrue();
         }
-        assertThat(ship.apply(17L)).isEqualTo("shipped");
+        ship.accept(17L);
         assertThat(jdbc.queryForObject("SELECT token FROM orders", Long.class)).isPositive();
     }
 
-    private static void checkForms(Object accounts, Object prices, JdbcTemplate jdbc) {
-        jdbc.execute("CREATE TABLE accounts AS SELECT id, 10 AS cents FROM generate_series(1, 2) AS id");
-        ReflectionTestUtils.invokeMethod(accounts, "transfer", 2L, 1L, 3L);
-        assertThat(jdbc.queryForList("SELECT cents FROM accounts ORDER BY id", Long.class)).containsExactly(13L, 7L);
-
+    private static void checkPrices(Object prices) {
         Mono<String> refreshed = ReflectionTestUtils.invokeMethod(prices, "refresh", "tea", Mono.just(450L));
         assertThat(refreshed.block(Await.TIMEOUT)).startsWith("tea costs 450, with token ");
     }
