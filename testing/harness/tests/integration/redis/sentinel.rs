@@ -430,7 +430,7 @@ async fn doctor_checks_sentinels_and_the_old_master() {
 async fn sentinel_login_works_with_minimal_permissions() {
     let redis = Redis::default().without_login();
     let Some(deployment) = start(&SentinelConfig { redis, ..SentinelConfig::default() }) else { return };
-    let page = include_str!("../../../../../docs/stores/redis-sentinel.md");
+    let page = include_str!("../../../../../docs/stores/redis.md");
     let (_, permissions) = page.split_once("A user of the sentinels needs").unwrap();
     let permissions: Vec<&str> =
         permissions.split('`').skip(1).step_by(2).take(3).flat_map(str::split_whitespace).collect();
