@@ -12,10 +12,6 @@ mod readme {}
 mod library {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/reference/rust.md")]
-mod rust_reference {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../docs/guide/jobs.md")]
 mod jobs {}
 
@@ -24,8 +20,8 @@ mod jobs {}
 mod idempotent {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/reference/older-apis.md")]
-mod older_apis {}
+#[doc = include_str!("../docs/upgrading.md")]
+mod upgrading {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/guide/fencing.md")]

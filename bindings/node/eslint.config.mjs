@@ -4,8 +4,14 @@ import js from "@eslint/js";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
-/** The Node.js code of the package, and of the tests and benchmarks that use it. */
-const FOLDERS = ["bindings/node", "testing/scenarios/drivers", "testing/frameworks/apps", "testing/bench/peers"];
+/** The Node.js code of the package, of the tests and benchmarks that use it, and of the HTTP client. */
+const FOLDERS = [
+  "bindings/node",
+  "examples/http/node",
+  "testing/scenarios/drivers",
+  "testing/frameworks/apps",
+  "testing/bench/peers",
+];
 const inFolders = (extensions) => FOLDERS.map((folder) => `${folder}/**/*.{${extensions}}`);
 
 export default typescript.config(

@@ -1,10 +1,10 @@
-"""Reads the samples in docs/guide, so that the tests run what the pages show."""
+"""Reads the samples in docs/guide and examples/http, so that the tests run what the pages show."""
 
 import re
 from pathlib import Path
 
 DIRECTORY = Path(__file__).resolve().parents[2] / "docs/guide"
-REFERENCE = "../reference/http.md"
+EXAMPLES = DIRECTORY.parents[1] / "examples/http"
 DEFAULT_URL = "http://127.0.0.1:7070"
 
 

@@ -7,7 +7,7 @@ import socket
 import ssl
 import subprocess
 
-from guide import REFERENCE, adapt, block
+from guide import EXAMPLES, adapt, block
 from support import TIMEOUT, Server, until
 
 # The name under which clients reach the proxy.
@@ -84,7 +84,7 @@ def started(command, port, pem, responds):
 def haproxy(directory, servers):
     pem, file = certificate(directory), directory / "haproxy.cfg"
     with reserved_port() as port:
-        sample = block("haproxy", page=REFERENCE)
+        sample = (EXAMPLES / "haproxy.cfg").read_text()
         text = adapt(sample, {**places(servers, pem), "bind :443": f"bind 127.0.0.1:{port}"})
         file.write_text(f"global\n    maxconn 200\n{text}")
         with started([program("haproxy"), "-db", "-f", file], port, pem, is_healthy) as proxy:
@@ -107,15 +107,15 @@ def nginx_with(directory, text, pem, responds=is_healthy):
 
 def nginx(directory, servers, edits=None):
     pem = certificate(directory)
-    sample = block("nginx", page=REFERENCE)
+    sample = (EXAMPLES / "nginx.conf").read_text()
     return nginx_with(directory, adapt(sample, {**places(servers, pem), **(edits or {})}), pem)
 
 
 def nginx_recipe(directory, server, edits=None):
-    """Runs docs/recipes/nginx.md. The login is `LOGIN`."""
+    """Runs the nginx sample of docs/recipes/README.md. The login is `LOGIN`."""
     pem, users = certificate(directory), directory / "users"
     users.write_text(f"{LOGIN[0]}:{{PLAIN}}{LOGIN[1]}\n")
-    text = adapt(block("nginx", page="../recipes/nginx.md"), edits or {})
+    text = adapt(block("nginx", page="../recipes/README.md"), edits or {})
     text = adapt(text, {"127.0.0.1:7070": f"127.0.0.1:{server.port}", "/etc/ssl/private/locks.pem": pem})
     text = text.replace("/etc/nginx/locks.htpasswd", str(users))
     return nginx_with(directory, text, pem, lambda proxy: proxy.request("GET", "/").status)

@@ -1,4 +1,4 @@
-"""Runs the curl, Node and Go samples of docs/guide/http.md and docs/reference/http.md."""
+"""Runs the curl samples of docs/guide/http.md, and the Node and Go clients of examples/http."""
 
 import contextlib
 import os
@@ -8,7 +8,7 @@ import socket
 import subprocess
 
 import pytest
-from guide import DEFAULT_URL, REFERENCE, adapt, block, blocks
+from guide import DEFAULT_URL, DIRECTORY, EXAMPLES, adapt, block, blocks
 from proxies import reserved_port
 from support import TIMEOUT, until
 
@@ -29,8 +29,8 @@ def running(*command, **variables):
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def shell(server, containing, page="http.md"):
-    script = adapt(block("sh", containing, page), {DEFAULT_URL: server.url})
+def shell(server, containing):
+    script = adapt(block("sh", containing), {DEFAULT_URL: server.url})
     return running("bash", "-e", "-o", "pipefail", "-c", script)
 
 
@@ -47,7 +47,7 @@ def state(server, path, headers=None):
 
 def test_curl_samples(serve):
     server = serve()
-    assert len(blocks("sh") + blocks("sh", REFERENCE)) == 4, "run the new sample here"
+    assert len(blocks("sh")) == 4, "run the new sample here"
 
     first = output(shell(server, "locks/demo"))
     assert first.startswith("held\n") and '"left_ms"' in first
@@ -58,9 +58,24 @@ def test_curl_samples(serve):
     token, repeated = output(shell(server, "Idempotency-Key")).split()
     assert int(token) == int(repeated)
 
-    with shell(server, "/hold", REFERENCE):
+    with shell(server, "/hold"):
         until(lambda: state(server, "/v1/locks/migration") == "held")
     until(lambda: state(server, "/v1/locks/migration") == "free")
+
+
+def test_the_page_names_every_route_and_option(serve):
+    api = serve().request("GET", "/openapi.json").json
+    page = (DIRECTORY / "http.md").read_text()
+    sections = {section.partition("\n")[0]: section for section in page.split("\n## ")}
+
+    routes = {f"{method.upper()} {path}" for path, methods in api["paths"].items() for method in methods}
+    outside_the_document = {"GET /", "GET /assets/{file}", "GET /openapi.json"}
+    assert set(re.findall(r"`([A-Z]+ /[^`?]*)", sections["Routes"])) == routes | outside_the_document
+
+    first_column = " ".join(re.findall(r"^\| (.*?) \|", sections["Options"], re.MULTILINE))
+    assert set(re.findall(r"`(\w+)`", first_column)) == set(
+        api["components"]["schemas"]["AcquireOptions"]["properties"]
+    )
 
 
 # Edits of the samples. `eager` renews a lease of 10 hours every 100 ms.
@@ -77,16 +92,16 @@ GO = {
 LONG = 36000
 
 
-@pytest.fixture(params=["js", pytest.param("go", marks=pytest.mark.full)])
+@pytest.fixture(params=["node", pytest.param("go", marks=pytest.mark.full)])
 def client(request, tmp_path):
-    """`client(server)` starts the guide's program. `ttl` and `work` change its times, in seconds."""
+    """`client(server)` starts the example. `ttl` and `work` change its times, in seconds."""
 
     def start(server, ttl=None, work=None, eager=False, **variables):
-        edits = NODE if request.param == "js" else GO
-        library, main = blocks(request.param, REFERENCE)
+        edits = NODE if request.param == "node" else GO
+        files = [tmp_path / f"{name}.{'mjs' if edits is NODE else 'go'}" for name in ["lock", "main"]]
+        library, main = ((EXAMPLES / request.param / file.name).read_text() for file in files)
         library = adapt(library, {DEFAULT_URL: server.url, **(edits["eager"] if eager else {})})
         main = adapt(main, {**(edits["ttl"](ttl) if ttl else {}), **(edits["work"](work) if work else {})})
-        files = [tmp_path / f"{name}.{'mjs' if edits is NODE else 'go'}" for name in ["lock", "main"]]
         files[0].write_text(library)
         files[1].write_text(main)
         if edits is NODE:

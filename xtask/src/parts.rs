@@ -89,11 +89,11 @@ pub(crate) const PARTS: &[Part] = &[
         "Imports, features, file sizes, links and contract numbers",
     ),
     part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
-    part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
     part("build", Tier::Quick, runner::build, "Compiles the tests").per_store().portable(),
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
         .per_store()
         .portable(),
+    part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
     part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background().portable(),
@@ -140,7 +140,7 @@ pub(crate) const PARTS: &[Part] = &[
         "The service with Chromium, proxies, Prometheus and Schemathesis",
     ),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
-    part("peers", Tier::Full, lints::peers, "Lints for the benchmark's Go and Java programs"),
+    part("peers", Tier::Full, lints::peers, "Lints for the Go programs and the benchmark's Java"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
     by_name(

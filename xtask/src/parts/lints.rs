@@ -1,12 +1,17 @@
 //! The parts that check the source without running it.
 
+use std::process::Command;
+
+use super::programs::build_programs;
 use crate::command::CommandLine;
 use crate::context::Session;
 use crate::servers::{on_path, provide_environment};
-use crate::{Result, book, deny, structure};
+use crate::{Result, book, deny, shell, structure};
 
 /// The benchmark's programs in other languages.
 const PEERS: &str = "testing/bench/peers";
+/// The example of an HTTP client in Go.
+const GO_CLIENT: &str = "examples/http/go";
 
 pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
     session.run_checked(&CommandLine::cargo("fmt --all --check"))?;
@@ -15,8 +20,9 @@ pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
         return Ok(());
     }
     // `gofmt` succeeds even if it prints differences.
-    let script =
-        format!("differences=$(gofmt -d {PEERS} 2>&1); echo \"$differences\"; [ -z \"$differences\" ]");
+    let script = format!(
+        "differences=$(gofmt -d {PEERS} {GO_CLIENT} 2>&1); echo \"$differences\"; [ -z \"$differences\" ]"
+    );
     session.run_checked(&CommandLine::new("sh").args(["-c", &script])).map(drop)
 }
 
@@ -31,6 +37,10 @@ pub(super) fn peers(session: &mut Session<'_>) -> Result<()> {
         } else {
             session.notes.push(format!("{tool} is not installed, so {PEERS}/{folder} is not checked"));
         }
+    }
+    if on_path("go") {
+        let client = session.context.root().join(GO_CLIENT);
+        session.run_checked(&CommandLine::new("go").args(["vet", "./..."]).current_dir(&client))?;
     }
     Ok(())
 }
@@ -48,9 +58,11 @@ pub(super) fn deny(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn book(session: &mut Session<'_>) -> Result<()> {
     let target = session.context.target();
     match book::provide_mdbook(target) {
+        Ok(_) if !build_programs(session)? => {}
         Ok(mdbook) => {
+            let run = |args: &[&str]| shell::output(Command::new(target.join("debug/leasehold")).args(args));
             let html = target.join("book/html");
-            book::build(&mdbook, session.context.root(), &html)?;
+            book::build(&mdbook, session.context.root(), &html, &run)?;
             session.problems.extend(book::links::check(&html)?);
         }
         Err(error) => session.skipped.push(error.to_string()),
