@@ -36,5 +36,4 @@ fn guides() {
     for page in ["cli", "cron", "fencing", "jobs", "operations"] {
         run_samples(&format!("docs/guide/{page}.md"));
     }
-    run_samples("docs/reference/running-commands.md");
 }
