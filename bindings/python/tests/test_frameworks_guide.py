@@ -17,7 +17,8 @@ from stores import url_of
 
 import leasehold
 
-GUIDE = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text()
+# test_redis_frameworks.py runs the samples of the last section.
+GUIDE = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text().partition("\n## redis-py\n")[0]
 SAMPLES = dict(re.findall(r"^## (\w+)\n.*?^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
 
 

@@ -17,11 +17,9 @@ CONTINUED = [
     "docs/guide/python.md",
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
-    "docs/guide/transactions.md",
-    "docs/reference/python.md",
 ]
 """The pages whose samples form one program."""
-SEPARATE = ["docs/guide/python-frameworks.md", "docs/guide/python-redis.md"]
+SEPARATE = ["docs/guide/python-frameworks.md"]
 CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict"]}
 
 

@@ -1,4 +1,4 @@
-"""Runs the samples of the guide to `leasehold.redis`, with the real django-redis and RedBeat."""
+"""Runs the guide's samples of `leasehold.redis`, with the real django-redis and RedBeat."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from redis_servers import HOST
 
 r, script, server = redis_servers.r, redis_servers.script, redis_servers.server
 
-PAGE = Path(__file__).parents[3] / "docs/guide/python-redis.md"
+PAGE = Path(__file__).parents[3] / "docs/guide/python-frameworks.md"
 
 
 @pytest.fixture

@@ -178,9 +178,7 @@ def test_a_name_that_repeats_the_key_prefix_gets_one_warning(options, lock, warn
         "docs/guide/python.md",
         "docs/guide/jobs.md",
         "docs/guide/idempotent.md",
-        "docs/guide/transactions.md",
-        "docs/reference/python.md",
-        "docs/reference/older-apis.md",
+        "docs/upgrading.md",
     ],
 )
 def test_the_samples_run(page, url, tmp_path, monkeypatch):
