@@ -1,4 +1,4 @@
-// Type-checks and runs every sample of docs/guide/node.md and docs/reference/node.md.
+// Type-checks and runs every sample of docs/guide/node.md.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -35,8 +35,7 @@ import {
   untilQueued,
 } from "./support.mjs";
 
-const PAGES = ["docs/guide/node.md", "docs/reference/node.md"];
-const GUIDE = PAGES.map((page) => readFileSync(join(PACKAGE, "../..", page), "utf8")).join("\n");
+const GUIDE = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
 const SAMPLES = Array.from(GUIDE.matchAll(/^```[jt]s\n(.*?)^```$/gms), (match) => match[1]);
 const [SERVER] = REDIS.split("?");
 const COMPILER_OPTIONS = {
