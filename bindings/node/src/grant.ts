@@ -87,7 +87,7 @@ export class Grant {
     const inContext = currentContext();
     return watch(invoke(this.#kind.watch, this.handle).number(), keepsAlive, (reply) => {
       inContext(() => {
-        onLoss(reply.isError ? readError(reply) : termEnding());
+        onLoss(reply.isError ? readError(reply) : this.#whyTermEnds());
       });
     });
   }
@@ -148,9 +148,21 @@ export class Grant {
     }
   }
 
+  /** A term that is still valid also tells its leader to stop, when renewals are failing or the client is closed. */
+  #whyTermEnds(): Error {
+    try {
+      invoke(this.#kind.check, this.handle);
+    } catch (error) {
+      if (isLoss(error)) {
+        return error;
+      }
+    }
+    return termEnding();
+  }
+
   #abortIfLoss(error: unknown): void {
     if (isLoss(error)) {
-      this.#abort(this.#kind === TERM ? termEnding : (): Error => error);
+      this.#abort(() => error);
     }
   }
 

@@ -82,7 +82,11 @@ export class BegunRun {
         ? await transact(this.grant, this.#target, { work: complete, abandoned })
         : { ran: true, value: await complete() };
     } catch (error) {
-      throw await this.grant.fail(error, "endJob", ending(nameOf(error), this.#signal?.aborted ?? false));
+      const isStopped = this.#signal?.aborted ?? false;
+      const name = nameOf(error);
+      // Work that obeys a stop has no error of its own to record.
+      const failure = isStopped && name === "AbortError" ? "stopped" : name;
+      throw await this.grant.fail(error, "endJob", ending(failure, isStopped));
     }
     await this.#succeed();
     return outcome;

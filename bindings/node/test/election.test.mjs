@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 
-import { ConfigError } from "leasehold";
+import { ConfigError, LeaseLostError } from "leasehold";
 
-import { breakLease, clientOf, REDIS, SHORT, uniqueName, untilQueued } from "./support.mjs";
+import { breakLease, clientOf, PACKAGE, REDIS, SHORT, uniqueName, untilQueued } from "./support.mjs";
 
 test("a candidate leads once the leader has resigned", async (t) => {
   const name = uniqueName();
@@ -25,14 +27,25 @@ test("a candidate leads once the leader has resigned", async (t) => {
 
 test("a leader that loses its term stops, and campaigns again", async (t) => {
   let terms = 0;
+  let reason;
   const work = async (term) => {
     if (++terms === 1) {
       await Promise.all([once(term.signal, "abort"), breakLease(REDIS, term)]);
+      ({ reason } = term.signal);
       term.signal.throwIfAborted();
     }
     return terms;
   };
   assert.equal(await clientOf(t, REDIS).election(uniqueName(), { ttl: SHORT }).lead(work), 2);
+  assert.ok(reason instanceof LeaseLostError);
+  assert.equal(reason.reason, "broken");
+});
+
+test("an election has the options that the guide lists, and no others", (t) => {
+  const guide = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
+  const [section] = guide.match(/^## Leader election\n.*?^## /ms);
+  const listed = Array.from(section.matchAll(/^\| `(\w+)`/gm), (match) => match[1]);
+  assert.throws(() => clientOf(t).election("x", { unknown: 1 }), { message: new RegExp(`are ${listed.join(", ")}$`) });
 });
 
 test("a leader's error resigns, and is passed on", async (t) => {

@@ -134,6 +134,20 @@ test("closing the client aborts a scheduled run after the grace, without waiting
   await schedule.stop();
 });
 
+test("a scheduled run that close() stops is recorded as stopped", async (t) => {
+  const client = clientOf(t, REDIS);
+  const name = uniqueName();
+  let hasStarted = false;
+  await client.job(name, { period: "1s" }).schedule({ stopGrace: 0 }, (run) => {
+    hasStarted = true;
+    return once(run.signal, "abort");
+  });
+  await until(() => hasStarted);
+  await client.close({ drain: true });
+  const { outcome, error } = JSON.parse(await command(REDIS, "history", name, "--json"));
+  assert.deepEqual([outcome, error], ["failed", "stopped"]);
+});
+
 test("closing with drain lets a scheduled run finish, and take other locks", async (t) => {
   const client = clientOf(t, REDIS);
   const name = uniqueName();
