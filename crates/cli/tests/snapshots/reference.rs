@@ -1,4 +1,4 @@
-//! Generates the pages in `docs/reference` from `--help` and `explain`.
+//! Generates the pages in `docs/reference` from `explain`.
 #![cfg(feature = "top")]
 
 use std::path::Path;
@@ -26,32 +26,6 @@ fn assert_page(name: &str, title: &str, source: &str, body: &str) {
     snapbox::Assert::new()
         .action_env("SNAPSHOTS")
         .eq(page, Data::read_from(&file, Some(DataFormat::Text)).raw());
-}
-
-#[test]
-fn commands() {
-    let env = Fixture::sqlite().initialized();
-    // There is a man page for every visible subcommand.
-    std::fs::create_dir(env.path("man")).unwrap();
-    output(&env, "man --dir man");
-    let pages = std::fs::read_dir(env.path("man")).unwrap().map(|page| page.unwrap().path());
-    let name = |page: &Path| Some(page.file_stem()?.to_str()?.strip_prefix("leasehold-")?.replace('-', " "));
-    let mut names: Vec<String> = pages.filter_map(|page| name(&page)).collect();
-    names.sort();
-
-    let main = output(&env, "--help");
-    let mut body = block(&main);
-    for name in names {
-        let help = output(&env, &format!("{name} --help"));
-        // The options of all commands appear once, at the top.
-        let own: Vec<&str> = help.split("\n\n").filter(|paragraph| !is_global(paragraph, &main)).collect();
-        body.push_str(&format!("\n## {name}\n\n{}", block(&own.join("\n\n"))));
-    }
-    assert_page("cli", "Commands", "leasehold COMMAND --help", &body);
-}
-
-fn is_global(paragraph: &str, main: &str) -> bool {
-    main.split("\n\n").any(|global| global.trim() == paragraph.trim())
 }
 
 #[test]
