@@ -1,6 +1,6 @@
 //! Reads the attributes that give tests their tier, stores and scheduling, such as `#[cfg_attr(xtask, tier(full))]`.
 //!
-//! The compiler never sets `xtask`, so it ignores them. CONTRIBUTING.md describes each setting.
+//! The compiler never sets `xtask`, so it ignores them. testing/README.md describes each setting.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::punctuated::Punctuated;
@@ -117,7 +117,7 @@ fn setting(meta: &Meta) -> Result<Setting> {
         ("heavy", []) => Setting::Heavy,
         _ => {
             return Err(
-                format!("unknown setting {name}({}); see CONTRIBUTING.md", arguments.join(", ")).into()
+                format!("unknown setting {name}({}); see testing/README.md", arguments.join(", ")).into()
             );
         }
     })
