@@ -13,13 +13,13 @@ import leasehold
 
 ROOT = Path(__file__).parents[3]
 CONTINUED = [
-    "README.md",
     "docs/guide/python.md",
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
 ]
 """The pages whose samples form one program."""
-SEPARATE = ["docs/guide/python-frameworks.md"]
+API = ["README.md", *CONTINUED]
+LIBRARIES = ["docs/guide/python-frameworks.md"]
 CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict"]}
 
 
@@ -30,7 +30,7 @@ def programs(page: str) -> list[str]:
 
 
 @pytest.mark.parametrize("checker", CHECKERS)
-@pytest.mark.parametrize("pages", [CONTINUED, pytest.param(SEPARATE, marks=pytest.mark.full)], ids=["api", "libraries"])
+@pytest.mark.parametrize("pages", [API, pytest.param(LIBRARIES, marks=pytest.mark.full)], ids=["api", "libraries"])
 def test_the_samples_have_no_type_error(pages: list[str], checker: str, tmp_path: Path) -> None:
     files = []
     for page in pages:
