@@ -2,10 +2,14 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { test } from "node:test";
+import { createServer } from "node:tls";
 
 import { connect } from "leasehold";
 
@@ -16,6 +20,30 @@ function setVariables(t, variables) {
   const real = process.env;
   process.env = variables;
   t.after(() => (process.env = real));
+}
+
+/** Puts TLS in front of Redis, with a certificate from a CA of its own. */
+async function redisBehindTls(t) {
+  const directory = temporaryDirectory(t);
+  const create = (args) => {
+    const common = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
+    execFileSync("openssl", `${common} ${args}`.split(" "), { cwd: directory, stdio: "ignore" });
+  };
+  create("-subj /CN=ca -keyout ca.key -out ca.pem");
+  const extensions = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
+  create(`-subj /CN=server -keyout server.key -out server.pem -CA ca.pem -CAkey ca.key ${extensions}`);
+  const key = readFileSync(join(directory, "server.key"));
+  const cert = readFileSync(join(directory, "server.pem"));
+  const url = new URL(REDIS);
+  const port = Number(url.port);
+  const server = createServer({ key, cert }, (socket) => {
+    pipeline(socket, createConnection(port, "127.0.0.1"), socket, () => undefined);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  url.protocol = "rediss:";
+  url.host = `127.0.0.1:${server.address().port}`;
+  return { url: url.href, directory, certificate: join(directory, "ca.pem") };
 }
 
 function configuredClient(t) {
@@ -65,6 +93,39 @@ test("KUBECONFIG comes from process.env", async (t) => {
   setVariables(t, { KUBECONFIG: file });
   const inspect = clientOf(t, "kubernetes://locks", { timeout: "30s" }).inspect("x");
   await assert.rejects(inspect, (error) => error.message.includes(file));
+});
+
+test("the default kubeconfig is in the home directory of process.env", async (t) => {
+  const home = temporaryDirectory(t);
+  setVariables(t, { HOME: home, KUBECONFIG: "" });
+  const inspect = clientOf(t, "kubernetes://locks?context=main", { timeout: "30s" }).inspect("x");
+  await assert.rejects(inspect, (error) => error.message.includes(join(home, ".kube/config")));
+});
+
+test("a pod's variables come from process.env", async (t) => {
+  setVariables(t, { HOME: temporaryDirectory(t), KUBECONFIG: "", KUBERNETES_SERVICE_HOST: "not a host" });
+  const inspect = clientOf(t, "kubernetes://locks", { timeout: "30s" }).inspect("x");
+  await assert.rejects(inspect, /not a host.* is not the address of a server/);
+});
+
+test("the system's CAs are those that process.env names", async (t) => {
+  const { url, directory, certificate } = await redisBehindTls(t);
+  setVariables(t, {});
+  await assert.rejects(clientOf(t, url, { timeout: "30s" }).inspect("x"), /certificate/);
+  for (const variables of [{ SSL_CERT_FILE: certificate }, { SSL_CERT_DIR: directory }]) {
+    process.env = variables;
+    assert.ok(await isFree(clientOf(t, url, { timeout: "30s" }), uniqueName()));
+  }
+});
+
+test("the variables of an enclosing run come from process.env", async (t) => {
+  const name = uniqueName();
+  const holder = clientOf(t, REDIS);
+  await holder.lock(name).run(async (lease) => {
+    const [{ host }] = (await holder.inspect(name)).holders;
+    setVariables(t, { LEASE_HOLDER: `${host}/1/tag`, LEASE_CHAIN: `v1;${lease.token}@socket` });
+    await assert.rejects(clientOf(t, REDIS).job(name).run(assert.fail), /run that started this program/);
+  });
 });
 
 test("the default file is in the state directory of process.env", async (t) => {

@@ -38,6 +38,6 @@ pub use listings::Listings;
 pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};
 pub use patience::{Patience, within};
 #[cfg(feature = "tls")]
-pub use tls::{Loaded, TlsClient, explain_tls, speaks_tls};
-pub use tls::{TlsOptions, Verify, client_identity};
+pub use tls::{Loaded, TlsClient, explain_tls, speaks_tls, to_pem};
+pub use tls::{SystemCas, TlsOptions, Verify, client_identity};
 pub use unbatched::{claim_each, release_each};

@@ -19,6 +19,7 @@
 
 mod choice;
 mod duration;
+pub(crate) mod enclosing;
 mod error;
 mod file;
 #[cfg(any(test, fuzzing))]
@@ -45,6 +46,7 @@ pub use choice::{
 };
 pub(crate) use duration::MIN_HISTORY_KEEP;
 pub use duration::{parse_duration, parse_history_keep};
+pub(crate) use enclosing::Enclosing;
 use error::with_source;
 use file::{Contents, File};
 pub use leasehold_core::redact;

@@ -51,4 +51,5 @@ pub use self::settings::{
     lock_mode,
 };
 pub use self::trigger::{NotTriggered, Triggered, trigger};
-pub use crate::lease::outer::{CHAIN_VARIABLE, has_started_this, unreachable_run_error};
+pub use crate::config::enclosing::CHAIN_VARIABLE;
+pub use crate::lease::outer::{has_started_this, unreachable_run_error};

@@ -6,14 +6,17 @@ mod client;
 mod explain;
 #[cfg(feature = "tls")]
 mod probe;
+mod system;
 #[cfg(feature = "tls")]
 mod verifier;
 
+pub use self::system::SystemCas;
 #[cfg(feature = "tls")]
 pub use self::{
     client::{Loaded, TlsClient},
     explain::explain_tls,
     probe::speaks_tls,
+    system::to_pem,
 };
 use crate::url::files::RotatedFile;
 use crate::{StoreUrl, UrlError};
@@ -58,6 +61,8 @@ pub struct TlsOptions {
     pub server_name: Option<String>,
     /// Whether the system's CAs are trusted besides `ca`. Only [`Verify::Full`] does that.
     pub adds_system_roots: bool,
+    /// Where the system's CAs are.
+    pub system: SystemCas,
     /// Whether TLS 1.2 is refused.
     pub needs_tls_1_3: bool,
 }
@@ -84,7 +89,8 @@ impl TlsOptions {
             _ => verify,
         };
         let server_name = url.options.get("server_name").cloned();
-        Ok(Self { verify, ca, identity, server_name, adds_system_roots: false, needs_tls_1_3: false })
+        let system = SystemCas::current();
+        Ok(Self { verify, ca, identity, server_name, adds_system_roots: false, system, needs_tls_1_3: false })
     }
 
     /// Parses the options of a URL whose scheme says whether it `is_encrypted`, and reads the files that they

@@ -135,7 +135,7 @@ impl TimedLock {
             Box::new(DetachedOptions { owner, id: None, may_repeat_claim: false })
         });
         let options = Arc::new(AcquireOptions { detached, ..lock.options(is_try)? });
-        if outer::may_hold(&options.name) {
+        if client.client.shared.enclosing.may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&client.client, &options.name)).await;
         }
         let acquire =

@@ -5,13 +5,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{fetched_secret, load_secret};
+use leasehold_core::store_support::{SystemCas, fetched_secret, load_secret};
 use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
 use crate::client::login::Login;
 use crate::client::{Client, Leasehold};
-use crate::config::{Config, DEFAULT_TIMEOUT, MIN_PASSWORD_TIMEOUT, Variables};
+use crate::config::{Config, DEFAULT_TIMEOUT, Enclosing, MIN_PASSWORD_TIMEOUT, Variables};
 use crate::engine::errors;
 use crate::engine::shared::Shared;
 use crate::engine::shared::breaker::Breaker;
@@ -284,8 +284,9 @@ impl Builder {
         let (created_sender, created_receiver) = std::sync::mpsc::channel();
         let clock = shared.clock.clone();
         let opener = move || {
-            let Opened { store, created } =
-                open::open(&url, clock, detached, few_connections, &|name| for_store.get(name))?;
+            let variables = |name: &str| for_store.get(name);
+            let open = || open::open(&url, clock, detached, few_connections, &variables);
+            let Opened { store, created } = SystemCas::named_by(&variables).during(open)?;
             drop(ca_file);
             // Received below, after the store has opened.
             drop(created_sender.send(created));
@@ -350,7 +351,7 @@ impl Builder {
             login: _,
             history_keep,
             history_rules,
-            variables: _,
+            variables,
         } = self;
         let mut owner = owner.unwrap_or_else(identity::this_process);
         if let Some(program) = program {
@@ -366,6 +367,7 @@ impl Builder {
             owner,
             timeout,
             is_timeout_explicit,
+            enclosing: Enclosing::read(&variables),
             events: Dispatcher::new(observers, on_local_set || idle.is_some()),
             inbox: Default::default(),
             queues: Arc::default(),

@@ -32,6 +32,7 @@ pub(crate) use self::queue::Status;
 use self::queues::LocalQueues;
 use self::sweeps::Sweeps;
 use self::waiter::Offer;
+use crate::config::Enclosing;
 use crate::engine::panics;
 use crate::engine::state::LeaseInner;
 use crate::engine::state::status::{LeaseState, PendingNotification};
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) timeout: Duration,
     /// Whether the user has chosen the timeout. It then ends a wait during an outage too.
     pub(crate) is_timeout_explicit: bool,
+    pub(crate) enclosing: Enclosing,
     pub(crate) events: Dispatcher,
     pub(crate) claims: ClaimFactory,
     pub(crate) inbox: Inbox,

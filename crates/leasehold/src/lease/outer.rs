@@ -1,7 +1,6 @@
 //! Finds the lease that an enclosing `leasehold run` holds on a lock. Waiting for it would never end, and skipping the
 //! work would make that run report a success.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use futures_util::FutureExt as _;
@@ -9,33 +8,18 @@ use leasehold_core::{Code, ConfigError, Entry, Error, Holder, LockMode, LockName
 use serde_json::Value;
 
 use crate::client::{Client, Leasehold};
+use crate::config::Enclosing;
 use crate::history::host_of;
 use crate::lease::Lease;
 use crate::lease::sharing::{Announcement, Joined, Sharer};
 use crate::lease::ticket::LeaseTicket;
 use crate::sys;
 
-/// The variable that lists the enclosing runs, as `v1;TOKEN@SOCKET;..`.
-pub const CHAIN_VARIABLE: &str = "LEASE_CHAIN";
-/// The variable that has the slot of each enclosing run that has one, as a JSON object by token.
-pub(crate) const SLOTS_VARIABLE: &str = "LEASE_SLOTS";
-/// The variable that describes the period and the attempt of each of those runs, in the same way.
-pub(crate) const WORK_VARIABLE: &str = "LEASE_WORK";
 const COMMAND: &str = "leasehold";
-const HOLDER_VARIABLE: &str = "LEASE_HOLDER";
-const TOKEN_VARIABLE: &str = "LEASE_TOKEN";
 const MAX_GENERATIONS: usize = 256;
 
-/// Whether this process may descend from a run. `sudo` and `env -i` remove the variables.
-static MAY_BE_NESTED: LazyLock<bool> = LazyLock::new(|| {
-    std::env::var_os(CHAIN_VARIABLE).is_some() || ancestors().any(|(_, name)| name == COMMAND)
-});
-
-/// The locks of the innermost run, without their namespace.
-static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let names = std::env::var_os(CHAIN_VARIABLE).and(std::env::var("LEASE_NAME").ok());
-    names.iter().flat_map(|names| names.split(',')).map(str::to_owned).collect()
-});
+/// Whether this process descends from the command, which it can tell without any variables.
+static HAS_COMMAND_ABOVE: LazyLock<bool> = LazyLock::new(|| ancestors().any(|(_, name)| name == COMMAND));
 
 /// An ancestor's lease.
 #[derive(Debug)]
@@ -45,7 +29,7 @@ pub(crate) struct OuterLease {
     pub(crate) token: Token,
     /// The key of the slot whose marker the run writes, if it has one.
     pub(crate) slot: Option<String>,
-    /// Its entry in [`WORK_VARIABLE`]. Older versions set none.
+    /// Its entry in `LEASE_WORK`. Older versions set none.
     pub(crate) work: Option<Value>,
     /// Whether this process has inherited its token. A pid alone may be that of another container.
     is_verified: bool,
@@ -59,28 +43,14 @@ fn ancestors() -> impl Iterator<Item = (u32, String)> {
     all.skip(1).take(MAX_GENERATIONS).map(|process| (process.pid, process.name))
 }
 
-fn by_token(variable: &str) -> BTreeMap<u64, Value> {
-    std::env::var(variable).ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
-}
-
-/// Returns the value of [`SLOTS_VARIABLE`] or [`WORK_VARIABLE`] for the command of a run, with that run's own entry.
-pub(crate) fn extended(variable: &str, own: Option<(Token, Value)>) -> Option<String> {
-    let mut entries = by_token(variable);
-    entries.extend(own.map(|(token, value)| (token.get(), value)));
-    serde_json::to_string(&entries).ok().filter(|_| !entries.is_empty())
-}
-
-fn is_in_chain(token: Token) -> bool {
-    std::env::var(CHAIN_VARIABLE).is_ok_and(|chain| chain.contains(&format!(";{token}@")))
-}
-
-fn is_inherited(entry: &Entry, token: Token) -> bool {
-    is_in_chain(token) || std::env::var(HOLDER_VARIABLE).is_ok_and(|holder| holder == entry.owner.id())
+fn may_be_nested(enclosing: &Enclosing) -> bool {
+    enclosing.chain.is_some() || *HAS_COMMAND_ABOVE
 }
 
 /// Returns the lease that an enclosing run has on the lock with this full name. Outside a run, it makes no request.
 pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<OuterLease>> {
-    if !*MAY_BE_NESTED {
+    let enclosing = &client.shared.enclosing;
+    if !may_be_nested(enclosing) {
         return Ok(None);
     }
     let target = name.clone();
@@ -93,15 +63,16 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
     Ok(local.find_map(|entry| {
         let token = entry.token?;
         let (_, program) = ancestors().find(|(pid, _)| *pid == entry.owner.pid)?;
-        let is_verified = is_inherited(&entry, token);
+        let is_verified = enclosing.has_run(token)
+            || enclosing.holder.as_ref().is_some_and(|holder| *holder == entry.owner.id());
         (is_verified || program == COMMAND).then(|| OuterLease {
             name: name.clone(),
             entry,
             token,
-            slot: by_token(SLOTS_VARIABLE).get(&token.get()).and_then(Value::as_str).map(str::to_owned),
-            work: by_token(WORK_VARIABLE).remove(&token.get()),
+            slot: enclosing.slots.get(&token.get()).and_then(Value::as_str).map(str::to_owned),
+            work: enclosing.work.get(&token.get()).cloned(),
             is_verified,
-            is_of_script: program != COMMAND && !is_in_chain(token),
+            is_of_script: program != COMMAND && !enclosing.has_run(token),
         })
     }))
 }
@@ -110,14 +81,15 @@ pub(crate) async fn find(client: &Client, name: &LockName) -> Result<Option<Oute
 /// as from a container, is recognised by the variables that it passed on.
 #[must_use]
 pub fn has_started_this(holder: &Holder, client: &Leasehold) -> bool {
-    if !*MAY_BE_NESTED && std::env::var_os(HOLDER_VARIABLE).is_none() {
+    let enclosing = &client.client.shared.enclosing;
+    if !may_be_nested(enclosing) && enclosing.holder.is_none() {
         return false;
     }
-    let innermost = std::env::var(HOLDER_VARIABLE).unwrap_or_default();
-    let has_token = std::env::var(TOKEN_VARIABLE).is_ok_and(|token| token == holder.token.to_string());
+    let innermost = enclosing.holder.as_deref().unwrap_or_default();
+    let has_token = enclosing.token.as_ref().is_some_and(|token| *token == holder.token.to_string());
     let is_ancestor = |(pid, program): (u32, String)| pid == holder.pid && program == COMMAND;
     (innermost == holder.id && has_token)
-        || (host_of(&innermost) == holder.host && is_in_chain(holder.token))
+        || (host_of(innermost) == holder.host && enclosing.has_run(holder.token))
         || (holder.host == client.owner().host && ancestors().any(is_ancestor))
 }
 
@@ -131,16 +103,6 @@ pub fn unreachable_run_error(name: &LockName, holder: &Holder) -> Error {
     );
     let help = "use a different name for the inner job, or start the program without leasehold run";
     ConfigError::new(message).code(Code::NESTED).help(help).into()
-}
-
-/// Returns the slot of an enclosing run, if one has a period or key.
-pub(crate) fn enclosing_slot() -> Option<String> {
-    by_token(SLOTS_VARIABLE).into_values().find_map(|slot| slot.as_str().map(str::to_owned))
-}
-
-/// Returns whether the innermost run has a lock of this name, in some store and namespace.
-pub(crate) fn may_hold(name: &LockName) -> bool {
-    NAMES.iter().any(|outer| name.as_str().ends_with(outer))
 }
 
 /// Warns if an enclosing run holds the lock exclusively.

@@ -285,7 +285,7 @@ impl Lock {
         identify_holder: bool,
     ) -> Result<Lease> {
         let options = self.cached_options(no_wait)?;
-        if !self.is_job && outer::may_hold(&options.name) {
+        if !self.is_job && self.client.shared.enclosing.may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
         }
         let mut lease = match &self.scope {

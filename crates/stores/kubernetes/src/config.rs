@@ -1,9 +1,9 @@
 //! Parses a store URL, and finds the cluster and its credentials.
 
 pub(crate) mod pace;
+mod place;
 pub(crate) mod plugin;
 
-use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,23 +13,22 @@ use std::time::Duration;
 use kube::Config;
 use kube::config::{Kubeconfig, KubeconfigError};
 use leasehold_adapter::{Failure, Result, Timing};
-use leasehold_core::store_support::Lookup;
+use leasehold_core::store_support::{Lookup, SystemCas};
 use leasehold_core::{Code, Endpoint, Scheme, StoreErrorKind, StoreUrl, UrlError};
 
 use self::pace::Pace;
+use self::place::Place;
 use self::plugin::PluginSlot;
 
 const EXAMPLE: &str =
     "write kubernetes://NAMESPACE; the cluster and the login come from the pod or a kubeconfig file";
-/// Kubernetes sets this in every pod.
-const IN_CLUSTER: &str = "KUBERNETES_SERVICE_HOST";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) namespace: String,
     kubeconfig: Option<PathBuf>,
-    /// The caller's `KUBECONFIG`.
-    listed: Option<OsString>,
+    place: Place,
+    system_cas: SystemCas,
     pub(crate) context: Option<String>,
     pub(crate) timeout: Duration,
     pub(crate) is_timeout_explicit: bool,
@@ -69,7 +68,8 @@ impl Settings {
         Ok(Self {
             namespace,
             kubeconfig,
-            listed: None,
+            place: Place::of(&|name| std::env::var_os(name)),
+            system_cas: SystemCas::current(),
             context: option("context"),
             timeout: url.timeout()?,
             is_timeout_explicit: option("timeout").is_some(),
@@ -80,9 +80,9 @@ impl Settings {
         })
     }
 
-    /// Finds the kubeconfig by these variables, instead of the process's.
+    /// Finds the cluster by these variables, instead of the process's.
     pub(crate) fn with_variables(self, variables: Lookup<'_>) -> Self {
-        Self { listed: variables("KUBECONFIG"), ..self }
+        Self { place: Place::of(variables), ..self }
     }
 
     /// Runs the login plug-in, if there is one, and waits for it. The first request reports any failure.
@@ -94,30 +94,31 @@ impl Settings {
 
     /// Reads the URL's kubeconfig file, or else those that kubectl would, or else the pod's service account.
     pub(crate) fn load(&self) -> Result<Config> {
-        let listed = self.listed.clone().or_else(|| std::env::var_os("KUBECONFIG")).unwrap_or_default();
-        let listed: Vec<_> =
-            std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
+        let Place { listed, default_file, pod_server } = &self.place;
         let files = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
-            None if listed.is_empty() => Kubeconfig::read(),
-            None => merge(&listed),
+            None if listed.is_empty() => {
+                default_file.as_ref().map_or(Err(KubeconfigError::FindPath), Kubeconfig::read_from)
+            }
+            None => merge(listed),
         };
         // A mistyped KUBECONFIG must not move the locks to the pod's own cluster.
         let is_absent = |error: &KubeconfigError| match error {
             KubeconfigError::ReadConfig(_, _) => listed.is_empty(),
             other => matches!(other, KubeconfigError::FindPath),
         };
-        let may_use_pod =
-            self.kubeconfig.is_none() && self.context.is_none() && std::env::var_os(IN_CLUSTER).is_some();
-        if may_use_pod && files.as_ref().is_err_and(is_absent) {
-            return Config::incluster().map_err(|error| {
-                unusable(format!("cannot use the pod's service account: {error}"))
-                    .help("set automountServiceAccountToken: true in the pod")
-            });
+        let may_use_pod = self.kubeconfig.is_none() && self.context.is_none();
+        if let Some(server) =
+            pod_server.as_ref().filter(|_| may_use_pod && files.as_ref().is_err_and(is_absent))
+        {
+            return of_pod(server);
         }
         let config = files.and_then(|mut files| {
             files.current_context = self.context.clone().or(files.current_context);
-            Config::try_from(files)
+            let mut config = Config::try_from(files)?;
+            let of_caller = || Some(self.system_cas.of_caller()?.iter().map(|ca| ca.to_vec()).collect());
+            config.root_cert = config.root_cert.or_else(of_caller);
+            Ok(config)
         });
         config.map_err(|error| {
             if let (KubeconfigError::LoadContext(_), Some(context)) = (&error, &self.context) {
@@ -134,6 +135,20 @@ impl Settings {
                 .help("name a file with kubeconfig=PATH or KUBECONFIG, and check it with: kubectl config get-contexts")
         })
     }
+}
+
+/// Logs in to `server` with the pod's service account.
+fn of_pod(server: &str) -> Result<Config> {
+    let cluster_url = server.parse().map_err(|_| {
+        unusable(format!("{server} is not the address of a server"))
+            .help("check KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT")
+    })?;
+    let mut config = Config::incluster_dns().map_err(|error| {
+        unusable(format!("cannot use the pod's service account: {error}"))
+            .help("set automountServiceAccountToken: true in the pod")
+    })?;
+    config.cluster_url = cluster_url;
+    Ok(config)
 }
 
 /// Merges the files of `KUBECONFIG` as kubectl does. It skips those that do not exist, but fails if none does.

@@ -7,7 +7,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use leasehold_adapter::{Profile, Timing};
-use leasehold_core::store_support::{RotatedFile, TlsClient, TlsOptions, Verify, check_unix_socket};
+use leasehold_core::store_support::{
+    RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, check_unix_socket,
+};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -49,6 +51,7 @@ pub(crate) struct Settings {
     /// For the driver. It has a placeholder for the password.
     pub(crate) connection: ConnectionString,
     pub(crate) password: Option<Secret>,
+    pub(crate) system_cas: SystemCas,
     pub(crate) database: String,
     pub(crate) collection: String,
     pub(crate) timeout: Duration,
@@ -138,6 +141,7 @@ impl Settings {
         };
         Ok(Self {
             connection,
+            system_cas: SystemCas::current(),
             password,
             database,
             collection,

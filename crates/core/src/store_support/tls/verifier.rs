@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, Uni
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
-use super::Verify;
+use super::{SystemCas, Verify};
 
 /// The certificates that a server's must lead to.
 #[derive(Debug)]
@@ -31,13 +31,25 @@ impl Trust {
         (!roots.is_empty()).then_some(Self::Listed(roots, certificates))
     }
 
+    /// Trusts the system's CAs.
+    pub(super) fn system(cas: &SystemCas) -> Self {
+        roots_of_caller(cas).map_or(Self::System, |roots| Self::Listed(roots, Vec::new()))
+    }
+
     /// Trusts the system's CAs too.
-    pub(super) fn with_system_roots(mut self) -> Self {
-        if let (Self::Listed(roots, _), Some(system)) = (&mut self, system_roots()) {
-            roots.extend(system.roots.iter().cloned());
+    pub(super) fn with_system_roots(mut self, cas: &SystemCas) -> Self {
+        let system = roots_of_caller(cas).or_else(|| system_roots().cloned());
+        if let (Self::Listed(roots, _), Some(system)) = (&mut self, system) {
+            roots.extend(system.roots);
         }
         self
     }
+}
+
+fn roots_of_caller(cas: &SystemCas) -> Option<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(cas.of_caller()?);
+    Some(roots)
 }
 
 /// Loads the system's trust store on first use. An empty result is not kept, because its cause may pass.

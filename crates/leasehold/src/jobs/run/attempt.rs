@@ -9,7 +9,8 @@ use leasehold_core::{BootTime, Error, LockName, MAX_DURATION, Marker, Owner, Res
 use serde_json::json;
 
 use crate::client::Leasehold;
-use crate::config::OnceAfter;
+use crate::config::enclosing::{self, Enclosing};
+use crate::config::{OnceAfter, Variables};
 use crate::history::utc;
 use crate::jobs::decide::observations::{Observations, PreviousAttempt};
 use crate::jobs::decide::{limits, next};
@@ -23,7 +24,7 @@ use crate::jobs::facts::triggers::Trigger;
 use crate::jobs::outcome::{AttemptEnd, Commit, GiveUp, Remedy, Warning};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::{JobSettings, Recording};
-use crate::lease::outer::{self, OuterLease};
+use crate::lease::outer::OuterLease;
 use crate::markers::{FixedSlot, PeriodSlot, SlotMarker, Stamp};
 
 /// The holder of a run's lease.
@@ -207,12 +208,13 @@ impl Attempt {
 
     /// Returns the variables that tell the command of this run its period and attempt. `None` removes one.
     pub fn variables(&self, token: Option<Token>) -> [(&'static str, Option<String>); 5] {
+        let outer = Enclosing::read(&Variables::default());
         let slot = token.zip(self.slot()).map(|(token, slot)| (token, json!(slot.key())));
         let work = token.and_then(|token| Some((token, json!(self.running_work(token)?))));
         let start = self.slot().and_then(PeriodSlot::start_micros).and_then(utc);
         [
-            (outer::SLOTS_VARIABLE, outer::extended(outer::SLOTS_VARIABLE, slot)),
-            (outer::WORK_VARIABLE, outer::extended(outer::WORK_VARIABLE, work)),
+            (enclosing::SLOTS_VARIABLE, enclosing::extended(outer.slots, slot)),
+            (enclosing::WORK_VARIABLE, enclosing::extended(outer.work, work)),
             // Empty rather than missing, so that a script may read it under `set -u`.
             ("LEASE_PERIOD_START", Some(start.unwrap_or_default())),
             ("LEASE_PERIOD_DATE", Some(self.slot().and_then(PeriodSlot::start_date).unwrap_or_default())),

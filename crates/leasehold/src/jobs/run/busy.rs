@@ -11,7 +11,6 @@ use crate::jobs::facts::lock;
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::Remedy;
 use crate::jobs::settings::Recording;
-use crate::lease::outer;
 use crate::markers::Relation;
 use crate::sys;
 
@@ -79,7 +78,7 @@ impl Attempt {
                 Some(BusyWarning { cause, remedy: Remedy::Standby })
             }
             Finding::OtherWork(cause) => Some(BusyWarning { cause, remedy: Remedy::Wait }),
-            Finding::Unknown => outer::enclosing_slot().map(|slot| BusyWarning {
+            Finding::Unknown => client.client.shared.enclosing.any_slot().map(|slot| BusyWarning {
                 cause: format!("the enclosing run will count {slot} as done without this work"),
                 remedy: Remedy::WaitOrAlso,
             }),

@@ -97,7 +97,7 @@ impl Dialer {
 
     fn start(&self, mut options: ClientOptions) -> Result<(Client, Heartbeats)> {
         // The driver reads the file once, when the client is created.
-        let roots = self.trusts_system.then(tls::system_roots).flatten();
+        let roots = self.trusts_system.then(|| tls::system_roots(&self.settings.system_cas)).flatten();
         if let (Some(Tls::Enabled(tls)), Some(roots)) = (&mut options.tls, &roots) {
             tls.ca_file_path = Some(roots.path().to_owned());
         }

@@ -3,11 +3,9 @@
 use std::io::Write as _;
 use std::sync::OnceLock;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use leasehold_adapter::Failure;
 use leasehold_core::StoreErrorKind;
-use leasehold_core::store_support::speaks_tls;
+use leasehold_core::store_support::{SystemCas, speaks_tls, to_pem};
 use mongodb::options::ServerAddress;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -23,15 +21,12 @@ const REPLY: &[u8] = b"\x01\0\0\0\xdd\x07\0\0";
 
 /// Writes the system's CAs to a file, which is the only form that the driver takes. Returns `None` if there are none, or no
 /// place for the file.
-pub(super) fn system_roots() -> Option<NamedTempFile> {
-    static PEM: OnceLock<String> = OnceLock::new();
-    let pem = PEM.get().or_else(|| {
+pub(super) fn system_roots(cas: &SystemCas) -> Option<NamedTempFile> {
+    static OF_PROCESS: OnceLock<String> = OnceLock::new();
+    let of_caller = cas.of_caller().filter(|found| !found.is_empty()).map(|found| to_pem(&found));
+    let pem = of_caller.as_ref().or_else(|| OF_PROCESS.get()).or_else(|| {
         let found = rustls_native_certs::load_native_certs().certs;
-        let blocks = found.iter().map(|certificate| {
-            ["-----BEGIN CERTIFICATE-----\n", &STANDARD.encode(certificate), "\n-----END CERTIFICATE-----\n"]
-                .concat()
-        });
-        (!found.is_empty()).then(|| PEM.get_or_init(|| blocks.collect()))
+        (!found.is_empty()).then(|| OF_PROCESS.get_or_init(|| to_pem(&found)))
     })?;
     // A container with a read-only root still has the second place.
     let mut file = NamedTempFile::new().or_else(|_| NamedTempFile::new_in("/dev/shm")).ok()?;

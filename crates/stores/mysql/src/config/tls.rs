@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::store_support::{Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity};
+use leasehold_core::store_support::{
+    Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity, to_pem,
+};
 use leasehold_core::{Check, Code, Scheme, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
@@ -53,8 +55,11 @@ impl DriverOptions {
             return options.clone();
         }
         let mut options = self.base.clone();
-        if let Some(ca) = &loaded.ca {
-            options = options.ssl_ca_from_pem(ca.clone());
+        // The driver adds these to the CAs of the process.
+        let of_caller = self.tls.options().system.of_caller().map(|found| to_pem(&found).into_bytes());
+        let cas: Vec<_> = loaded.ca.iter().cloned().chain(of_caller).collect();
+        if !cas.is_empty() {
+            options = options.ssl_ca_from_pem(cas.join(&b'\n'));
         }
         if let Some((cert, key)) = &loaded.identity {
             options = options.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key);
