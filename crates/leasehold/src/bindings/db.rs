@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{Code, ConfigError, Error, Result};
+use leasehold_core::{Code, ConfigError, Error, LockName, Result};
 use leasehold_fence::work::{self, Stop};
 pub use leasehold_fence::work::{
     Dialect, Failure, Placeholders, Reply, Statement, StatementKind, blockers, done_table, fence_table,
@@ -196,7 +196,14 @@ impl Transaction {
 
     /// For a job.
     pub fn of_job(run: &job::Run, dialect: Dialect, options: Options) -> Result<Self> {
-        let guard = Guard::of_job(run.0.steps().name().as_str(), &run.0, options)?;
+        let namespace = run.0.client().namespace();
+        let attempt = run.0.steps();
+        let short_name = |lease: &Lease| {
+            let is_its = |name: &&LockName| name.within(namespace).is_ok_and(|full| full == *lease.name());
+            attempt.names().find(is_its).unwrap_or(lease.name()).to_string()
+        };
+        let names: Vec<_> = run.0.leases().into_iter().map(short_name).collect();
+        let guard = Guard::of_job(&names, &run.0, options)?;
         Ok(Self::new(dialect, options.placeholders, Some(guard)))
     }
 

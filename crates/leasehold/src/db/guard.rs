@@ -55,11 +55,11 @@ impl Guard {
         Self::new(Holder { leases, run: None }, names, wait, options)
     }
 
-    /// For a job, with the name of its fence.
-    pub(crate) fn of_job(name: &str, run: &JobRun, options: Options) -> Result<Self> {
+    /// For a job. `names` are those of its fences, in the order of its leases.
+    pub(crate) fn of_job(names: &[String], run: &JobRun, options: Options) -> Result<Self> {
         let attempt = run.steps();
         attempt.settings().check_db()?;
-        Self::of_run(run, None, &[name.to_owned()], options)
+        Self::of_run(run, None, names, options)
     }
 
     /// For an idempotent call. It has no fence, because its row already excludes every other run.

@@ -196,7 +196,8 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
     work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E>,
 ) -> Result<JobOutcome<T, E>> {
     let transact = async {
-        let guard = Guard::of_job(run.lease().name().as_str(), &run, options(database))?;
+        let names: Vec<_> = run.leases().iter().map(|lease| lease.name().to_string()).collect();
+        let guard = Guard::of_job(&names, &run, options(database))?;
         let mut borrowed = Borrowed { database, guard };
         match borrowed.open().await {
             Ok(Start::Work) => {}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::db::{self, Database, Dialect, Failure, Reply, Statement, StatementKind};
 use leasehold::{
-    Code, Error, Job, JobRun, Lease, Leasehold, Ledger as _, MarkerKind, OnceOutcome, StopHandle,
+    Code, Error, Job, JobRun, Lease, Leasehold, Ledger as _, MarkerKind, OnceOutcome, StopHandle, bindings,
 };
 use rusqlite::{Connection, params_from_iter};
 
@@ -89,7 +89,7 @@ async fn lose_markers(world: &World, of: &str) {
 
 async fn break_lease(client: &Leasehold, lease: &Lease) {
     client.break_lease(lease.name().as_str(), lease.token()).await.unwrap();
-    leasehold::bindings::leases::renew(std::slice::from_ref(lease)).await.unwrap_err();
+    bindings::leases::renew(std::slice::from_ref(lease)).await.unwrap_err();
 }
 
 #[tokio::test]
@@ -213,6 +213,21 @@ async fn multi_lock_checks_the_fence_of_each_name() {
     shop.connection.execute_batch("INSERT INTO leasehold_fence VALUES ('b', 9007199254740991)").unwrap();
     let both = world.client.lock_all(["a", "b"]).run_in(DAY, &mut shop, async |_, shop| shop.book()).await;
     assert_eq!(both.unwrap_err().code(), Code::STALE_TOKEN);
+    assert_eq!(shop.payments(), 0);
+}
+
+#[tokio::test]
+async fn job_checks_the_fence_of_each_configured_lock() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[[lock]]\nmatch = 'b'\nalso = ['a']").unwrap();
+    let variables = [("LEASEHOLD_CONFIG", file.path().to_str().unwrap()), ("LEASEHOLD_STORE", "memory:")];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let builder = bindings::with_variables(Leasehold::builder(), variables.into());
+    let client = bindings::connect_configured(builder, None, None).await.unwrap();
+    let mut shop = Shop::new();
+    shop.connection.execute_batch("INSERT INTO leasehold_fence VALUES ('a', 9007199254740991)").unwrap();
+    let outcome = client.job("b").run_in(&mut shop, async |_, shop| shop.book()).await;
+    assert_eq!(outcome.unwrap_err().code(), Code::STALE_TOKEN);
     assert_eq!(shop.payments(), 0);
 }
 
