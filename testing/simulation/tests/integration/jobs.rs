@@ -28,6 +28,12 @@ fn jobs_keep_their_guarantees_under_operators() {
 }
 
 #[test]
+fn slow_scheduler_with_an_edited_schedule_does_not_repeat_a_failed_firing() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "203"]);
+    assert!(output.status.success(), "{text}");
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");

@@ -92,16 +92,33 @@ impl PeriodSlot {
     /// from a host with a wrong clock, and must not stop the job until then.
     pub(crate) fn is_superseded_by(&self, work: &Work, now_micros: u64) -> bool {
         let horizon = shifted(timestamp(now_micros), millis(self.keep()));
-        work.at_ms <= horizon.as_millisecond() && self.relation_to(work) == Relation::Later
+        let is_later = || self.relation_to(work) == Relation::Later || self.is_left_behind_by(work);
+        work.at_ms <= horizon.as_millisecond() && is_later()
+    }
+
+    /// Returns whether another version of this schedule has shared this firing, and `work` is a later one of that version.
+    /// Its run has removed the attempts at this firing.
+    fn is_left_behind_by(&self, work: &Work) -> bool {
+        if self.task.is_none() || work.task.is_none() {
+            return false;
+        }
+        let Some((start, theirs)) = self.start().zip(work.slot()) else { return false };
+        let shared = theirs.at_time(start);
+        self.is_edit_of(&shared) && shared.start() < theirs.start()
+    }
+
+    /// Returns this period's slot at another time.
+    fn at_time(&self, at: Timestamp) -> Self {
+        let key = self.period().slot_at(at, &self.zone);
+        let local = self.period().local_start(at, &self.zone);
+        Self { key, local, at, ..self.clone() }
     }
 
     /// Returns this period's slot at the time of `outer`, if an enclosing run with that work has the same period, in
     /// whatever zone, or the same key.
     pub(crate) fn within(&self, outer: &Work) -> Option<Self> {
         let theirs = outer.slot()?;
-        let key = self.period().slot_at(theirs.at, &self.zone);
-        let local = self.period().local_start(theirs.at, &self.zone);
-        let own = Self { key, local, at: theirs.at, ..self.clone() };
+        let own = self.at_time(theirs.at);
         (self.period() == theirs.period() || own.is_same_as(&theirs)).then_some(own)
     }
 
@@ -199,6 +216,26 @@ mod tests {
         assert_eq!(relation("0 0 * * *", "Asia/Shanghai", "2027-02-02T18:00:00Z"), Relation::Later);
         assert_eq!(relation("hourly", "Asia/Shanghai", "2027-02-02T18:00:00Z"), Relation::Other);
         assert_eq!(today.start().unwrap().to_string(), "2027-02-01T16:00:00Z");
+    }
+
+    #[test]
+    fn a_later_firing_of_an_edited_schedule_supersedes_a_shared_one() {
+        let firing = |period, time, id: &str, siblings: &[&str]| {
+            let siblings = siblings.iter().map(ToString::to_string).collect();
+            let task = Some(Task { id: id.to_owned(), siblings });
+            PeriodSlot { task, ..slot(period, "UTC", &format!("2027-02-01T{time}:00Z")) }
+        };
+        let is_superseded = |own: &PeriodSlot, theirs: PeriodSlot| {
+            own.is_superseded_by(&theirs.work(), own.at.as_microsecond().unsigned_abs())
+        };
+        let own = firing("10 * * * 1-5", "01:10", "a", &[]);
+        assert!(is_superseded(&own, firing("*/5 * * * *", "01:15", "a", &[])));
+        assert!(!is_superseded(&own, firing("*/5 * * * *", "01:10", "a", &[])), "the same firing");
+        assert!(!is_superseded(&own, firing("*/5 * * * *", "01:05", "a", &[])), "an earlier one");
+        assert!(!is_superseded(&own, firing("*/15 * * * *", "01:15", "a", &[])), "it had no firing at 01:10");
+        assert!(!is_superseded(&own, firing("*/5 * * * *", "01:15", "b", &[])), "another command");
+        let sibling = firing("10 * * * 1-5", "01:10", "a", &["*/5 * * * *"]);
+        assert!(!is_superseded(&sibling, firing("*/5 * * * *", "01:15", "a", &[])), "two lines of one file");
     }
 
     #[test]
