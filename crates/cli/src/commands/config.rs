@@ -181,6 +181,7 @@ pub(crate) fn overview(global: &Global) -> String {
   leasehold run report:daily -- ./report.sh          skip if another server has it
   leasehold run deploy --wait 5m -- ./deploy.sh      wait for your turn
   leasehold run report --once daily -- ./report.sh   once a day, on any one server
+  leasehold cron ./crontab                           run a crontab, each job on any one server
   leasehold lead worker -- ./worker                  one running copy, others on standby
   leasehold {viewer}                                     who holds what
 

@@ -22,8 +22,10 @@ use crate::output::printer::{Printer, print};
 
 pub(crate) const PAUSE_HELP: &str = "\
 While a lock is paused, run skips its command and exits with 0. A current holder may finish.
-A program's once or ShedLock job ignores pauses unless it has the setting respect_pauses; pause
-warns of those that it knows.
+
+The libraries' older APIs once, once_per and only_one, which job and idempotent replace, ignore
+pauses unless they have the setting respect_pauses. So do ShedLock's jobs. pause warns of those
+that it knows.
 
 Examples:
   leasehold pause 'report:*' --for 2h --note 'ledger migration'

@@ -24,47 +24,47 @@ pub(crate) const FIRING_VARIABLE: &str = "LEASEHOLD_FIRING";
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct OptionArgs {
     /// Block other runs until this long after start [default: 0]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_least: Option<Duration>,
     /// Skip if done: hourly, daily, weekly, monthly, 15m, '0 2 * * *', or a key
-    #[arg(long, help_heading = "Timing", value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
+    #[arg(long, help_heading = "Job", value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
     pub(crate) once: Option<OnceSpec>,
     /// Skip if already done for this key, which is never read as a period
-    #[arg(long, help_heading = "Timing", value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once", hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once", hide_short_help = true)]
     pub(crate) once_key: Option<OnceSpec>,
     /// When to mark the run as done [default: success]
-    #[arg(long, help_heading = "Timing", value_name = "success|start", value_parser = OnceAfter::from_str, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "success|start", value_parser = OnceAfter::from_str, hide_short_help = true)]
     pub(crate) once_after: Option<OnceAfter>,
     /// How long to keep the done marker [default: two periods, 30d for a key]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_keep, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_keep, hide_short_help = true)]
     pub(crate) once_keep: Option<Duration>,
     /// Count a run that starts this early for the next period [default: 0]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
     pub(crate) once_tolerance: Option<Duration>,
     /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
-    #[arg(long, help_heading = "Timing", value_name = "ZONE", value_parser = parse_zone, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "ZONE", value_parser = parse_zone, hide_short_help = true)]
     pub(crate) tz: Option<String>,
     /// Warn, even on skips, if no run has succeeded for this long
-    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_limit)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_limit)]
     pub(crate) overdue: Option<Duration>,
     /// With --once: stay this long, and take over if the holder dies
-    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) standby: Option<Duration>,
     /// With --once: retry a failure N times, on all hosts together
-    #[arg(long, help_heading = "Failure handling", value_name = "N", value_parser = parse_retries)]
+    #[arg(long, help_heading = "Job", value_name = "N", value_parser = parse_retries)]
     pub(crate) retries: Option<u32>,
     /// The delay before the first retry, which then doubles [default: 1m]
-    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
     pub(crate) retry_delay: Option<Duration>,
     /// If the command fails: keep the --at-least cooldown [default] · let another host retry at once
-    #[arg(long, help_heading = "Failure handling", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
     pub(crate) on_fail: Option<OnFail>,
     /// If the command exits with 0 after SIGTERM, SIGINT, SIGHUP or SIGQUIT: a success [default] · a failure, which
     /// --once does not mark as done [default with --standby]
-    #[arg(long, help_heading = "Failure handling", value_name = "accept|fail", value_parser = OnInterrupt::from_str, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "accept|fail", value_parser = OnInterrupt::from_str, hide_short_help = true)]
     pub(crate) on_interrupt: Option<OnInterrupt>,
     /// If the lock is paused: exit 0 [default] · exit 75
-    #[arg(long, help_heading = "Failure handling", value_name = "skip|fail", value_parser = OnPaused::from_str, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "skip|fail", value_parser = OnPaused::from_str, hide_short_help = true)]
     pub(crate) paused: Option<OnPaused>,
     /// Write a JSON report of this run, even if it was skipped
     #[arg(long, help_heading = "Output", value_name = "FILE|fd:N", hide_short_help = true)]
