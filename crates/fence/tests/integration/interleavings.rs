@@ -16,6 +16,16 @@ use self::scenario::Scenario;
 use self::turns::{Order, Turns};
 
 const SEED: u64 = 1;
+/// The number of tests that share the scenarios of one database, so that each ends within the runner's time limit.
+const SHARES: usize = 4;
+
+#[derive(Clone, Copy)]
+enum Coverage {
+    /// Every scenario, in one random order.
+    Sample,
+    /// This share of the scenarios, in every order but those that only swap statements that commute.
+    Share(usize),
+}
 
 /// The connections of one isolation level.
 struct Stage<'a> {
@@ -67,8 +77,7 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// Plays each scenario in one random order, or else in every order but those that only swap statements that commute.
-async fn explore(place: Option<Place>, is_sample: bool) {
+async fn explore(place: Option<Place>, coverage: Coverage) {
     let Some(place) = place else { return };
     let mut random = fastrand::Rng::with_seed(SEED);
     let levels: &[Isolation] = match place.dialect() {
@@ -77,9 +86,15 @@ async fn explore(place: Option<Place>, is_sample: bool) {
     };
     for &isolation in levels {
         let mut stage = Stage::new(&place, isolation).await;
-        let scenarios = scenario::all();
+        let scenarios = match coverage {
+            Coverage::Sample => scenario::all(),
+            Coverage::Share(share) => scenario::all().into_iter().skip(share).step_by(SHARES).collect(),
+        };
         for &scenario in &scenarios {
-            let mut order = if is_sample { Order::Random(random.fork()) } else { Order::first() };
+            let mut order = match coverage {
+                Coverage::Sample => Order::Random(random.fork()),
+                Coverage::Share(_) => Order::first(),
+            };
             stage.play(scenario, &mut order).await;
             while order.advance() {
                 stage.play(scenario, &mut order).await;
@@ -90,36 +105,50 @@ async fn explore(place: Option<Place>, is_sample: bool) {
 }
 
 macro_rules! on_each_database {
-    ($is_sample:literal) => {
-        use super::{Flavor, Place, explore};
+    ($coverage:expr) => {
+        use crate::interleavings::{Coverage, Flavor, Place, explore};
 
         #[tokio::test]
         async fn postgres() {
-            explore(Place::postgres(), $is_sample).await;
+            explore(Place::postgres(), $coverage).await;
         }
 
         #[tokio::test]
         async fn mysql() {
-            explore(Place::innodb(Flavor::MySql), $is_sample).await;
+            explore(Place::innodb(Flavor::MySql), $coverage).await;
         }
 
         #[tokio::test]
         async fn mariadb() {
-            explore(Place::innodb(Flavor::MariaDb), $is_sample).await;
+            explore(Place::innodb(Flavor::MariaDb), $coverage).await;
         }
 
         #[tokio::test]
         async fn sqlite() {
-            explore(Some(Place::sqlite()), $is_sample).await;
+            explore(Some(Place::sqlite()), $coverage).await;
         }
     };
 }
 
 mod sample {
-    on_each_database!(true);
+    on_each_database!(Coverage::Sample);
 }
 
 #[cfg_attr(xtask, tier(full), heavy)]
 mod every_order {
-    on_each_database!(false);
+    mod share_0 {
+        on_each_database!(Coverage::Share(0));
+    }
+
+    mod share_1 {
+        on_each_database!(Coverage::Share(1));
+    }
+
+    mod share_2 {
+        on_each_database!(Coverage::Share(2));
+    }
+
+    mod share_3 {
+        on_each_database!(Coverage::Share(3));
+    }
 }
