@@ -25,7 +25,7 @@ const MAX_STARTS: usize = 20;
 
 pub(super) fn archive(sandbox: &mut Sandbox<'_, '_>, packages: &[PathBuf]) -> Result<()> {
     sandbox.tool("tar", &["-xzf", &text(&packages[0]), "--strip-components", "1"])?;
-    let sample = sample(sandbox, "sh")?;
+    let sample = sample(sandbox, "sh", "demo")?;
     fs::write(sandbox.path("sample.sh"), format!("{sample}wait\n"))?;
     on_sqlite(sandbox, &sandbox.command("sh").args(["-e", "sample.sh"]), "second")?;
     contend(sandbox, &cli_contender(sandbox, "bin/leasehold", "package"))
@@ -36,7 +36,7 @@ pub(super) fn wheel(sandbox: &mut Sandbox<'_, '_>, python: &CommandLine, wheel: 
     fs::copy(wheel, sandbox.path(&name))?;
     let install = "-m pip install --no-index --no-compile --disable-pip-version-check --target site";
     sandbox.run(&python.clone().args(install.split(' ')).args([name]))?;
-    fs::write(sandbox.path("sample.py"), sample(sandbox, "python")?)?;
+    fs::write(sandbox.path("sample.py"), sample(sandbox, "python", "shipping")?)?;
     copy_program(sandbox, "contender.py")?;
     let python = python.clone().env("PYTHONPATH", "site");
     on_sqlite(sandbox, &python.clone().args(["sample.py"]), "fencing token")?;
@@ -48,7 +48,7 @@ pub(super) fn jar(sandbox: &mut Sandbox<'_, '_>, java: &CommandLine, jar: &Path)
     let class = format!(
         "import io.leasehold.*;\nimport java.time.*;\n\
          class Sample {{ public static void main(String[] args) throws Exception {{\n{}}} }}\n",
-        sample(sandbox, "java")?
+        sample(sandbox, "java", "shipping")?
     );
     fs::write(sandbox.path("Sample.java"), class)?;
     copy_program(sandbox, "Contender.java")?;
@@ -66,11 +66,13 @@ pub(super) fn sources(sandbox: &mut Sandbox<'_, '_>, packages: &[PathBuf]) -> Re
         .map(drop)
 }
 
-/// Returns the README's first code block in a language.
-fn sample(sandbox: &Sandbox<'_, '_>, language: &str) -> Result<String> {
+/// Returns the README's first sample in a language that has this word.
+fn sample(sandbox: &Sandbox<'_, '_>, language: &str, word: &str) -> Result<String> {
     let readme = fs::read_to_string(sandbox.session.context.root().join("README.md"))?;
-    let block = readme.split_once(&format!("\n```{language}\n")).and_then(|(_, rest)| rest.split_once("```"));
-    Ok(block.ok_or(format!("README.md has no {language} sample"))?.0.to_owned())
+    let opening = format!("\n```{language}\n");
+    let mut blocks = readme.split(&opening).skip(1).filter_map(|rest| rest.split("```").next());
+    let block = blocks.find(|block| block.contains(word));
+    Ok(block.ok_or(format!("README.md has no {language} sample"))?.to_owned())
 }
 
 fn copy_program(sandbox: &Sandbox<'_, '_>, name: &str) -> Result<()> {
