@@ -34,7 +34,7 @@ pub(super) fn of_variable(name: &str, value: &str) -> Option<Problem> {
         "SHELL" if value.starts_with('/') && !Path::new(value).exists() => {
             return Some(crontab::problem(format!("the shell {value} does not exist"), "correct its path"));
         }
-        "MAILTO" => "for alerts, use leasehold serve --notify or leasehold jobs --check",
+        "MAILTO" => "for alerts, use leasehold serve --notify-url or leasehold jobs --check",
         "RANDOM_DELAY" => "start the command with a sleep instead",
         _ => return None,
     };

@@ -106,7 +106,7 @@ fn what_another_cron_would_do_differently_gives_a_warning() {
         ("0 2 * * * * leasehold run a -- true", "in supercronic it means \"At 02:00\""),
         ("*/10 * * * * * true", "in supercronic it means \"Every 10 minutes\""),
         ("* */15 * * * * leasehold run a -- true", "60 times in a row"),
-        ("MAILTO=ops\n@daily true", "leasehold serve --notify"),
+        ("MAILTO=ops\n@daily true", "leasehold serve --notify-url "),
         (r"@daily echo 'a\\b'", "as in Debian's cron"),
         ("@daily cat <(echo a)", ""),
         ("PATH=$PATH:/opt/bin\n@daily ls", "line 1: as in cron, the value of PATH is not expanded"),
