@@ -484,4 +484,4 @@ fn span(from: u64, to: u64) -> Duration {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

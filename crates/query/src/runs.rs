@@ -6,8 +6,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use leasehold::history::{Leftovers, Outcome, PastSkip, RecordText, SeenRun, SkipReason};
-use leasehold::{Entry, Leasehold, LockName, MarkerKind, Record, RecordId, RecordKind};
+use leasehold::history::{Leftovers, Outcome, PastSkip, RecordText, SeenRun, SkipReason, is_placeholder};
+use leasehold::{Entry, Holder, Leasehold, LockName, MarkerKind, Record, RecordId, RecordKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -319,7 +319,9 @@ fn runs_and_skips(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -
     let has_vanished = |run: &Run| run.outcome == RunOutcome::Vanished;
     let ended: HashSet<_> = runs.iter().filter(|run| !has_vanished(run)).map(|run| run.token).collect();
     runs.retain(|run| !has_vanished(run) || !ended.contains(&run.token));
-    for entry in holders {
+    let is_run =
+        |entry: &&Entry| !Holder::of(entry, &entry.owner).is_some_and(|holder| is_placeholder(&holder));
+    for entry in holders.iter().filter(is_run) {
         let run = Run::running(entry, now);
         // The holder may have finished between the snapshot and the read of the records.
         if run.token.is_none() || runs.iter().all(|ended| ended.token != run.token) {
@@ -411,6 +413,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::events::tests::entry;
 
     fn record(id: u64, kind: RecordKind, text: &Value, age: u64) -> (RecordId, Record) {
         let name = LockName::parse("demo").unwrap();
@@ -444,6 +447,21 @@ mod tests {
         assert_eq!(runs[0].later_skips, [paused]);
         assert_eq!(runs[1].later_skips, []);
         assert_eq!(success_durations(&runs), [Duration::from_secs(10), Duration::from_secs(100)]);
+    }
+
+    #[test]
+    fn a_schedulers_placeholder_is_no_run() {
+        let holder = |token: u64, pid: u32| {
+            let mut entry = entry(token, 0);
+            entry.owner.pid = pid;
+            entry.owner.program = "leasehold cron".to_owned();
+            entry
+        };
+        // Its run has taken over and finished between the snapshot and the read of the records.
+        let records = [record(1, RecordKind::Run, &json!({"outcome": "ok", "token": 8}), 0)];
+        let tokens = |holder| Vec::from_iter(runs(&records, &[holder], 0).iter().filter_map(|run| run.token));
+        assert_eq!(tokens(holder(7, 0)), [8]);
+        assert_eq!(tokens(holder(9, 41)), [8, 9]);
     }
 
     #[test]

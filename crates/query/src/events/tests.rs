@@ -9,7 +9,7 @@ const START: u64 = 1_000_000_000;
 const SECOND: u64 = 1_000_000;
 
 /// Returns a lease with this token and a 30 s TTL, last renewed `renewed` seconds ago.
-fn entry(token: u64, renewed: u64) -> Entry {
+pub(crate) fn entry(token: u64, renewed: u64) -> Entry {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let found = runtime.block_on(async {
         let client = Leasehold::memory();
