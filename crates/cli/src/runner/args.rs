@@ -33,12 +33,12 @@ pub(crate) struct RunArgs {
     /// skip: exit 0 [default] · fail: exit 75 · replace: stop the holder
     #[arg(long, help_heading = "If the lock is held", value_name = "skip|fail|replace", value_parser = OnBusy::from_str)]
     pub(crate) busy: Option<OnBusy>,
-    /// Lease lifetime, and delay after a host crash [default: 30s]
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_ttl)]
-    pub(crate) ttl: Option<Duration>,
     /// Stop the command after this long (exit 124); 0: never
-    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration)]
+    #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_most: Option<Duration>,
+    /// Lease lifetime, and delay after a host crash [default: 30s]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_ttl)]
+    pub(crate) ttl: Option<Duration>,
     /// If the lease is lost: TERM, then KILL [default] · KILL at once · only warn
     #[arg(long, help_heading = "Failure handling", value_name = "stop|kill|ignore", hide_short_help = true, value_parser = OnLost::from_str)]
     pub(crate) on_lost: Option<OnLost>,
