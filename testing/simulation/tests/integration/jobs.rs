@@ -34,6 +34,12 @@ fn slow_scheduler_with_an_edited_schedule_does_not_repeat_a_failed_firing() {
 }
 
 #[test]
+fn equal_requests_on_both_sides_of_a_read_are_one_run() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "50"]);
+    assert!(output.status.success(), "{text}");
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");

@@ -216,6 +216,24 @@ impl Replies {
         [Source::Run, Source::Scheduler].into_iter().any(|source| self.find(&source.key(id)).is_some())
     }
 
+    /// Returns the orders that were closed less than this long ago.
+    pub(crate) fn closed_within(&self, time: Duration) -> Vec<Order> {
+        let closed_for = |id: &str| {
+            let results = [Source::Run, Source::Scheduler].map(|source| self.find(&source.key(id)));
+            results.into_iter().flatten().map(|marker| marker.age).max()
+        };
+        let orders = self.0.iter().filter_map(|marker| match parse(marker)? {
+            Answer::Taken(order) if order.trigger.id == marker.key => Some(*order),
+            Answer::Taken(_)
+            | Answer::Done { .. }
+            | Answer::NoFiring { .. }
+            | Answer::MayHaveRun { .. }
+            | Answer::Started { .. }
+            | Answer::Withdrawn => None,
+        });
+        orders.filter(|order| closed_for(&order.trigger.id).is_some_and(|age| age < time)).collect()
+    }
+
     fn find(&self, key: &str) -> Option<&Marker> {
         self.0.iter().find(|marker| marker.key == key)
     }

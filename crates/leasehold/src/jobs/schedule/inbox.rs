@@ -22,6 +22,8 @@ use crate::jobs::settings::OnceSettings;
 use crate::markers::Relation;
 
 const READ_INTERVAL: Duration = Duration::from_secs(5);
+/// Some stores report ages in whole seconds. A request that was made after a run had ended must not join it.
+const AGE_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The reader of one client. It ends when its last scheduler drops it.
 #[derive(Debug)]
@@ -152,7 +154,10 @@ async fn dispatch(
         let StoredAnswer { answer, by, age } = if let Some(stored) = replies.answer(&listed.id) {
             stored
         } else {
-            let own = answer(client, &lines, listed, &Vec::from_iter(&joinable)).await?;
+            // A short run can end before the next read finds a request that was made while it was open.
+            let open_then = replies.closed_within(listed.age.saturating_sub(AGE_TOLERANCE));
+            let open = Vec::from_iter(joinable.iter().chain(&open_then));
+            let own = answer(client, &lines, listed, &open).await?;
             triggers::answer(client, job, &listed.id, own).await?
         };
         let order = match answer {
