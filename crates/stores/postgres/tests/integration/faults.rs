@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode, Renewal, State,
-    Store, SuspectedLoss, Token,
+    BatchResult, Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode,
+    Renewal, State, Store, SuspectedLoss, Token,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
@@ -249,6 +249,15 @@ async fn one_of_ten_concurrent_claims_is_granted() {
         let states: Vec<_> = results.iter().flatten().map(|status| &status.state).collect();
         let granted = states.iter().filter(|state| matches!(state, State::Granted(_))).count();
         assert_eq!((granted, states.len()), (1, 10), "concurrent claims must be serialized: {results:?}");
+
+        // A single claim first skips a locked row. A batch waits for it at once.
+        let batches: Vec<_> =
+            (0..10).map(|_| [Claim { turn: QueuePolicy::Now, ..claim(&format!("all{round}")) }]).collect();
+        let requests = stores.iter().zip(&batches).map(|(store, batch)| store.claim_all(batch));
+        let results = futures_util::future::join_all(requests).await;
+        let answered = results.iter().flatten().count();
+        let granted = results.iter().flatten().filter(|result| matches!(result, BatchResult::All(_))).count();
+        assert_eq!((granted, answered), (1, 10), "concurrent claims must be serialized: {results:?}");
     }
 }
 
