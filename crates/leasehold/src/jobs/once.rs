@@ -211,8 +211,8 @@ impl Once {
     /// - An error if the period or time zone is invalid, or the store does not support markers.
     /// - [`Error::Lost`](crate::Error::Lost) if the job was cancelled because its lease was lost.
     /// - [`Error::Store`](crate::Error::Store) if the job finished but the marker could not be written, with
-    ///   [`Code::LOST`] if the lease ended first. The message says that the job finished. Another caller may run it
-    ///   again, or may already have.
+    ///   [`Code::LOST`](crate::Code::LOST) if the lease ended first. The message says that the job finished. Another
+    ///   caller may run it again, or may already have.
     ///
     /// # Cancel safety
     ///
