@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::breaks;
 use crate::format::{humanize, micros, millis, sanitize, time_of_day};
 use crate::json::{FencingToken, Time, V1, Version, display_json_name};
-use crate::runs::{RunOutcome, runs};
+use crate::runs::{RunOutcome, runs, without_placeholders};
 
 /// How long to wait for a run's record after its release, in microseconds.
 const RECORD_WAIT_MICROS: u64 = 1_000_000;
@@ -247,7 +247,7 @@ impl EventTracker {
             let token = entry.token.map(leasehold::Token::get);
             (name.to_owned(), token.ok_or_else(|| entry.owner.id()))
         };
-        for entry in holders.iter().filter(|entry| !self.reported.contains_key(&key(entry))) {
+        for entry in without_placeholders(holders).filter(|entry| !self.reported.contains_key(&key(entry))) {
             let suspect = entry.is_late();
             let since = before(now, entry.age);
             let lease = self.leases.entry(key(entry)).or_insert_with(|| {

@@ -273,6 +273,13 @@ pub async fn read(client: &Leasehold, name: &LockName) -> leasehold::Result<Past
     Ok(Past { runs, early_skips, records })
 }
 
+/// Leaves out the lease with which a scheduler keeps a lock for the run that it is starting.
+pub(crate) fn without_placeholders(holders: &[Entry]) -> impl Iterator<Item = &Entry> {
+    let is_run =
+        |entry: &&Entry| !Holder::of(entry, &entry.owner).is_some_and(|holder| is_placeholder(&holder));
+    holders.iter().filter(is_run)
+}
+
 /// Returns the runs found in a lock's records and current holders, oldest first. `now` is the wall clock in
 /// microseconds.
 pub fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<Run> {
@@ -319,9 +326,7 @@ fn runs_and_skips(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -
     let has_vanished = |run: &Run| run.outcome == RunOutcome::Vanished;
     let ended: HashSet<_> = runs.iter().filter(|run| !has_vanished(run)).map(|run| run.token).collect();
     runs.retain(|run| !has_vanished(run) || !ended.contains(&run.token));
-    let is_run =
-        |entry: &&Entry| !Holder::of(entry, &entry.owner).is_some_and(|holder| is_placeholder(&holder));
-    for entry in holders.iter().filter(is_run) {
+    for entry in without_placeholders(holders) {
         let run = Run::running(entry, now);
         // The holder may have finished between the snapshot and the read of the records.
         if run.token.is_none() || runs.iter().all(|ended| ended.token != run.token) {

@@ -58,6 +58,18 @@ fn release_and_later_events_wait_for_the_record() {
 }
 
 #[test]
+fn schedulers_placeholder_gives_no_event() {
+    let mut placeholder = entry(1, 0);
+    placeholder.owner.pid = 0;
+    placeholder.owner.program = "leasehold cron".to_owned();
+    let mut events = EventTracker::default();
+    assert_eq!(ready_kinds(&mut events, START), []);
+    observe(&mut events, &[placeholder], START);
+    observe(&mut events, &[entry(2, 0)], START + SECOND);
+    assert_eq!(ready_kinds(&mut events, START + 5 * SECOND), [(EventKind::Acquired, Some(2))]);
+}
+
+#[test]
 fn end_without_a_record_says_only_what_is_known() {
     // The time since the last renewal in the last snapshot, and the time until the next, in milliseconds.
     for (renewed, gap, kind) in [
