@@ -234,6 +234,18 @@ async def test_loaded_objects_are_reloaded_after_the_fence(way, is_joined):
     assert way.server.sql("SELECT token FROM leasehold_fence WHERE resource = 'balance'") == [(6,)]
 
 
+@pytest.mark.parametrize("resource", ["shop:stock", "stock"], ids=["of Rust", "of the fence function"])
+@on("driver-sqlite")
+async def test_a_namespace_keeps_the_fence_of_other_holders(way, resource):
+    way.server.sql(f"INSERT INTO leasehold_fence VALUES ('{resource}', 9007199254740991)")
+    with leasehold.connect("memory:", namespace="shop") as client:
+        with pytest.raises(leasehold.StaleToken), client.lock("stock", db=way.db):
+            way.db.execute(EFFECT)
+        with pytest.raises(leasehold.StaleToken):
+            client.job("stock", db=way.db).run(way.db.execute, EFFECT)
+    assert way.server.effects == 0
+
+
 @on(*SESSIONS, "core-postgres", "core-sqlite", "async_core-mysql")
 async def test_a_commit_inside_the_work_is_refused(way):
     shop = Shop(way)

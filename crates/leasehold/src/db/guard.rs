@@ -1,5 +1,6 @@
 //! One transaction of a lock, a job or an idempotent call. It tells the run whether its work has committed.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, Result};
@@ -44,30 +45,31 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// For a lock. `names` are those of its fences, in the order of `leases`.
+    /// For a lock. See [`fences`] for `aliases`.
     pub(crate) fn of_lock(
-        names: &[String],
+        aliases: &[String],
         leases: &[&Lease],
         wait: Option<Duration>,
         options: Options,
     ) -> Result<Self> {
+        let fences = fences(leases, aliases);
         let leases = leases.iter().map(|lease| lease.view()).collect();
-        Self::new(Holder { leases, run: None }, names, wait, options)
+        Self::new(Holder { leases, run: None }, fences, wait, options)
     }
 
-    /// For a job. `names` are those of its fences, in the order of its leases.
-    pub(crate) fn of_job(names: &[String], run: &JobRun, options: Options) -> Result<Self> {
+    /// For a job. See [`fences`] for `aliases`.
+    pub(crate) fn of_job(aliases: &[String], run: &JobRun, options: Options) -> Result<Self> {
         let attempt = run.steps();
         attempt.settings().check_db()?;
-        Self::of_run(run, None, names, options)
+        Self::of_run(run, None, fences(&run.leases(), aliases), options)
     }
 
     /// For an idempotent call. It has no fence, because its row already excludes every other run.
     pub(crate) fn of_call(run: &JobRun, request: Request, options: Options) -> Result<Self> {
-        Self::of_run(run, Some(request), &[], options)
+        Self::of_run(run, Some(request), Vec::new(), options)
     }
 
-    fn of_run(run: &JobRun, request: Option<Request>, names: &[String], options: Options) -> Result<Self> {
+    fn of_run(run: &JobRun, request: Option<Request>, fences: Vec<Fence>, options: Options) -> Result<Self> {
         let attempt = run.steps();
         attempt.note_commit(Commit::Pending);
         let wait = attempt
@@ -78,10 +80,10 @@ impl Guard {
         let wait = wait.or(request.as_ref().map(|_| Duration::ZERO));
         let leases = run.leases().into_iter().map(Lease::view).collect();
         let run = Run { client: run.client().clone(), attempt, request };
-        Self::new(Holder { leases, run: Some(run) }, names, wait, options)
+        Self::new(Holder { leases, run: Some(run) }, fences, wait, options)
     }
 
-    fn new(holder: Holder, names: &[String], wait: Option<Duration>, options: Options) -> Result<Self> {
+    fn new(holder: Holder, fences: Vec<Fence>, wait: Option<Duration>, options: Options) -> Result<Self> {
         if holder.leases.iter().any(|lease| lease.shared().mode() != LockMode::EXCLUSIVE) {
             let error = ConfigError::new(
                 "db needs an exclusive lock, because the holders of a shared one would fence each other out",
@@ -101,9 +103,6 @@ impl Guard {
             wait: wait.unwrap_or(ttl.saturating_mul(2)),
             max_idle: max_idle.unwrap_or(ttl.max(MIN_DEFAULT_IDLE)),
         };
-        let fence = |(name, lease): (&String, &Lease)| Fence { resource: name.clone(), token: lease.token() };
-        let mut fences: Vec<_> = names.iter().zip(&holder.leases).map(fence).collect();
-        fences.sort_by(|a, b| a.resource.cmp(&b.resource));
         let name = holder.lease().name().clone();
         let plan =
             Plan { name, row: holder.row_key()?, fences, run: random_id()?, is_joined, limits, placeholders };
@@ -194,6 +193,17 @@ impl Guard {
             run.attempt.note_commit(commit);
         }
     }
+}
+
+/// Returns the fences of `leases`, in the order of their names.
+///
+/// Each lease has one under its name with the namespace, so that holders in different languages fence each other.
+/// `aliases` are the names without it, in the order of `leases`. The `fence` functions of the bindings use those.
+fn fences(leases: &[&Lease], aliases: &[String]) -> Vec<Fence> {
+    let short = aliases.iter().cloned().zip(leases);
+    let full = leases.iter().map(|lease| (lease.name().to_string(), lease));
+    let by_name: BTreeMap<_, _> = short.chain(full).collect();
+    by_name.into_iter().map(|(resource, lease)| Fence { resource, token: lease.token() }).collect()
 }
 
 /// Not from a generator in this process, whose state a fork would copy.

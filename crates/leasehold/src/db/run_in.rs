@@ -196,8 +196,7 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
     work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E>,
 ) -> Result<JobOutcome<T, E>> {
     let transact = async {
-        let names: Vec<_> = run.leases().iter().map(|lease| lease.name().to_string()).collect();
-        let guard = Guard::of_job(&names, &run, options(database))?;
+        let guard = Guard::of_job(&[], &run, options(database))?;
         let mut borrowed = Borrowed { database, guard };
         match borrowed.open().await {
             Ok(Start::Work) => {}
@@ -280,8 +279,7 @@ async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
 ) -> Result<Result<T, E>> {
     let transact = async {
         let leases = group.leases();
-        let names: Vec<_> = leases.iter().map(|lease| lease.name().to_string()).collect();
-        let guard = Guard::of_lock(&names, &leases, Some(wait), options(database))?;
+        let guard = Guard::of_lock(&[], &leases, Some(wait), options(database))?;
         let mut borrowed = Borrowed { database, guard };
         if let Err(stop) = borrowed.open().await {
             return stopped(stop);

@@ -217,6 +217,18 @@ async fn multi_lock_checks_the_fence_of_each_name() {
 }
 
 #[tokio::test]
+async fn fence_has_the_name_with_the_namespace() {
+    let client = Leasehold::builder().namespace("shop").connect("memory:").await.unwrap();
+    let mut shop = Shop::new();
+    shop.connection.execute_batch("INSERT INTO leasehold_fence VALUES ('shop:a', 9007199254740991)").unwrap();
+    let of_lock = client.lock("a").run_in(DAY, &mut shop, async |_, shop| shop.book()).await;
+    assert_eq!(of_lock.unwrap_err().code(), Code::STALE_TOKEN);
+    let of_job = client.job("a").run_in(&mut shop, async |_, shop| shop.book()).await;
+    assert_eq!(of_job.unwrap_err().code(), Code::STALE_TOKEN);
+    assert_eq!(shop.payments(), 0);
+}
+
+#[tokio::test]
 async fn job_checks_the_fence_of_each_configured_lock() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "[[lock]]\nmatch = 'b'\nalso = ['a']").unwrap();
