@@ -119,6 +119,7 @@ async fn take_over(
     let session = cx.sessions.for_claim(claim.id, claim.ttl).await?;
     let queue = cx.paths.queue(&claim.name);
     for _ in 0..MAX_ATTEMPTS {
+        let written = cx.clock.now();
         let view = read_queue_after_write(cx, &session, &claim.name).await?;
         let Some(position) = view.position_of(claim.id) else { return Ok(None) };
         let entry = &view.entries[position];
@@ -138,6 +139,11 @@ async fn take_over(
         let note = tenure.note.clone();
         let kept = Some(token).filter(|_| !fault!("zookeeper_takeover_changes_token"));
         let ttl = session.effective_ttl(claim.ttl);
+        // After this process was stopped, its session may be alive but have no recent proof of that. The lease is safer
+        // where it is until a retry, by when a heartbeat has been confirmed.
+        if session.remaining_after_write(written, written, claim.ttl) < ttl / 2 {
+            return Err(Failure::session_may_have_expired());
+        }
         let value = ClaimValue { token: kept, ttl, ..value.renewed(tenure) };
         let sent = cx.clock.now();
         // The node has moved again or is gone.

@@ -1,8 +1,9 @@
 //! A lease that another process renews moves to that process's session.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use leasehold_core::{Release, Renewal, Store, Token};
+use leasehold_core::{Claim, Release, Renewal, Store, Token};
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
 use leasehold_testbed::servers::zookeeper::{self, url};
@@ -44,6 +45,29 @@ async fn renewal_from_another_session_takes_over() {
     assert_eq!(end(&other, &held).await, Release::Released);
     soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
     assert!(granted(&store, &waiter).await > token);
+}
+
+#[tokio::test]
+async fn process_that_was_stopped_takes_a_lease_back_with_time_to_use_it() {
+    let Some(server) = or_skip(server_config().start()) else { return };
+    let store = open(&url(&server));
+    let other = open(&url(&server));
+    let held = Claim { ttl: Duration::from_secs(20), ..claim("job") };
+    let token = granted(&store, &held).await;
+    assert!(matches!(renewed(&other, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    // This stops the runtime's only thread, and so the heartbeats, for most of the session's timeout.
+    std::thread::sleep(Duration::from_secs(14));
+    let renewal = soon("the lease is taken back", async {
+        loop {
+            match renewed(&store, &held, token).await {
+                Ok(renewal) => break renewal,
+                Err(error) => assert!(error.is_retryable(), "{error}"),
+            }
+        }
+    })
+    .await;
+    assert!(matches!(renewal, Renewal::Kept { ttl, .. } if ttl >= Duration::from_secs(9)), "{renewal:?}");
+    assert_eq!(end(&store, &held).await, Release::Released);
 }
 
 /// The number of takeovers under observation. A non-atomic takeover would be caught about half the time.
