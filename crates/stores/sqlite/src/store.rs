@@ -38,6 +38,8 @@ struct Inner {
     watcher: Watcher,
     client: Client,
     created: bool,
+    /// Found at opening, because a later look at the file could hang its caller.
+    path_warning: Option<Check>,
 }
 
 impl SqliteStore {
@@ -80,8 +82,9 @@ impl SqliteStore {
         let (worker, time, files, created) =
             opened.map_err(|failure| failure.into_error(Op::Open, None, &label))?;
         let watcher = Watcher::new(time, registry, files);
+        let path_warning = second_path::warning(&settings.path);
         let client = Client::new(worker, settings.path, label);
-        Ok(Self(Arc::new(Inner { watcher, client, created }), Lifetime::Process))
+        Ok(Self(Arc::new(Inner { watcher, client, created, path_warning }), Lifetime::Process))
     }
 
     fn client(&self) -> &Client {
@@ -303,7 +306,7 @@ impl Doctor for SqliteStore {
     }
 
     fn warnings(&self) -> Vec<Check> {
-        second_path::warning(self.path()).into_iter().collect()
+        self.0.path_warning.iter().cloned().collect()
     }
 
     async fn bare(&self, _name: &LockName) -> Result<Option<&'static str>> {
