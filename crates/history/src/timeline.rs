@@ -7,9 +7,9 @@ use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TT
 
 use crate::{ClaimKey, DELIVERED_LOST, EventKind, FaultKind, Record, Violation};
 
-/// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
-/// allows for a store clock that runs slightly fast.
-const MAX_REFRESH_GAP: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(100));
+/// A waiter has certainly kept its place if its responses are closer together than this. The margin allows for a
+/// store clock that runs fast, and for MongoDB and Kubernetes, which report a wait after failing to join for this long.
+const MAX_REFRESH_GAP: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(500));
 
 /// The timeline of one claim.
 #[derive(Debug, Clone)]

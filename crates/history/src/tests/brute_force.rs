@@ -173,7 +173,7 @@ impl RawClaim<'_> {
         for record in &self.records {
             let answer = matches!(record.what, EventKind::Queued | EventKind::Granted { .. });
             if let (true, Some(refreshed)) = (answer, refreshed)
-                && record.at.since(refreshed) > WAITER_TTL - Duration::from_millis(100)
+                && record.at.since(refreshed) > WAITER_TTL - Duration::from_millis(500)
             {
                 return false;
             }
