@@ -25,11 +25,12 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than the test, so that nothing expires.
 const TTL: Duration = Duration::from_secs(3600);
 
-/// Lists all keys except the token counter and expiring tombstones of claims and batches, which may remain.
+/// Lists all keys except the token counter and the expiring tombstones and witnesses, which may remain.
 const LIST_LEAKED_KEYS: &str = "local left = {}
     for _, key in ipairs(redis.call('keys', '*')) do
-        local is_tombstone = string.find(key, '}:[xb]:%x+$') and redis.call('pttl', key) >= 0
-        if not is_tombstone and key ~= 'leasehold:tokens' then table.insert(left, key) end
+        local is_trace = string.find(key, '}:[xb]:%x+$') or string.find(key, '}:w$')
+        local may_remain = is_trace and redis.call('pttl', key) >= 0
+        if not may_remain and key ~= 'leasehold:tokens' then table.insert(left, key) end
     end
     return table.concat(left, ' ')";
 
