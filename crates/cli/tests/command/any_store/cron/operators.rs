@@ -118,6 +118,7 @@ fn hosts_in_two_zones_get_a_warning_in_the_log_the_list_and_doctor() {
 }
 
 #[test]
+#[cfg_attr(xtask, without(etcd, zookeeper, redlock))]
 fn a_scheduler_whose_clock_is_wrong_warns_and_still_runs() {
     let Some(env) = Fixture::any_server() else { return };
     let Some(shim) = preload(&env.path(""), include_str!("../../clock_shim.c")) else { return };
