@@ -58,26 +58,31 @@ fn needs_few_round_trips(kind: Kind) {
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn ten_thousand_locks_on_redis() {
     needs_few_round_trips(Kind::Redis);
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn ten_thousand_locks_on_postgres() {
     needs_few_round_trips(Kind::Postgres);
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn ten_thousand_locks_on_mariadb() {
     needs_few_round_trips(Kind::Mysql);
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn ten_thousand_locks_on_etcd() {
     needs_few_round_trips(Kind::Etcd);
 }
 
 #[test]
+#[cfg_attr(xtask, heavy)]
 fn ten_thousand_locks_on_zookeeper() {
     needs_few_round_trips(Kind::Zookeeper);
 }
