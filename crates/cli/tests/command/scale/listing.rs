@@ -48,7 +48,8 @@ fn needs_few_round_trips(kind: Kind) {
         let list = Process::spawn(list.stderr(Stdio::inherit()));
         proxy.watch(list.pid());
         proxy.watch(fixture.server().pid().unwrap().as_raw_pid().unsigned_abs());
-        let listed = list.wait().stdout;
+        // The proxy makes a debug build and its server take turns, which takes a minute on etcd.
+        let listed = list.wait_within(Duration::from_secs(300)).stdout;
         assert_eq!(listed.lines().count(), LOCKS);
         let last: serde_json::Value = serde_json::from_str(listed.lines().last().unwrap()).unwrap();
         assert!(last["name"] == "job:09999" && last["last_ok"].is_object(), "{last}");
