@@ -7,9 +7,12 @@ use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TT
 
 use crate::{ClaimKey, DELIVERED_LOST, EventKind, FaultKind, Record, Violation};
 
-/// A waiter has certainly kept its place if its responses are closer together than this. The margin allows for a
-/// store clock that runs fast, and for MongoDB and Kubernetes, which report a wait after failing to join for this long.
-const MAX_REFRESH_GAP: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(500));
+/// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
+/// allows for a store clock that runs slightly fast.
+const MAX_REFRESH_GAP: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(100));
+
+/// MongoDB and Kubernetes report a wait after failing to join the queue for this long, so such a response proves no place.
+const SLOW_JOIN: Duration = Duration::from_millis(1500);
 
 /// The timeline of one claim.
 #[derive(Debug, Clone)]
@@ -122,6 +125,7 @@ impl Timeline {
             EventKind::Queued if self.granted.is_some() => return impossible("queued after it was granted"),
             EventKind::Queued => {
                 self.note_response(at);
+                self.never_expired &= at.since(self.last_request) < SLOW_JOIN;
                 self.since = self.last_request;
                 self.queued.get_or_insert(at);
             }

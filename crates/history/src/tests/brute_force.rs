@@ -173,12 +173,13 @@ impl RawClaim<'_> {
         for record in &self.records {
             let answer = matches!(record.what, EventKind::Queued | EventKind::Granted { .. });
             if let (true, Some(refreshed)) = (answer, refreshed)
-                && record.at.since(refreshed) > WAITER_TTL - Duration::from_millis(500)
+                && record.at.since(refreshed) > WAITER_TTL - Duration::from_millis(100)
             {
                 return false;
             }
             match record.what {
                 EventKind::Asked { .. } => asked = record.at,
+                EventKind::Queued if record.at.since(asked) >= Duration::from_millis(1500) => return false,
                 EventKind::Queued => refreshed = Some(asked),
                 EventKind::Granted { .. } => return true,
                 _ => {}
