@@ -10,6 +10,7 @@ use crate::events::{Event, EventKind, EventTracker};
 use crate::format::micros;
 use crate::ledger::{self, ListMarkers, ListRecords};
 use crate::patterns::{common_prefix, is_name, may_overlap};
+use crate::runs::without_placeholders;
 use crate::{listing, pauses, reservation, view};
 
 /// Maximum number of new records to read per lock and poll. Some stores read them all to find the new ones.
@@ -110,7 +111,8 @@ impl WatchState {
         let now = watcher.clock.wall_micros();
         let mut unsettled = Vec::new();
         for (name, lock) in &locks {
-            let token = lock.holders.first().and_then(|holder| holder.token).map(leasehold::Token::get);
+            let holder = without_placeholders(&lock.holders).next();
+            let token = holder.and_then(|holder| holder.token).map(leasehold::Token::get);
             let token = token.filter(|token| self.events.may_be_reserved(name, *token));
             self.events.observe(name, &lock.holders, began..now);
             unsettled.extend(token.map(|token| (name, token, lock)));
