@@ -58,6 +58,8 @@ pub(crate) struct Capabilities {
     pub(crate) shows_expired: bool,
     /// Whether a holder learns of a deleted lease before its next renewal.
     pub(crate) pushes_loss: bool,
+    /// Whether it has one clock that a client can read.
+    pub(crate) tells_time: bool,
     /// The thread that talks to the store, if that is not the engine's.
     pub(crate) thread: Option<&'static str>,
     /// The first and the last system call of a release, as strace prints them.

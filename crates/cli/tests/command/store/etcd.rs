@@ -19,6 +19,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: true,
     shows_expired: false,
     pushes_loss: true,
+    tells_time: false,
     thread: None,
     release_calls: ["writev(", "recvfrom("],
 };

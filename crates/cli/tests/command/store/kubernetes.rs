@@ -22,6 +22,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: true,
     shows_expired: true,
     pushes_loss: false,
+    tells_time: true,
     thread: None,
     release_calls: ["writev(", "recvfrom("],
 };

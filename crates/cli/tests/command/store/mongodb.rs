@@ -19,6 +19,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: true,
     shows_expired: false,
     pushes_loss: false,
+    tells_time: true,
     thread: None,
     release_calls: ["sendto(", "recvfrom("],
 };

@@ -13,6 +13,7 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     start: |_| Ok(Box::new(Store(Nodes::start(3, &Redis::default())?))),
     display_prefix: "redlock+redis://127.0.0.1:",
     has_queue: false,
+    tells_time: false,
     ..redis::CAPABILITIES
 };
 

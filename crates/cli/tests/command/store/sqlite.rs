@@ -19,6 +19,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     reports_remaining: true,
     shows_expired: false,
     pushes_loss: false,
+    tells_time: true,
     thread: Some("leasehold-sqlit"),
     release_calls: ["pwrite64(", "F_UNLCK"],
 };

@@ -118,7 +118,6 @@ fn hosts_in_two_zones_get_a_warning_in_the_log_the_list_and_doctor() {
 }
 
 #[test]
-#[cfg_attr(xtask, without(etcd, zookeeper, redlock))]
 fn a_scheduler_whose_clock_is_wrong_warns_and_still_runs() {
     let Some(env) = Fixture::any_server() else { return };
     let Some(shim) = preload(&env.path(""), include_str!("../../clock_shim.c")) else { return };
@@ -129,7 +128,8 @@ fn a_scheduler_whose_clock_is_wrong_warns_and_still_runs() {
     let process = Scheduler::spawn(&env, command);
     wait::until("the job has run", || env.path("ran").exists());
     Scheduler { pid: process.pid(), process }.stop();
-    assert!(env.read("log").contains("ahead of the store's"), "{}", env.read("log"));
+    let log = env.read("log");
+    assert_eq!(log.contains("ahead of the store's"), env.capabilities.tells_time, "{log}");
 }
 
 /// Returns a time zone file without any change of the clocks.
