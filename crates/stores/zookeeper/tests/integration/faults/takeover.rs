@@ -56,7 +56,7 @@ async fn process_that_was_stopped_takes_a_lease_back_with_time_to_use_it() {
     let token = granted(&store, &held).await;
     assert!(matches!(renewed(&other, &held, token).await.unwrap(), Renewal::Kept { .. }));
     // This stops the runtime's only thread, and so the heartbeats, for most of the session's timeout.
-    std::thread::sleep(Duration::from_secs(14));
+    std::thread::sleep(Duration::from_secs(15));
     let renewal = soon("the lease is taken back", async {
         loop {
             match renewed(&store, &held, token).await {
