@@ -138,6 +138,16 @@ function testDriver(open) {
     });
   }
 
+  for (const resource of ["shop:stock", "stock"]) {
+    test(`in a namespace, a newer token in the fence ${resource} stops the work`, async (t) => {
+      const { db, sql } = await open(t);
+      await sql(`INSERT INTO leasehold_fence VALUES ('${resource}', ${Number.MAX_SAFE_INTEGER})`);
+      const client = clientOf(t, "memory:", { namespace: "shop" });
+      await assert.rejects(client.lock("stock", { db }).run(unexpected), ERRORS.stale);
+      await assert.rejects(client.job("stock", { db }).run(unexpected), ERRORS.stale);
+    });
+  }
+
   test("callers that share no lock store, and outnumber the pool, commit once", async (t) => {
     const database = await open(t);
     const pay = (_, caller) =>

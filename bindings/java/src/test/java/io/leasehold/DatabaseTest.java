@@ -96,6 +96,18 @@ class DatabaseTest extends WithClients {
         }
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"shop:stock", "stock"})
+    void aNamespaceKeepsTheFenceOfOtherHolders(String resource) throws Exception {
+        try (Ledger ledger = new Ledger("postgres");
+                Leasehold shop = Leasehold.builder().url("memory:").namespace("shop").connect()) {
+            ledger.execute("INSERT INTO leasehold_fence VALUES ('" + resource + "', 9007199254740991)");
+            assertThatThrownBy(() -> shop.lock("stock").in(ledger.source()).run(BOOK))
+                    .isInstanceOf(StaleTokenException.class);
+            assertThat(ledger.effects()).isZero();
+        }
+    }
+
     @Test
     void theRowSettlesACommitWhoseReplyWasLost() throws Exception {
         try (Ledger ledger = new Ledger("postgres"); Connection connection = ledger.source().getConnection()) {
