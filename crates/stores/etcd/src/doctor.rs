@@ -19,25 +19,16 @@ const BASELINE_TTL: Duration = Duration::from_secs(10);
 pub(crate) async fn greet(cx: &Context) -> Result<String> {
     let to_error = cx.error_for(Op::Check, None);
     let settings = &cx.settings;
-    // Use the first member that responds. `checkup` reports on the others.
-    let mut last = None;
-    for member in 0..settings.addresses.len() {
-        match cx.conn.status(member).await {
-            Ok(status) => {
-                let members = cx.conn.members().await.map_err(&to_error)?.len();
-                let size = if members == 1 { "one member".to_owned() } else { format!("{members} members") };
-                let tls = if settings.tls.is_some() { "TLS on" } else { "TLS off" };
-                let user = match &settings.login {
-                    Some((user, _)) => format!("as user {user:?}"),
-                    None => "no login".to_owned(),
-                };
-                return Ok(format!("etcd {}, {size}, {tls}, {user}", status.version));
-            }
-            Err(failure) => last = Some(failure),
-        }
-    }
-    let failure = last.unwrap_or_else(|| Failure::malformed("the URL has no member"));
-    Err(to_error(cx.conn.misconfiguration(&failure).await.unwrap_or(failure)))
+    // This finds a member that responds, as a lock's request does. `checkup` reports on the others.
+    let members = cx.conn.members().await.map_err(&to_error)?.len();
+    let status = cx.conn.current_status().await.map_err(&to_error)?;
+    let size = if members == 1 { "one member".to_owned() } else { format!("{members} members") };
+    let tls = if settings.tls.is_some() { "TLS on" } else { "TLS off" };
+    let user = match &settings.login {
+        Some((user, _)) => format!("as user {user:?}"),
+        None => "no login".to_owned(),
+    };
+    Ok(format!("etcd {}, {size}, {tls}, {user}", status.version))
 }
 
 /// Makes one round trip.

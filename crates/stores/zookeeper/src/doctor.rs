@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use leasehold_core::store_support::TlsClient;
 use leasehold_core::{
     Check, ClaimId, Code, Endpoint, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind,
@@ -47,19 +49,18 @@ impl ServerInfo {
 pub(crate) async fn greet(cx: &Context) -> Result<String> {
     // Locks need only a session, so a missing `srvr` response is not an error.
     cx.sessions.any().await.map_err(cx.error_for(Op::Check, None))?;
-    let servers = query_servers(cx).await;
-    let version = servers
-        .iter()
-        .find_map(|(_, info)| info.as_ref())
-        .map_or_else(|| "of unknown version".to_owned(), |info| info.version.clone());
     let connector = &cx.sessions.connector;
+    // Use the first server that responds. `checkup` reports on the others.
+    let queries: FuturesUnordered<_> = connector.endpoints().map(|server| query_server(cx, server)).collect();
+    let first = queries.filter_map(std::future::ready).next().await;
+    let version = first.map_or_else(|| "of unknown version".to_owned(), |info| info.version);
     let tls = if connector.tls.is_some() { "TLS on" } else { "TLS off" };
     let user = match &connector.login {
         Some(Login::Sasl { user, password: _ }) => format!("as SASL user {user:?}"),
         Some(Login::Digest(_)) => "with a login".to_owned(),
         None => "no login".to_owned(),
     };
-    let in_url = match servers.len() {
+    let in_url = match connector.endpoints().count() {
         1 => "one server in the URL".to_owned(),
         in_url => format!("{in_url} servers in the URL"),
     };
@@ -113,13 +114,15 @@ pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'s
 
 /// Sends `srvr` to each server in the URL and returns the responses.
 async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
-    let connector = &cx.sessions.connector;
-    let queries = connector.endpoints().map(|server| async move {
-        let response =
-            cx.clock.within(connector.pace.request(), send_srvr(server, connector.tls.as_ref())).await;
-        (server.to_string(), response.flatten().and_then(|response| ServerInfo::parse(&response)))
-    });
+    let endpoints = cx.sessions.connector.endpoints();
+    let queries = endpoints.map(|server| async move { (server.to_string(), query_server(cx, server).await) });
     futures_util::future::join_all(queries).await
+}
+
+async fn query_server(cx: &Context, server: &Endpoint) -> Option<ServerInfo> {
+    let connector = &cx.sessions.connector;
+    let response = cx.clock.within(connector.pace.request(), send_srvr(server, connector.tls.as_ref())).await;
+    ServerInfo::parse(&response.flatten()?)
 }
 
 /// Returns the `maxSessionTimeout` of each server that responds, if the URL has several.

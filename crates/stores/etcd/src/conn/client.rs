@@ -216,6 +216,11 @@ impl Connection {
         call.await
     }
 
+    /// Returns the status of the member that requests go to.
+    pub(crate) async fn current_status(&self) -> Result<StatusResponse> {
+        self.status(self.route().index).await
+    }
+
     /// Lists the members of the cluster.
     pub(crate) async fn members(&self) -> Result<Vec<Member>> {
         let call = self.call(MemberListRequest {}, |channel, request| {

@@ -12,6 +12,7 @@ use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::etcd::{Etcd, encode_base64, query, url, url_at};
 use leasehold_testbed::servers::{Server, or_skip, patient};
+use tokio::net::TcpListener;
 
 fn start(etcd: Etcd) -> Option<Server> {
     or_skip(etcd.start())
@@ -363,6 +364,26 @@ async fn full_cluster_rejects_claims_but_renews_and_releases() {
         "{checks:?}"
     );
     assert_eq!(end(&store, &held).await, Release::Released);
+}
+
+#[tokio::test]
+async fn greeting_does_not_return_to_a_member_that_has_failed() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let store = open(&url_at(&server, format!("{},{}", listener.local_addr().unwrap(), server.address())));
+    let refuse = async {
+        loop {
+            drop(listener.accept().await);
+        }
+    };
+    tokio::select! {
+        pinged = store.ping() => assert_eq!(pinged.unwrap(), None),
+        () = refuse => unreachable!(),
+    }
+    tokio::select! {
+        greeting = store.greet() => assert!(greeting.unwrap().starts_with("etcd 3.")),
+        _ = listener.accept() => panic!("the greeting waits for the member that has failed"),
+    }
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Server health checks, URL spellings, and the access that a login denies to other clients.
 
-use leasehold_conformance::direct::{claim, granted};
+use leasehold_conformance::direct::{claim, granted, soon};
 use leasehold_core::{Doctor as _, Health, LockName, Store as _};
-use leasehold_testbed::servers::zookeeper::{Ensemble, ZooKeeper, url};
+use leasehold_testbed::servers::zookeeper::{Ensemble, ZooKeeper, url, url_at};
 use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
@@ -32,6 +32,16 @@ async fn doctor_reports_its_checks_and_leaves_no_node() {
     let name = LockName::parse("bare").unwrap();
     assert!(store.bare(&name).await.unwrap().is_some());
     assert!(store.list("", None).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn greeting_does_not_wait_for_a_hung_member() {
+    let Some(server) = start() else { return };
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let both = url_at(&server, format!("{},{}", hung.local_addr().unwrap(), server.address()));
+    let store = open(&format!("{both}?timeout=60s"));
+    let greeting = soon("the store is greeted", store.greet()).await.unwrap();
+    assert!(greeting.starts_with("ZooKeeper 3.") && greeting.contains("2 servers"), "{greeting}");
 }
 
 #[tokio::test]
