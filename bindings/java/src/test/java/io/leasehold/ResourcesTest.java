@@ -52,6 +52,8 @@ class ResourcesTest {
 
     static final class Redeploys {
         public static void main(String[] args) throws Exception {
+            // A JVM loads one file for only one class loader, so each needs its own copy.
+            System.clearProperty("leasehold.library");
             List<WeakReference<ClassLoader>> loaders = new ArrayList<>();
             for (int round = 0; round < 3; round++) {
                 loaders.add(deploy());
