@@ -69,8 +69,9 @@ class StoresTest {
                 return client.oncePer("daily", "job").run(Lease::check);
             }
         });
-        // Rust code that overflows a thread's stack would crash the JVM.
-        new Thread(null, task, "small", 256 * 1024).start();
+        // Rust code that overflows a thread's stack would crash the JVM. The tests' unoptimised library needs about
+        // 300 KB for a job, and an optimised one less than 160 KB.
+        new Thread(null, task, "small", 384 * 1024).start();
         assertThat(result(task)).isInstanceOf(OnceResult.Ran.class);
     }
 
