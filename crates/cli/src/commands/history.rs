@@ -8,7 +8,7 @@ use clap::Args;
 use leasehold::jobs::list::{self, JobStatus};
 use leasehold::jobs::output::{self, KeptOutput};
 use leasehold::{Clock, Code, ConfigError, Record};
-use leasehold_query::format::{self, hms, humanize, micros, sanitize, utc_seconds};
+use leasehold_query::format::{self, hms, humanize, sanitize, utc_seconds};
 use leasehold_query::history_entry::HistoryEntry;
 use leasehold_query::kept_output::{self, RunOutput};
 use leasehold_query::runs::{self, Past, Run, success_durations};
@@ -95,11 +95,7 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
 /// Says what no record shows: that a job is paused, or that nothing has tried to start it.
 fn outlook(job: &JobStatus, clock: &Clock) -> String {
     let pause = job.pause.as_ref().filter(|_| job.is_paused()).map(|pause| pauses::describe(pause, clock));
-    let ages = job.last_start.iter().map(|(ago, _)| *ago).chain(job.last_skip.iter().map(|skip| skip.ago));
-    // Some stores report ages in whole seconds.
-    let tried =
-        ages.min().map(|ago| job.at.saturating_sub(micros(ago.saturating_sub(Duration::from_secs(2)))));
-    let untried = jobs::describe_due(job).filter(|_| tried < job.due_since()).map(|due| {
+    let untried = jobs::describe_due(job).filter(|_| job.is_untried()).map(|due| {
         format!(
             "{due}, but no start has reached the store; check the scheduler or cron, and leasehold doctor"
         )

@@ -101,6 +101,7 @@ fn periodic_job_without_a_limit_becomes_late() {
     wait_for_state(&env, "tick", "late");
     // A slower read dates the run later, which can move it into the next of these short periods.
     wait::until("status shows it", || run(&env, "status tick").1.contains("late      due since "));
+    wait::until("history shows it", || run(&env, "history tick").1.contains("no start has reached"));
     assert_eq!(run(&env, "jobs --check").0, 0);
 }
 

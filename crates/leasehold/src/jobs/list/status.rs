@@ -327,6 +327,21 @@ impl JobStatus {
         self.timetable.as_ref()?.first_start(self.next_due?).filter(|start| *start <= self.at)
     }
 
+    /// Returns whether it is [due](Self::due_since), and no start or skip has reached the store since.
+    #[must_use]
+    pub fn is_untried(&self) -> bool {
+        let Some(due) = self.due_since() else { return false };
+        // The last success belongs to an earlier period, even if it began just before this one.
+        let is_last_success = |start: Duration| {
+            let is_same_run = |ok: &EndedRun| ok.ago <= start && ok.started_ago() < start + AGE_TOLERANCE;
+            self.last_success.as_ref().is_some_and(is_same_run)
+        };
+        let start = self.last_start.as_ref().map(|(ago, _)| *ago).filter(|ago| !is_last_success(*ago));
+        let skip = self.last_skip.as_ref().map(|skip| skip.ago);
+        let latest_time = |ago: Duration| self.at.saturating_sub(micros(ago.saturating_sub(AGE_TOLERANCE)));
+        start.into_iter().chain(skip).all(|ago| latest_time(ago) < due)
+    }
+
     /// Returns whether its last run failed, and no other attempt is due or running.
     #[must_use]
     pub fn has_failed(&self) -> bool {

@@ -10,7 +10,7 @@ use leasehold::jobs::{JobOptions, JobSettings, Rules};
 use leasehold::{Leasehold, Zone};
 
 use super::schedule::Fleet;
-use super::{DAY, HOUR, MINUTE, World, name, succeed};
+use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -62,6 +62,7 @@ async fn a_missed_firing_is_a_skip_and_makes_the_job_late_until_it_succeeds() {
     assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
     let job = fleet.status().await;
     assert_eq!((job.state(), job.has_missed()), (JobState::Late, true));
+    assert!(!job.is_untried());
     let skip = job.last_skip.clone().unwrap();
     assert_eq!((skip.reason, skip.ago.as_secs() / 60), (SkipReason::Missed, 11));
     assert_eq!(job.format_time(job.due_since().unwrap()), "2026-01-01 02:00Z");
@@ -89,6 +90,22 @@ async fn a_job_without_a_scheduler_is_only_late() {
     world.clock.advance(3 * DAY);
     let job = world.job().await;
     assert_eq!((job.is_late(), job.has_missed(), job.next_start()), (true, false, None));
+}
+
+#[tokio::test]
+async fn a_due_job_is_untried_until_it_starts() {
+    for succeeded_before in [30 * MINUTE, SECOND] {
+        let world = World::new();
+        let job = world.client.job("a").period("hourly");
+        world.clock.advance(HOUR - succeeded_before);
+        succeed(&job).await;
+        assert!(!world.job().await.is_untried());
+        world.clock.advance(succeeded_before);
+        assert!(world.job().await.is_untried(), "{succeeded_before:?}");
+        fail(&job).await;
+        world.clock.advance(MINUTE);
+        assert!(!world.job().await.is_untried(), "{succeeded_before:?}");
+    }
 }
 
 #[tokio::test]
