@@ -10,6 +10,12 @@ permissions:
   contents: read
 
 jobs:
+  lint:
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: lint --strict --full
+      cache: lint-full
+
   full:
     uses: ./.github/workflows/linux.yml
     with:
@@ -49,4 +55,4 @@ jobs:
         with:
           init-shell: none
       - uses: Swatinem/rust-cache@v2
-      - run: cargo xtask test advisories
+      - run: cargo xtask lint advisories

@@ -1,4 +1,4 @@
-# The default tier on Linux, and the tests that need no server on macOS and Windows.
+# The lints and the default tier on Linux, and the tests that need no server on macOS and Windows.
 name: test
 
 on:
@@ -10,6 +10,12 @@ permissions:
   contents: read
 
 jobs:
+  lint:
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: lint --strict
+      cache: lint
+
   linux:
     uses: ./.github/workflows/linux.yml
     with:

@@ -107,13 +107,6 @@ impl CommandLine {
         self
     }
 
-    /// Lets the command and its children run only while a processor has nothing else to do.
-    pub(crate) fn at_idle_priority(mut self) -> Self {
-        let program = std::mem::replace(&mut self.program, "chrt".to_owned());
-        self.args.splice(..0, ["--idle".to_owned(), "0".to_owned(), program]);
-        self
-    }
-
     /// Prepends a directory to `PATH`.
     pub(crate) fn prepend_path(mut self, dir: Option<&Path>) -> Self {
         self.path_prefix = dir.map(Path::to_owned);

@@ -14,7 +14,7 @@ use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
-use crate::{Result, shell};
+use crate::{Result, scratch, shell};
 
 /// Number of trailing output lines shown when a command fails.
 const TAIL_LINES: usize = 60;
@@ -36,8 +36,6 @@ pub(crate) struct Context {
     pub(crate) filter: Vec<String>,
     pub(crate) portable: bool,
     pub(crate) threads: Option<usize>,
-    /// Whether some parts run beside the others.
-    pub(crate) has_background: bool,
     /// Where tests keep their temporary files.
     pub(crate) scratch: TempDir,
     pub(crate) tools: OnceLock<Tools>,
@@ -46,6 +44,22 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Returns the context of a run of a whole tier.
+    pub(crate) fn new(tier: Tier) -> Result<Self> {
+        Ok(Self {
+            workspace: Workspace::load(false)?,
+            tier,
+            store: None,
+            filter: Vec::new(),
+            portable: false,
+            threads: None,
+            scratch: scratch::create()?,
+            tools: OnceLock::new(),
+            test_binaries: OnceLock::new(),
+            programs_built: Mutex::new(false),
+        })
+    }
+
     pub(crate) fn root(&self) -> &Path {
         &self.workspace.workspace_root
     }
@@ -78,8 +92,6 @@ impl Context {
 #[derive(Debug)]
 pub(crate) struct Session<'a> {
     pub(crate) context: &'a Context,
-    /// Whether its commands get only the processor time that other parts leave unused.
-    pub(crate) is_background: bool,
     log: File,
     log_path: PathBuf,
     /// Failure messages.
@@ -107,16 +119,7 @@ impl<'a> Session<'a> {
         let problems = Vec::new();
         let notes = Vec::new();
         let skipped = Vec::new();
-        Ok(Self {
-            context,
-            is_background: false,
-            log,
-            log_path,
-            problems,
-            notes,
-            skipped,
-            tally: Tally::default(),
-        })
+        Ok(Self { context, log, log_path, problems, notes, skipped, tally: Tally::default() })
     }
 
     pub(crate) fn log_path(&self) -> &Path {
@@ -162,7 +165,6 @@ impl<'a> Session<'a> {
             Tier::Quick => command.clone(),
             Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };
-        let command = if self.is_background { command.at_idle_priority() } else { command };
         let exit = command.run(self.context.root(), &self.log)?;
         self.log.seek(SeekFrom::Start(start))?;
         let mut output = Vec::new();

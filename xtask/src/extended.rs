@@ -54,7 +54,9 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         for commit in named.map_or(releases::COMMITS.to_vec(), |commit| vec![commit]) {
             releases::build(&workspace, commit)?;
         }
-        shell::run(shell::cargo(&format!("build {SELECTION} --bin compat-client")).current_dir(root))?;
+        shell::run(
+            shell::cargo(&format!("build --profile test {SELECTION} --bin compat-client")).current_dir(root),
+        )?;
     }
     let mut test = shell::cargo(&format!("test {SELECTION}"));
     tools.add_to_path(test.current_dir(root))?;

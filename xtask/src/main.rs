@@ -8,6 +8,7 @@ mod deny;
 mod extended;
 mod job;
 mod ledger;
+mod lint;
 mod measure;
 mod mutants;
 mod nightly;
@@ -40,7 +41,7 @@ type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 #[command(
     name = "cargo xtask",
     bin_name = "cargo xtask",
-    about = "Development commands: tests, measurements and packaging"
+    about = "Development commands: tests, lints, measurements and packaging"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -51,6 +52,8 @@ struct Cli {
 enum Command {
     /// Runs the default tier of tests, or the quick or the full one
     Test(test::Args),
+    /// Runs the formatters, linters and type checkers of every language
+    Lint(lint::Args),
     /// Runs the command's sweeps over every store: faults, limits, combined features, old and new clients
     Extended(extended::Args),
     /// Runs a long test, and records the result
@@ -73,6 +76,7 @@ fn main() -> ExitCode {
     sys::reset_signals();
     let result = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
+        Command::Lint(args) => lint::run(&args),
         Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
         Command::Measure(args) => measure::run(&args),

@@ -1,4 +1,4 @@
-//! The parts of `cargo xtask test`, in the order in which they run.
+//! The parts of `cargo xtask test` and `cargo xtask lint`, in the order in which they run.
 
 mod dependents;
 mod frameworks;
@@ -11,6 +11,9 @@ mod programs;
 mod python;
 pub(crate) mod runner;
 mod scenarios;
+pub(crate) mod sequence;
+
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use crate::context::{Session, Tier};
 use crate::{Result, mutants};
@@ -26,19 +29,9 @@ pub(crate) struct Part {
     pub(crate) is_portable: bool,
     /// Whether it uses servers, and so runs with `--store`.
     pub(crate) per_store: bool,
-    pub(crate) schedule: Schedule,
+    /// Whether it mostly waits, and so runs beside another such part.
+    is_concurrent: bool,
     pub(crate) run: fn(&mut Session<'_>) -> Result<()>,
-}
-
-/// What may run at the same time as a part.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Schedule {
-    /// Only background parts.
-    Alone,
-    /// It mostly waits, so it runs beside another part of this kind.
-    Concurrent,
-    /// It only computes, so it uses the time in which the later parts wait.
-    Background,
 }
 
 const fn part(
@@ -47,15 +40,7 @@ const fn part(
     run: fn(&mut Session<'_>) -> Result<()>,
     about: &'static str,
 ) -> Part {
-    Part {
-        name,
-        about,
-        tier: Some(tier),
-        is_portable: false,
-        per_store: false,
-        schedule: Schedule::Alone,
-        run,
-    }
+    Part { name, about, tier: Some(tier), is_portable: false, per_store: false, is_concurrent: false, run }
 }
 
 const fn by_name(name: &'static str, run: fn(&mut Session<'_>) -> Result<()>, about: &'static str) -> Part {
@@ -71,48 +56,73 @@ impl Part {
         Self { per_store: true, ..self }
     }
 
-    const fn background(self) -> Self {
-        Self { schedule: Schedule::Background, ..self }
+    const fn concurrent(self) -> Self {
+        Self { is_concurrent: true, ..self }
     }
 
-    const fn concurrent(self) -> Self {
-        Self { schedule: Schedule::Concurrent, ..self }
+    pub(crate) fn is_in(&self, tier: Tier) -> bool {
+        self.tier.is_some_and(|smallest| smallest <= tier)
     }
 }
 
-pub(crate) const PARTS: &[Part] = &[
-    part("fmt", Tier::Quick, lints::fmt, "Formatting"),
+/// Returns a parser that accepts the names of these parts.
+pub(crate) fn names(parts: &[Part]) -> PossibleValuesParser {
+    parts.iter().map(|part| PossibleValue::new(part.name).help(part.about)).collect::<Vec<_>>().into()
+}
+
+/// Prints each part with its smallest tier.
+pub(crate) fn print(parts: &[Part]) {
+    for Part { name, tier, about, .. } in parts {
+        let tier = tier.map_or("by name".to_owned(), |tier| format!("{tier:?}").to_lowercase());
+        println!("{name:<11} {tier:<8} {about}");
+    }
+}
+
+pub(crate) const LINTS: &[Part] = &[
+    part("fmt", Tier::Default, lints::fmt, "The formatting of Rust and Go"),
     part(
         "structure",
-        Tier::Quick,
+        Tier::Default,
         lints::structure,
         "Imports, features, file sizes, links and contract numbers",
     ),
-    part("deny", Tier::Quick, lints::deny, "Licences, banned crates and sources, by deny.toml"),
+    part("deny", Tier::Default, lints::deny, "Licences, banned crates and sources, by deny.toml"),
+    part("clippy", Tier::Default, lints::clippy, "Lints for all Rust targets and features"),
+    part("ruff", Tier::Default, python::ruff, "Lints and formatting of Python").concurrent(),
+    part("mypy", Tier::Default, python::mypy, "The types of Python").concurrent(),
+    part("eslint", Tier::Default, node::lint, "ESLint and tsc for the Node.js package and the dashboard")
+        .concurrent(),
+    part("checkstyle", Tier::Default, java::checkstyle, "Lints for Java").concurrent(),
+    part("docs", Tier::Full, lints::docs, "The API documentation builds without warnings"),
+    part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
+    part("peers", Tier::Full, lints::peers, "Lints for the Go programs and the benchmark's Java"),
+    by_name(
+        "advisories",
+        lints::advisories,
+        "Dependencies with known vulnerabilities; downloads the RustSec database",
+    ),
+];
+
+pub(crate) const TESTS: &[Part] = &[
     part("build", Tier::Quick, runner::build, "Compiles the tests").per_store().portable(),
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
         .per_store()
         .portable(),
-    part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
     part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
     part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
-    part("clippy", Tier::Quick, lints::clippy, "Lints for all targets and features").background().portable(),
-    part("docs", Tier::Full, lints::docs, "The API documentation builds without warnings").background(),
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests")
         .per_store()
         .portable(),
-    part("python", Tier::Default, python::package, "pytest, ruff, mypy and stubtest for the Python package")
+    part("python", Tier::Default, python::package, "pytest and stubtest for the Python package")
         .concurrent()
         .portable(),
-    part("http", Tier::Default, http::service, "`leasehold serve`, and eslint and tsc for its dashboard")
+    part("http", Tier::Default, http::service, "`leasehold serve`, through the real executable")
         .concurrent()
         .portable(),
-    part("java", Tier::Default, java::binding, "JUnit and Checkstyle for the Java binding")
+    part("java", Tier::Default, java::binding, "The Java binding and the Spring Boot starter")
         .concurrent()
         .portable(),
-    part("node", Tier::Default, node::package, "Tests, ESLint and tsc for the Node.js package")
-        .concurrent()
-        .portable(),
+    part("node", Tier::Default, node::package, "The Node.js package").concurrent().portable(),
     part("scenarios", Tier::Default, scenarios::run, "The front ends behave alike, and jobs on every store")
         .per_store()
         .portable(),
@@ -140,7 +150,6 @@ pub(crate) const PARTS: &[Part] = &[
         "The service with Chromium, proxies, Prometheus and Schemathesis",
     ),
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
-    part("peers", Tier::Full, lints::peers, "Lints for the Go programs and the benchmark's Java"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
     by_name(
@@ -150,9 +159,4 @@ pub(crate) const PARTS: &[Part] = &[
     )
     .portable(),
     by_name("platforms", platforms::run, "Packages on an old glibc, Arm and Windows, under emulation"),
-    by_name(
-        "advisories",
-        lints::advisories,
-        "Dependencies with known vulnerabilities; downloads the RustSec database",
-    ),
 ];

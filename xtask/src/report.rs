@@ -1,4 +1,4 @@
-//! The summary of `cargo xtask test`.
+//! The summary of `cargo xtask test` and `cargo xtask lint`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Report {
         self.failed.is_empty() && (self.skips.is_empty() || !strict)
     }
 
-    /// The last line has the test counts.
+    /// If tests ran, the last line has their counts.
     pub(crate) fn text(&self, elapsed: Duration, strict: bool) -> String {
         let mut lines = vec![format!("{:<20}{:>5.1} min", "total", elapsed.as_secs_f64() / 60.0)];
         if !self.skips.is_empty() {
@@ -38,7 +38,9 @@ impl Report {
         if !self.failed.is_empty() {
             lines.push(format!("\nFAILED: {}", self.failed.join(", ")));
         }
-        lines.push(format!("\n{}", self.tally));
+        if self.tally != Tally::default() {
+            lines.push(format!("\n{}", self.tally));
+        }
         lines.join("\n")
     }
 }

@@ -12,7 +12,7 @@ use crate::job::{Job, leasehold_env_vars};
 use crate::stopwatch::Stopwatch;
 
 /// The longest acceptable wait for a new user.
-const MAX_DURATION: Duration = Duration::from_secs(3 * 60);
+const MAX_DURATION: Duration = Duration::from_secs(130);
 /// The expected output of the first command.
 const EXPECTED_OUTPUT: &str = "hello";
 /// Variables that could let the build reuse earlier artifacts.

@@ -1,15 +1,13 @@
 //! The parts that test `leasehold serve` and its dashboard through the real executable.
 
-use super::node::{install, npm};
 use super::programs::text;
-use super::python::{prepare, pytest, python, run_tests};
+use super::python::{prepare, pytest, run_tests};
 use crate::Result;
 use crate::command::CommandLine;
 use crate::context::Session;
 use crate::servers::{Requirement, Tools};
 
 const TESTS: &str = "testing/http";
-const DASHBOARD: &str = "crates/server/dashboard";
 /// The stores that the tests of the default tier use.
 const DEFAULT_STORES: &str = "sqlite redis postgres";
 
@@ -33,11 +31,8 @@ const PEERS: &[Requirement] = &[
     tool("promtool", "prometheus", "checks metrics and alert rules"),
 ];
 
-/// Lints the dashboard and the tests, and runs those that need no browser or proxy.
+/// Runs the tests that need no browser or proxy.
 pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
-    if install(session, DASHBOARD)? {
-        session.run_checked(&npm(session, DASHBOARD, "run lint"))?;
-    }
     let Some(pytest) = prepare_tests(session, &[CLIENTS], "requirements.txt")? else { return Ok(()) };
     // Each test has servers of its own, and mostly waits for them.
     let pytest = pytest.args(["-m", "not full", "--numprocesses=4", "--dist=worksteal"]);
@@ -53,7 +48,7 @@ pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
     super::scenarios::run_marked(session, "full", "")
 }
 
-/// Installs the tools and lints the tests. Returns the command that runs them, or `None` if the installation failed.
+/// Installs the tools. Returns the command that runs the tests, or `None` if the installation failed.
 fn prepare_tests(
     session: &mut Session<'_>,
     tools: &[&[Requirement]],
@@ -66,9 +61,6 @@ fn prepare_tests(
     }
     if !prepare(session, &environment, &format!("{TESTS}/{requirements}"))? {
         return Ok(None);
-    }
-    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff"] {
-        session.run_checked(&python(&environment, lint).args([TESTS]))?;
     }
     let pytest = pytest(session, &environment).args([TESTS]);
     Ok(Some(pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))))

@@ -1,4 +1,4 @@
-//! The part that checks the Java binding and the Spring Boot starter.
+//! The parts that check the Java binding and the Spring Boot starter.
 
 use std::path::Path;
 
@@ -50,13 +50,22 @@ pub(super) fn install(session: &mut Session<'_>, tools: &[&str]) -> Result<bool>
     Ok(build(session, "install", tools)? && session.run_checked(&starter)?)
 }
 
+/// Lints all Java, which the core's configuration lists.
+pub(super) fn checkstyle(session: &mut Session<'_>) -> Result<()> {
+    if !on_path("mvn") {
+        session.skipped.push("mvn is not installed".to_owned());
+        return Ok(());
+    }
+    let maven = maven(CommandLine::new("mvn"), CORE, session.context.target());
+    session.run_checked(&maven.args(["-Pcheck", "checkstyle:check"]).timeout(TIME_LIMIT)).map(drop)
+}
+
 /// Installs the jar and the starter, and tests them.
 pub(super) fn binding(session: &mut Session<'_>) -> Result<()> {
     if !install(session, &["go", "python3", "openssl"])? {
         return Ok(());
     }
-    // The core's Checkstyle also reads the starter's sources.
-    let mut found = test(session, CORE, &["-Pcheck", "checkstyle:check", "test"])?;
+    let mut found = test(session, CORE, &["-Pcheck", "test"])?;
     found |= test(session, STARTER, &["-Pcheck", "test"])?;
     if session.context.tier == Tier::Full {
         test(session, STARTER, &WITH_SPRING_BOOT_3)?;

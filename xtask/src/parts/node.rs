@@ -1,4 +1,4 @@
-//! The parts that check the Node.js package.
+//! The parts that check the Node.js package, and the lints of all JavaScript.
 
 use std::fs;
 use std::path::Path;
@@ -8,21 +8,26 @@ use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::Session;
 use crate::package::target::Target;
-use crate::servers::newer_node;
+use crate::servers::{Requirement, Tools, newer_node};
 use crate::tally::Tally;
 
 const PACKAGE: &str = "bindings/node";
+const DASHBOARD: &str = "crates/server/dashboard";
+const NODE: &[Requirement] = &[
+    Requirement { tool: "node", package: "nodejs", purpose: "runs JavaScript" },
+    Requirement { tool: "npm", package: "npm", purpose: "installs its tools" },
+];
 
-pub(super) fn npm(session: &Session<'_>, package: &str, args: &str) -> CommandLine {
+fn npm(session: &Session<'_>, package: &str, args: &str) -> CommandLine {
     CommandLine::new("npm")
         .args(args.split(' '))
-        .prepend_path(session.context.tools().bin_dir())
+        .prepend_path(Tools::provide_only(NODE, session.context.target()).bin_dir())
         .current_dir(&session.context.root().join(package))
         .timeout(TIME_LIMIT)
 }
 
 /// Installs a package's dependencies, unless those of its lock file are there. Returns whether that succeeded.
-pub(super) fn install(session: &mut Session<'_>, package: &str) -> Result<bool> {
+fn install(session: &mut Session<'_>, package: &str) -> Result<bool> {
     let directory = session.context.root().join(package);
     let wanted = fs::read(directory.join("package-lock.json"))?;
     // `npm ci` removes this with the rest of its directory.
@@ -54,12 +59,23 @@ pub(super) fn build(session: &mut Session<'_>) -> Result<bool> {
     Ok(true)
 }
 
-/// Lints the package, and tests it on this machine's Node.js.
+/// Runs the type checker and ESLint on the package and on the dashboard.
+pub(super) fn lint(session: &mut Session<'_>) -> Result<()> {
+    // ESLint reads the declarations that the build writes.
+    if install(session, PACKAGE)? && session.run_checked(&npm(session, PACKAGE, "run build"))? {
+        session.run_checked(&npm(session, PACKAGE, "run lint"))?;
+    }
+    if install(session, DASHBOARD)? {
+        session.run_checked(&npm(session, DASHBOARD, "run lint"))?;
+    }
+    Ok(())
+}
+
+/// Tests the package on this machine's Node.js.
 pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
     if !build(session)? {
         return Ok(());
     }
-    session.run_checked(&npm(session, PACKAGE, "run lint"))?;
     test(session, Path::new("node"))
 }
 

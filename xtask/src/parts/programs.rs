@@ -11,6 +11,8 @@ use crate::job::BUILD_TEST_PROGRAM;
 /// Includes the build.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 const OPTIMIZED_BUILD_TIME_LIMIT: Duration = Duration::from_secs(3600);
+/// Cargo's arguments that build programs as it builds tests, so that both share their compiled dependencies.
+pub(super) const BUILD: &str = "build --profile test";
 /// Cargo's arguments with which single packages reuse the dependencies of the whole workspace's build.
 pub(super) const WORKSPACE_FEATURES: &str = "--all-features --package leasehold-features";
 /// The packages whose executables and native libraries the tests in other languages use.
@@ -49,7 +51,7 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
 
 /// Builds the executables and native libraries, and returns whether that succeeded.
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
-    let build = session.context.cargo(&format!("build {WORKSPACE_FEATURES}"))?;
+    let build = session.context.cargo(&format!("{BUILD} {WORKSPACE_FEATURES}"))?;
     let build = build.args(PROGRAMS.iter().flat_map(|package| ["--package", package]));
     let mut built = session.context.programs_built.lock().map_err(|_| "a part panicked")?;
     *built = *built || session.run_checked(&build.timeout(TIME_LIMIT))?;

@@ -9,8 +9,10 @@ use crate::context::Session;
 use crate::servers::on_path;
 use crate::tally::Tally;
 
-const PACKAGE: &str = "bindings/python/python/leasehold";
+const SOURCES: &str = "bindings/python/python";
 const REQUIREMENTS: &str = "bindings/python/requirements.txt";
+/// The virtual environment with those requirements, in the target directory.
+const ENVIRONMENT: &str = "python/venv";
 
 /// The package with the workspace's own build of the module, and a virtual environment with the test tools.
 #[derive(Debug)]
@@ -24,7 +26,7 @@ impl Staged {
     pub(super) fn new(session: &mut Session<'_>) -> Result<Option<Self>> {
         let root = session.context.root();
         let target = session.context.target();
-        let environment = target.join("python/venv");
+        let environment = target.join(ENVIRONMENT);
         let site = target.join("python/site");
         if !prepare(session, &environment, REQUIREMENTS)? {
             return Ok(None);
@@ -32,14 +34,14 @@ impl Staged {
         if site.exists() {
             std::fs::remove_dir_all(&site)?;
         }
-        copy_tree(&root.join(PACKAGE), &site.join("leasehold"))?;
+        copy_tree(&root.join(SOURCES).join("leasehold"), &site.join("leasehold"))?;
         std::fs::copy(target.join("debug/libleasehold_python.so"), site.join("leasehold/_native.abi3.so"))?;
         // The tests write no bytecode, so each of their many interpreters would compile the package again.
         let compile = python(&environment, "-m compileall -q").args([text(&site)]);
         Ok(session.run_checked(&compile)?.then_some(Self { environment, site }))
     }
 
-    pub(super) fn python(&self, args: &str) -> CommandLine {
+    fn python(&self, args: &str) -> CommandLine {
         python(&self.environment, args)
             .env("MYPY_CACHE_DIR", text(&self.site.with_file_name("mypy")))
             .env("PYTHONPATH", text(&self.site))
@@ -52,17 +54,35 @@ impl Staged {
     }
 }
 
-/// Lints and tests the package. The slow tests are left to [`wheel`].
+pub(super) fn ruff(session: &mut Session<'_>) -> Result<()> {
+    run_linters(session, &["-m ruff check --no-cache", "-m ruff format --no-cache --diff"])
+}
+
+pub(super) fn mypy(session: &mut Session<'_>) -> Result<()> {
+    run_linters(session, &["-m mypy", "-m mypy testing/scenarios"])
+}
+
+/// Runs Python with each line of arguments. The linters read the package's source, so nothing is compiled.
+fn run_linters(session: &mut Session<'_>, lines: &[&str]) -> Result<()> {
+    let root = session.context.root();
+    let target = session.context.target();
+    let environment = target.join(ENVIRONMENT);
+    if !install_tools(session, &environment, REQUIREMENTS)? {
+        return Ok(());
+    }
+    for args in lines {
+        let linter = python(&environment, args)
+            .env("MYPY_CACHE_DIR", text(&target.join("python/mypy")))
+            .env("MYPYPATH", text(&root.join(SOURCES)));
+        session.run_checked(&linter)?;
+    }
+    Ok(())
+}
+
+/// Tests the package. The slow tests are left to [`wheel`].
 pub(super) fn package(session: &mut Session<'_>) -> Result<()> {
     let Some(staged) = Staged::new(session)? else { return Ok(()) };
-    for lint in [
-        "-m ruff check --no-cache",
-        "-m ruff format --no-cache --diff",
-        "-m mypy",
-        "-m mypy.stubtest leasehold._native",
-    ] {
-        session.run_checked(&staged.python(lint))?;
-    }
+    session.run_checked(&staged.python("-m mypy.stubtest leasehold._native"))?;
     let pytest = staged.pytest(session).args(["-p", "leasehold._pytest_plugin"]);
     // The tests of one file share servers and tables.
     let pytest = pytest.args(["--numprocesses=3", "--dist=loadfile"]);
@@ -90,6 +110,11 @@ pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
 
 /// Builds the workspace, and installs the pinned tools in a virtual environment. Returns whether all went well.
 pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirements: &str) -> Result<bool> {
+    Ok(install_tools(session, environment, requirements)? && build_programs(session)?)
+}
+
+/// Installs the pinned tools in a virtual environment, and returns whether that succeeded.
+fn install_tools(session: &mut Session<'_>, environment: &Path, requirements: &str) -> Result<bool> {
     if !on_path("python3") {
         session.skipped.push("python3 is not installed".to_owned());
         return Ok(false);
@@ -97,8 +122,7 @@ pub(super) fn prepare(session: &mut Session<'_>, environment: &Path, requirement
     let create = CommandLine::new("python3").args(["-m", "venv", &text(environment)]);
     let install =
         python(environment, "-m pip install --quiet --disable-pip-version-check --only-binary=:all:");
-    Ok(build_programs(session)?
-        && (environment.join("bin/pip").exists() || session.run_checked(&create)?)
+    Ok((environment.join("bin/pip").exists() || session.run_checked(&create)?)
         && session.run_checked(&install.args(["--requirement", requirements]))?)
 }
 

@@ -1,4 +1,4 @@
-//! The test runner: builds the tests once, selects them by tier and store, and runs each in its own process.
+//! The test runner: builds the tests once, selects them by tier and store, and runs them in processes of their own.
 
 mod attributes;
 mod binary;
@@ -6,6 +6,7 @@ mod cgroup;
 mod load;
 mod plan;
 mod pool;
+mod series;
 mod targets;
 
 pub(crate) use binary::TestBinary;
@@ -13,18 +14,14 @@ use cgroup::Cgroup;
 pub(crate) use plan::{ADAPTED_STORES, STORES};
 use plan::{Plan, QUICK_TARGETS, Test};
 
-use super::programs::{WORKSPACE_FEATURES, build_programs};
+use super::programs::{BUILD, WORKSPACE_FEATURES};
 use crate::command::CommandLine;
 use crate::context::{Session, Tier};
 use crate::servers::{VERSIONS, provide_version};
 use crate::{Result, sources};
 
 pub(super) fn build(session: &mut Session<'_>) -> Result<()> {
-    if !binaries(session)?.is_empty() && session.context.has_background {
-        // Later parts would otherwise wait for the lints, which hold Cargo's lock.
-        build_programs(session)?;
-    }
-    Ok(())
+    binaries(session).map(drop)
 }
 
 pub(super) fn servers(session: &mut Session<'_>) -> Result<()> {
@@ -88,8 +85,16 @@ fn binaries<'a>(session: &mut Session<'a>) -> Result<&'a [TestBinary]> {
 
 fn build_all(session: &mut Session<'_>) -> Result<Option<Vec<TestBinary>>> {
     let mut cargo = session.context.cargo("test --workspace --all-features --no-run")?;
-    if session.context.tier == Tier::Quick {
+    let tier = session.context.tier;
+    if tier == Tier::Quick {
         cargo = cargo.args(["--lib"]).args(QUICK_TARGETS.into_iter().flat_map(|target| ["--test", target]));
+    }
+    if tier == Tier::Default {
+        // This leaves out the examples.
+        cargo = cargo.args(["--tests"]);
+    }
+    if tier != Tier::Full {
+        cargo = cargo.args(["--exclude", "leasehold-bench"]);
     }
     TestBinary::build(session, &cargo)
 }
@@ -107,7 +112,7 @@ fn build_matching(session: &mut Session<'_>) -> Result<Option<Vec<TestBinary>>> 
         all.extend(binaries);
         // These tests also start the command, which Cargo does not know.
         if package.name == "leasehold-harness" && targets.iter().any(|target| target.name == "integration") {
-            let command = context.cargo(&format!("build {WORKSPACE_FEATURES} --package leasehold-cli"))?;
+            let command = context.cargo(&format!("{BUILD} {WORKSPACE_FEATURES} --package leasehold-cli"))?;
             if !session.run_checked(&command)? {
                 return Ok(None);
             }
@@ -136,5 +141,5 @@ fn run(session: &mut Session<'_>, tests: Vec<Test>) -> Result<()> {
         |command: CommandLine| command.hidden_env("TMPDIR", &path).hidden_env("XDG_RUNTIME_DIR", &path);
     let tests = tests.into_iter().map(|test| Test { command: isolate(test.command), ..test });
     let _cgroup = Cgroup::enter();
-    pool::run(session, tests.collect())
+    pool::run(session, series::join(tests.collect()))
 }

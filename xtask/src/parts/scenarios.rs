@@ -18,7 +18,7 @@ const REDIS_DEPLOYMENTS: [&str; 2] = ["sentinel", "cluster"];
 /// The tests of the default tier.
 const DEFAULT_MARKER: &str = "not full and not adapters";
 
-/// Lints and runs the scenarios of the default tier. With `--store`, only the table runs, on that store.
+/// Runs the scenarios of the default tier. With `--store`, only the table runs, on that store.
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     let context = session.context;
     let only = context.store.as_deref();
@@ -31,9 +31,6 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     let Some(staged) = Staged::new(session)? else { return Ok(()) };
     if has_redis && !build_bindings(session)? {
         return Ok(());
-    }
-    if only.is_none() {
-        lint(session, &staged)?;
     }
     let tests = if only.is_some() { TABLE } else { TESTS };
     let pytest = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", stores.join(" "));
@@ -48,7 +45,6 @@ pub(super) fn run_marked(session: &mut Session<'_>, marker: &str, filter: &str) 
     if !build_bindings(session)? {
         return Ok(());
     }
-    lint(session, &staged)?;
     let pytest = pytest(session, &staged);
     run_tests(session, &pytest.args([TESTS, "-m", marker, "-k", filter]))
 }
@@ -75,13 +71,6 @@ pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
 /// Builds the Java and Node.js packages, and returns whether that succeeded.
 fn build_bindings(session: &mut Session<'_>) -> Result<bool> {
     Ok(java::build(session, "compile", &[])? && node::build(session)?)
-}
-
-fn lint(session: &mut Session<'_>, staged: &Staged) -> Result<()> {
-    for lint in ["-m ruff check --no-cache", "-m ruff format --no-cache --diff", "-m mypy"] {
-        session.run_checked(&staged.python(lint).args([TESTS]))?;
-    }
-    Ok(())
 }
 
 fn pytest(session: &Session<'_>, staged: &Staged) -> CommandLine {

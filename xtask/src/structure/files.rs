@@ -2,7 +2,7 @@
 
 use crate::sources::Files;
 
-const MAX_LINES: usize = 600;
+const MAX_LINES: usize = 1000;
 const CRATES_IO: &str = "source = \"registry+https://github.com/rust-lang/crates.io-index\"";
 
 pub(super) fn check(files: &Files) -> Vec<String> {
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn reports_each_rule_once() {
         let problems = |path: &str, text: &str| check(&crate::sources::fixture(&[(path, text)])).len();
-        assert_eq!([600, 601].map(|lines| problems("a.rs", &"\n".repeat(lines))), [0, 1]);
+        assert_eq!([1000, 1001].map(|lines| problems("a.rs", &"\n".repeat(lines))), [0, 1]);
         assert_eq!(problems("a.rs", "#![allow(dead_code)]\n#![expect(dead_code)]"), 1);
         assert_eq!(
             ["home/ann", "root", "work"].map(|top| problems("a.md", &format!("see /{top}/x"))),

@@ -10,6 +10,7 @@ pub(crate) mod mysql;
 pub(crate) mod postgres;
 pub(crate) mod redis;
 mod redlock;
+mod reuse;
 pub(crate) mod sqlite;
 pub(crate) mod zookeeper;
 

@@ -83,8 +83,9 @@ impl TestBinary {
         };
         let all = names(&[])?;
         let ignored = names(&["--ignored"])?;
-        let test = |name: &String| {
-            Test::new(format!("{prefix}{name}"), base.clone().args([name, "--exact", "--show-output"]))
+        let test = |name: &String| Test {
+            names: vec![name.clone()],
+            ..Test::new(format!("{prefix}{name}"), base.clone())
         };
         let mut tests: Vec<_> = all.difference(&ignored).map(test).collect();
         if session.context.portable && !ignored.is_empty() {

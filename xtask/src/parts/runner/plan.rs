@@ -27,6 +27,8 @@ pub(crate) const ADAPTED_STORES: [&str; 2] = ["kubernetes", "mongodb"];
 pub(super) const QUICK_TARGETS: [&str; 2] = ["command", "conformance"];
 /// Its server keeps a processor busy for seconds when it starts.
 const HEAVY_STORE: &str = "kubernetes";
+/// The stores whose servers are slow to start. The core checks of each share one server.
+const SHARING_STORES: [&str; 5] = ["zookeeper", "mariadb", "mysql", "kubernetes", "mongodb"];
 
 /// One run of one test.
 #[derive(Debug, Clone)]
@@ -35,7 +37,10 @@ pub(super) struct Test {
     pub(super) id: String,
     /// The server version, if it is not the default.
     pub(super) version: Option<&'static str>,
+    /// The command that runs it, without the arguments that select it.
     pub(super) command: CommandLine,
+    /// The names that select it in its executable. An example has none, and a series has several.
+    pub(super) names: Vec<String>,
     /// The guarantee that it tests, if the portable code lacks that.
     pub(super) linux_only: Option<String>,
     /// The smallest tier that includes it.
@@ -44,12 +49,36 @@ pub(super) struct Test {
     pub(super) is_alone: bool,
     /// Whether it takes long or keeps a processor busy. Such tests start first, and few run at once.
     pub(super) is_heavy: bool,
+    /// Whether it may use the server of an earlier test, in a [series](super::series).
+    pub(super) shares_server: bool,
 }
 
 impl Test {
     pub(super) fn new(id: String, command: CommandLine) -> Self {
         let tier = if id.contains("/lib::") { Tier::Quick } else { Tier::Default };
-        Self { id, version: None, command, linux_only: None, tier, is_alone: false, is_heavy: false }
+        Self {
+            id,
+            version: None,
+            command,
+            names: Vec::new(),
+            linux_only: None,
+            tier,
+            is_alone: false,
+            is_heavy: false,
+            shares_server: false,
+        }
+    }
+
+    pub(super) fn is_series(&self) -> bool {
+        self.names.len() > 1
+    }
+
+    /// Returns the whole command that runs it.
+    pub(super) fn command_line(&self) -> CommandLine {
+        if self.names.is_empty() {
+            return self.command.clone();
+        }
+        self.command.clone().args(&self.names).args(["--exact", "--show-output"])
     }
 
     pub(super) fn env(self, name: &str, value: &str) -> Self {
@@ -119,6 +148,7 @@ impl Plan {
                 tier: if index == 0 { test.tier } else { further_tier },
                 is_alone: test.is_alone || alone_on.contains(&store),
                 is_heavy: test.is_heavy || store == HEAVY_STORE,
+                shares_server: is_core && SHARING_STORES.contains(&store),
                 ..test.clone()
             };
             run.env("LEASEHOLD_TEST_STORE", store)

@@ -12,16 +12,17 @@ use crate::context::{Outcome, Session, run_captured};
 use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
 
+/// For each test of a process.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 /// What a conformance case prints about a step that a slow machine has kept it from judging.
 const INCONCLUSIVE: &str = ": inconclusive, because ";
 const MAX_TESTS_PER_CPU: usize = 5;
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the tests, counts them, and writes their times beside the log.
 pub(super) fn run(session: &mut Session<'_>, mut tests: Vec<Test>) -> Result<()> {
     // Otherwise the run would end with the long tests alone.
-    tests.sort_by_key(|test| !test.is_heavy);
+    tests.sort_by_key(|test| (!test.is_series(), !test.is_heavy));
     let (alone, shared) = tests.into_iter().partition(|test| test.is_alone);
     let cpus = std::thread::available_parallelism()?.get();
     let max_parallel = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
@@ -52,11 +53,12 @@ fn run_batch(
             if let Some(next) = next.filter(|_| has_room && !interrupted()) {
                 let test = queue.remove(next);
                 let sender = sender.clone();
+                let time_limit = TIME_LIMIT * u32::try_from(test.names.len().max(1))?;
                 running += 1;
                 running_heavy += usize::from(test.is_heavy);
                 scope.spawn(move || {
                     let stopwatch = Stopwatch::start();
-                    let outcome = run_captured(&test.command.clone().timeout(TIME_LIMIT), root);
+                    let outcome = run_captured(&test.command_line().timeout(time_limit), root);
                     drop(sender.send((
                         test,
                         stopwatch.elapsed(),
@@ -78,7 +80,9 @@ fn run_batch(
 }
 
 fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&'static str> {
-    session.log(&test.command, &outcome.output)?;
+    let command = test.command_line();
+    session.log(&command, &outcome.output)?;
+    let counted = Tally::parse(&outcome.output);
     let inconclusive = outcome.output.lines().filter(|line| line.contains(INCONCLUSIVE));
     session.notes.extend(inconclusive.map(|line| format!("{}: {line:.160}", test.id)));
     let reasons = tally::skipped(&outcome.output);
@@ -90,13 +94,15 @@ fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&
             session.skipped.extend(reasons);
             return Ok("skipped");
         }
-        Exit::Success if Tally::parse(&outcome.output).passed > 0 || test.id.contains("/example::") => {
-            session.tally.passed += 1;
+        // An example has no names, and prints no counts.
+        Exit::Success if counted.passed >= u64::try_from(test.names.len())? => {
+            session.tally.passed += counted.passed.max(1);
             return Ok("passed");
         }
         Exit::Success => "exited without a result",
     };
-    session.tally.failed += 1;
-    session.fail(&test.command, &format!("{} {problem}\n", test.id), &outcome.output);
+    session.tally.passed += counted.passed;
+    session.tally.failed += counted.failed.max(1);
+    session.fail(&command, &format!("{} {problem}\n", test.id), &outcome.output);
     Ok("failed")
 }

@@ -1,6 +1,5 @@
 //! A namespace on a Kubernetes API server. It has no queue or shared locks.
 
-use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,6 +9,7 @@ use leasehold_testbed::servers::kubernetes::Kubernetes;
 use leasehold_testbed::servers::{Port, Server};
 use serde_json::{Value, json};
 
+use super::reuse::Borrowed;
 use super::{Capabilities, Driver, Started, adapter};
 
 pub(super) const CAPABILITIES: Capabilities = Capabilities {
@@ -31,14 +31,8 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
 const LOCKS: &str = "?labelSelector=!leasehold.io/kind";
 const HISTORIES: &str = "?labelSelector=leasehold.io/kind%3Dhistory";
 
-thread_local! {
-    /// The server of this thread's last store. A start takes seconds, and some tests need dozens of stores.
-    static IDLE: Cell<Option<Kubernetes>> = const { Cell::new(None) };
-}
-
 struct Store {
-    /// `None` only during the drop.
-    cluster: Option<Kubernetes>,
+    cluster: Borrowed<Kubernetes>,
     namespace: String,
     /// The credentials of the namespace's service account.
     user: Value,
@@ -49,28 +43,27 @@ struct Store {
 
 fn start(_directory: &Path) -> Started {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
-    let cluster = IDLE.take().map_or_else(Kubernetes::start, Ok)?;
+    // A start takes seconds, and some tests need dozens of stores.
+    let cluster = Borrowed::reused(CAPABILITIES.name, Kubernetes::start)?;
     let namespace = format!("test-{}", NEXT.fetch_add(1, Ordering::Relaxed));
     let user = json!({"token": cluster.add_namespace(&namespace)?});
     let url = cluster.url_as(&namespace, cluster.api.address(), &user);
-    Ok(Box::new(Store { cluster: Some(cluster), namespace, user, url, closed_port: Port::reserve()? }))
+    Ok(Box::new(Store { cluster, namespace, user, url, closed_port: Port::reserve()? }))
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        IDLE.set(self.cluster.take_if(|cluster| cluster.api.is_running()));
+        if !self.cluster.get_mut().api.is_running() {
+            self.cluster.retire();
+        }
     }
 }
 
 impl Store {
-    fn cluster(&self) -> &Kubernetes {
-        self.cluster.as_ref().unwrap()
-    }
-
     /// Sends a request for the Leases that match a selector, and returns them.
     fn leases(&self, method: &str, selector: &str) -> Vec<Value> {
         let path = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases{selector}", self.namespace);
-        let list = self.cluster().admin(method, &path, "").unwrap();
+        let list = self.cluster.admin(method, &path, "").unwrap();
         list["items"].as_array().cloned().unwrap_or_default()
     }
 
@@ -87,7 +80,7 @@ impl Store {
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {
-        std::slice::from_ref(&self.cluster().api)
+        std::slice::from_ref(&self.cluster.api)
     }
 
     fn url(&self) -> String {
@@ -95,13 +88,13 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        self.cluster().url_as(&self.namespace, addresses[0], &self.user)
+        self.cluster.url_as(&self.namespace, addresses[0], &self.user)
     }
 
     fn other_url(&self) -> String {
         let other = format!("{}-other", self.namespace);
-        let user = json!({"token": self.cluster().add_namespace(&other).unwrap()});
-        self.cluster().url_as(&other, self.cluster().api.address(), &user)
+        let user = json!({"token": self.cluster.add_namespace(&other).unwrap()});
+        self.cluster.url_as(&other, self.cluster.api.address(), &user)
     }
 
     fn same_url(&self) -> String {
@@ -130,6 +123,6 @@ impl Driver for Store {
 
     fn unqueued_waiters(&self) -> Option<usize> {
         // Each waiter has one watch.
-        Some(self.cluster().lease_watches().unwrap())
+        Some(self.cluster.lease_watches().unwrap())
     }
 }

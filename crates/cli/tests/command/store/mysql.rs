@@ -1,16 +1,18 @@
 //! A MariaDB or MySQL server.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::mysql::{Mysqld, query};
 
-use super::{Capabilities, Driver};
+use super::reuse::Borrowed;
+use super::{Capabilities, Driver, Started};
 
 pub(crate) const MARIADB: Capabilities = Capabilities {
     name: "mariadb",
-    start: |_| Ok(Box::new(Store(Mysqld::mariadb().start()?))),
+    start: |_| start(Mysqld::mariadb()),
     display_prefix: "mysql://127.0.0.1:",
     is_server: true,
     has_queue: true,
@@ -24,23 +26,54 @@ pub(crate) const MARIADB: Capabilities = Capabilities {
 };
 
 pub(super) const MYSQL: Capabilities =
-    Capabilities { name: "mysql", start: |_| Ok(Box::new(Store(Mysqld::mysql().start()?))), ..MARIADB };
+    Capabilities { name: "mysql", start: |_| start(Mysqld::mysql()), ..MARIADB };
 
-pub(crate) struct Store(pub(crate) Server);
+/// The database that every server has.
+const DATABASE: &str = "locks";
+
+pub(crate) struct Store {
+    server: Borrowed<Server>,
+    database: String,
+}
+
+fn start(config: Mysqld) -> Started {
+    let server = Borrowed::reused_on_request(config.flavor.tool(), || config.start())?;
+    let store = Store { database: server.unused_name(DATABASE), server };
+    if !store.server.is_new() {
+        store.create_database(&store.database)?;
+    }
+    Ok(Box::new(store))
+}
+
+impl Store {
+    pub(crate) fn on(server: Server) -> Self {
+        Self { server: Borrowed::private(server), database: DATABASE.to_owned() }
+    }
+
+    fn create_database(&self, name: &str) -> io::Result<()> {
+        let create =
+            format!("CREATE DATABASE IF NOT EXISTS {name}; GRANT ALL ON {name}.* TO 'locks'@'127.0.0.1'");
+        query(&self.server, &create).map(drop)
+    }
+
+    fn query(&self, sql: &str) -> io::Result<String> {
+        query(&self.server, &format!("USE {}; {sql}", self.database))
+    }
+}
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {
-        std::slice::from_ref(&self.0)
+        std::slice::from_ref(&self.server)
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        format!("mysql://{}{}/locks", self.0.login(), addresses[0])
+        format!("mysql://{}{}/{}", self.server.login(), addresses[0], self.database)
     }
 
     fn other_url(&self) -> String {
-        let create = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
-        query(&self.0, create).unwrap();
-        format!("mysql://{}{}/other", self.0.login(), self.0.address())
+        let other = self.server.unused_name("other");
+        self.create_database(&other).unwrap();
+        format!("mysql://{}{}/{other}", self.server.login(), self.server.address())
     }
 
     fn same_url(&self) -> String {
@@ -49,19 +82,19 @@ impl Driver for Store {
 
     fn delete_leases(&self) {
         let delete = "DELETE FROM leasehold_claim; SELECT ROW_COUNT()";
-        assert_ne!(query(&self.0, delete).unwrap(), "0", "no lease is held");
+        assert_ne!(self.query(delete).unwrap(), "0", "no lease is held");
     }
 
     fn claim_id(&self) -> String {
         let id = "SELECT LOWER(HEX(id)) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
-        let id = query(&self.0, id).unwrap();
+        let id = self.query(id).unwrap();
         assert_eq!(id.len(), 32, "{id:?}");
         id
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all = format!("SELECT kind, body FROM leasehold_record WHERE name = '{name}' ORDER BY id");
-        let all = query(&self.0, &all).unwrap();
+        let all = self.query(&all).unwrap();
         all.lines()
             .filter_map(|line| line.split_once('\t'))
             .map(|(a, b)| (a.to_owned(), b.to_owned()))
@@ -73,6 +106,6 @@ impl Driver for Store {
             "SELECT count(*) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL AND pid = {pid}"
         );
         // The tables do not exist before the first request.
-        query(&self.0, &held).is_ok_and(|count| count != "0")
+        self.query(&held).is_ok_and(|count| count != "0")
     }
 }

@@ -7,11 +7,12 @@ use leasehold_testbed::encoding;
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::zookeeper::{ZooKeeper, nodes, remove, url_at};
 
+use super::reuse::Borrowed;
 use super::{Capabilities, Driver};
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "zookeeper",
-    start: |_| Ok(Box::new(Store(config().start()?))),
+    start: |_| Ok(Box::new(Store(Borrowed::reused_on_request("zookeeper", || config().start())?))),
     display_prefix: "zookeeper://127.0.0.1:",
     is_server: true,
     has_queue: true,
@@ -34,7 +35,7 @@ fn config() -> ZooKeeper {
     }
 }
 
-pub(crate) struct Store(pub(crate) Server);
+pub(crate) struct Store(Borrowed<Server>);
 
 impl Driver for Store {
     fn servers(&self) -> &[Server] {
@@ -42,15 +43,16 @@ impl Driver for Store {
     }
 
     fn url_at(&self, addresses: &[SocketAddr]) -> String {
-        url_at(&self.0, addresses[0])
+        let url = url_at(&self.0, addresses[0]);
+        if self.0.is_new() { url } else { url + &self.root() }
     }
 
     fn other_url(&self) -> String {
-        format!("{}/other", self.url())
+        format!("{}{}", url_at(&self.0, self.0.address()), self.0.unused_name("/other"))
     }
 
     fn same_url(&self) -> String {
-        format!("{}/leasehold?timeout=2s", self.url())
+        format!("{}{}?timeout=2s", url_at(&self.0, self.0.address()), self.root())
     }
 
     fn delete_leases(&self) {
@@ -63,7 +65,8 @@ impl Driver for Store {
 
     fn claim_id(&self) -> String {
         let entries = self.entries();
-        let (path, _) = entries.iter().find(|(path, _)| path.starts_with("/leasehold/demo/_c_")).unwrap();
+        let claims = format!("{}/demo/_c_", self.root());
+        let (path, _) = entries.iter().find(|(path, _)| path.starts_with(&claims)).unwrap();
         // Works for any lock mode, and after another process has taken over the lease.
         let guid = &path.split("_c_").nth(1).unwrap()[..36];
         let id = guid.replace('-', "");
@@ -72,7 +75,7 @@ impl Driver for Store {
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
-        let all = nodes(&self.0, &format!("/leasehold/%lh/record/{name}")).unwrap();
+        let all = nodes(&self.0, &format!("{}/%lh/record/{name}", self.root())).unwrap();
         // Fields: kind, name, author, text.
         let fields = all.iter().map(|(_, value)| encoding::read(value.as_bytes()).unwrap());
         fields.map(|fields| (fields[0].clone(), fields[3].clone())).collect()
@@ -80,8 +83,8 @@ impl Driver for Store {
 
     fn is_held_by(&self, pid: u32) -> bool {
         let entries = self.entries();
-        let mut demo: Vec<_> =
-            entries.iter().filter(|(path, _)| path.starts_with("/leasehold/demo/")).collect();
+        let lock = format!("{}/demo/", self.root());
+        let mut demo: Vec<_> = entries.iter().filter(|(path, _)| path.starts_with(&lock)).collect();
         demo.sort_by_key(|(path, _)| path.rsplit('-').next().map(str::to_owned));
         // Fields: tenure, token, TTL, pid.
         let fields = demo.first().and_then(|(_, value)| encoding::read(value.as_bytes()));
@@ -90,8 +93,16 @@ impl Driver for Store {
 }
 
 impl Store {
+    pub(crate) fn on(server: Server) -> Self {
+        Self(Borrowed::private(server))
+    }
+
+    fn root(&self) -> String {
+        self.0.unused_name("/leasehold")
+    }
+
     fn entries(&self) -> Vec<(String, String)> {
-        let all = nodes(&self.0, "/leasehold").unwrap().into_iter();
+        let all = nodes(&self.0, &self.root()).unwrap().into_iter();
         all.filter(|(path, _)| path.contains("/_c_") && !path.contains("%lh")).collect()
     }
 }
