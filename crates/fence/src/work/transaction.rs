@@ -42,6 +42,11 @@ pub trait Holder: Sync {
     /// Fails if a lease is lost.
     fn check(&self) -> Result<(), Lost>;
 
+    /// Fails if a lease is lost that a lock inside the work has handed over, to last until the commit.
+    fn check_kept(&self) -> Result<(), Lost> {
+        Ok(())
+    }
+
     /// Decides what the row of an earlier run means.
     fn judge(&self, row: &Row) -> impl Future<Output = Result<Verdict, Error>> + Send;
 }
@@ -269,6 +274,7 @@ impl Transaction {
             return Err(rolled_back());
         }
         self.check(holder)?;
+        holder.check_kept()?;
         Ok(Closed { was_split })
     }
 
@@ -288,6 +294,34 @@ impl Transaction {
         let session = &mut Session { database, placeholders: self.plan.placeholders };
         self.roll_back(session).await;
         self.may_have_been_idle(session, holder).then(|| self.idle_error())
+    }
+
+    /// Makes sure that the caller's commit, which must follow at once, includes the work of a joined transaction.
+    ///
+    /// # Errors
+    ///
+    /// The transaction is aborted or no longer has the work, or a lease is lost. The caller must roll back.
+    pub async fn verify<D: Database>(
+        &mut self,
+        database: &mut D,
+        holder: &impl Holder,
+    ) -> Result<(), Stop<D::Error>> {
+        if self.done_by.is_some() && !self.confirm(database).await {
+            return Err(rolled_back().into_stop());
+        }
+        self.check(holder).and_then(|()| holder.check_kept()).map_err(|lost| Stop::Refused(lost.into()))
+    }
+
+    /// Returns whether a part of the work has committed by itself, or may have.
+    #[must_use]
+    pub fn was_split(&self) -> bool {
+        false
+    }
+
+    /// Returns whether an earlier run has committed a part of the work that this one repeats.
+    #[must_use]
+    pub fn repeats_part(&self) -> bool {
+        false
     }
 
     /// Returns whether the work of a joined transaction is still there, just before or after the caller's commit.
