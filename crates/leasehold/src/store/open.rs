@@ -45,6 +45,7 @@ impl ForkPause {
 ))]
 #[cfg(all(feature = "redis", feature = "sqlite", feature = "zookeeper"))]
 mod feature_table;
+mod left_out;
 
 /// An open store, and the path of its file if opening created it.
 pub(crate) struct Opened {
@@ -130,10 +131,7 @@ pub(crate) fn open(
         Scheme::Mongodb | Scheme::MongodbSrv => {
             Ok(Opened { store: leasehold_mongodb::open_dyn(url, clock)?, created: None })
         }
-        other => Err(ConfigError::new(format!("this build does not support {}: URLs", other.as_str()))
-            .code(Code::URL)
-            .help(format!("supported: {}", built_in().join(" ")))
-            .into()),
+        other => Err(left_out::error(other).into()),
     }
 }
 
@@ -184,6 +182,10 @@ pub fn setup(url: &StoreUrl) -> Result<Setup> {
             let setup = leasehold_postgres::PostgresStore::setup(url)?;
             Ok(Setup { schema: setup.schema, grants: setup.grants })
         }
+        #[cfg(not(feature = "mysql"))]
+        Scheme::Mysql | Scheme::Mariadb => Err(left_out::error(url.scheme).into()),
+        #[cfg(not(feature = "postgres"))]
+        Scheme::Postgres => Err(left_out::error(url.scheme).into()),
         other => Err(ConfigError::new(format!("{}: has no tables to set up", other.as_str()))
             .code(Code::URL)
             .help("use a database URL, such as postgres://user@host/database")
