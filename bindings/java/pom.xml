@@ -18,9 +18,12 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.test.skip>true</maven.test.skip>
     <shedlock.version>7.10.1</shedlock.version>
+    <!-- The stores to build, such as sqlite,redis. Empty means all. -->
+    <stores/>
+    <cargo.profile>release</cargo.profile>
     <cargo.target>${project.basedir}/../../target</cargo.target>
     <!-- Set this to the directory of a library that is already built, and Cargo does not run. -->
-    <native.directory>${cargo.target}/release</native.directory>
+    <native.directory>${cargo.target}/${cargo.profile}</native.directory>
     <!-- Or set native.libraries, for a jar with the libraries of several systems: see the profile `libraries`. -->
     <native.source>${native.directory}</native.source>
     <native.pattern/>
@@ -131,8 +134,12 @@
                 <phase>generate-resources</phase>
                 <goals><goal>exec</goal></goals>
                 <configuration>
-                  <executable>cargo</executable>
-                  <commandlineArgs>build --locked --release --package leasehold-java</commandlineArgs>
+                  <executable>${java.home}/bin/java</executable>
+                  <arguments>
+                    <argument>scripts/BuildLibrary.java</argument>
+                    <argument>profile=${cargo.profile}</argument>
+                    <argument>stores=${stores}</argument>
+                  </arguments>
                   <environmentVariables>
                     <CARGO_TARGET_DIR>${cargo.target}</CARGO_TARGET_DIR>
                   </environmentVariables>
@@ -142,6 +149,13 @@
           </plugin>
         </plugins>
       </build>
+    </profile>
+
+    <!-- Cargo names the directory of every other profile after that profile. -->
+    <profile>
+      <id>cargo-dev</id>
+      <activation><property><name>cargo.profile</name><value>dev</value></property></activation>
+      <properties><native.directory>${cargo.target}/debug</native.directory></properties>
     </profile>
 
     <!-- There, os.name includes the version. -->

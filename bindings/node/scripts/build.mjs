@@ -6,9 +6,13 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
+import { storeArguments } from "./stores.mjs";
+
 const PACKAGE = resolve(fileURLToPath(import.meta.url), "../..");
 const OUTPUT = resolve("dist");
 const NEEDS = "Building Leasehold needs Rust (https://rustup.rs), a C compiler and npm.";
+/** For the error of a store that was left out, which replaces the placeholder. npm builds no installed commit again. */
+const REINSTALL = "npm uninstall leasehold && LEASEHOLD_BUILD_STORES={stores} npm install GIT_URL_OR_FOLDER";
 
 /**
  * Runs a program, and returns its standard output.
@@ -36,9 +40,13 @@ function buildLibrary() {
     // By default, Rust builds no shared library for musl.
     env.RUSTFLAGS = `${env.RUSTFLAGS ?? ""} -C target-feature=-crt-static`;
   }
+  const stores = storeArguments(env.LEASEHOLD_BUILD_STORES ?? "");
+  if (stores.length > 0) {
+    env.LEASEHOLD_BUILD_REINSTALL = REINSTALL;
+  }
   const profile = `--profile=${env.LEASEHOLD_BUILD_PROFILE || "release"}`;
   const args = ["build", "--locked", "--package=leasehold-node", profile, "--message-format=json-render-diagnostics"];
-  const lines = run("cargo", args, { cwd: PACKAGE, env }).split("\n");
+  const lines = run("cargo", [...args, ...stores], { cwd: PACKAGE, env }).split("\n");
   const messages = lines.filter((line) => line.startsWith("{")).map((line) => JSON.parse(line));
   const { filenames } = messages.findLast((message) => message.target?.name === "leasehold_node");
   return filenames.find((name) => /\.(so|dylib|dll)$/.test(name));

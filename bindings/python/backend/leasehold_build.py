@@ -3,9 +3,11 @@
 maturin builds either a module or an executable. An entry point would not do, because the CLI executes itself again.
 There is no executable on Windows.
 The setting `profile` names a Cargo profile for both: `pip install --config-settings profile=dev .`
+The setting `stores` chooses the stores of both: `pip install --config-settings stores=sqlite,redis .`
 """
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -18,6 +20,11 @@ Settings = dict[str, Any] | None
 
 SCRIPTS = Path("target/wheel-data/scripts")
 """Inside `tool.maturin.data` of pyproject.toml."""
+
+STORES = Path(__file__).parents[2] / "stores.txt"
+
+REINSTALL = "pip install --config-settings stores={stores} ."
+"""For the error of a store that was left out, which replaces the placeholder."""
 
 PLATFORM: str = sys.platform
 
@@ -38,12 +45,28 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None, metadata
     """Builds the executable, and then the wheel."""
     settings = dict(config_settings or {})
     options = ["--profile", settings.pop("profile", "release")]
+    if features := _features(settings.pop("stores", "")):
+        options += ["--no-default-features", "--features", ",".join(features)]
+        os.environ["LEASEHOLD_BUILD_REINSTALL"] = REINSTALL
     if PLATFORM != "win32":
         # With this feature, both builds have the same dependencies, so the second compiles only the module.
         options += ["--features", "with-cli"]
         _build_executable(options)
     settings["maturin.build-args"] = [*maturin.get_maturin_pep517_args(settings), *options]
     return str(maturin.build_wheel(wheel_directory, settings, metadata_directory))
+
+
+def _features(setting: str | list[str]) -> list[str]:
+    """Returns the Cargo features for a list of stores such as "sqlite, Redis". A repeated setting is a `list`."""
+    stores = [line.split() for line in STORES.read_text().splitlines() if line and not line.startswith("#")]
+    feature_of = {name: names[0] for names in stores for name in names}
+    text = setting if isinstance(setting, str) else ",".join(setting)
+    chosen = text.lower().replace(",", " ").split()
+    for name in chosen:
+        if name not in feature_of:
+            known = ", ".join(names[0] for names in stores)
+            sys.exit(f'unknown store "{name}" in the setting stores: choose from {known}')
+    return list(dict.fromkeys(feature_of[name] for name in chosen))
 
 
 def _build_executable(options: list[str]) -> None:
