@@ -7,7 +7,7 @@ use crate::handles::Table;
 use crate::lease::{self, Owner};
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
-use crate::{call, idempotent};
+use crate::{call, client, idempotent};
 
 static TRANSACTIONS: Table<Transaction> = Table::new();
 
@@ -38,6 +38,47 @@ pub fn new(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
 pub fn new_sweep(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let sweep = Transaction::sweep(db::dialect(&request.text())?, db::placeholders(&request.text())?);
     Ok(Reply::done().number(TRANSACTIONS.add(sweep)))
+}
+
+/// Replies with the handle of the transaction that reads a lookup's row.
+pub fn new_lookup(lookup: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let dialect = db::dialect(&request.text())?;
+    let placeholders = db::placeholders(&request.text())?;
+    let transaction =
+        idempotent::read_lookup(lookup, |lookup| Transaction::of_lookup(lookup, dialect, placeholders));
+    Ok(Reply::done().number(TRANSACTIONS.add(transaction??)))
+}
+
+/// Replies with the handle of the transaction that forgets an idempotent call.
+pub fn new_forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let client = client::get(client)?;
+    let description = idempotent::read_description(&mut request)?;
+    let dialect = db::dialect(&request.text())?;
+    let placeholders = db::placeholders(&request.text())?;
+    let transaction = Transaction::forget(&client, &description, dialect, placeholders, request.flag())?;
+    Ok(Reply::done().number(TRANSACTIONS.add(transaction)))
+}
+
+/// Makes a transaction's commit depend on the lease that the request names. The binding still releases that.
+pub fn keep(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
+    get(transaction)?.keep(&lease::views(request.number())?);
+    Ok(Reply::done())
+}
+
+/// Replies with how long the work that has this lease may wait for a connection. The request has a lock's own wait.
+pub fn connection_wait(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let wait = request.duration();
+    let wait = lease::read(lease, |held| match &held.owner {
+        Some(Owner::Job(run)) => db::connection_wait_of_job(run),
+        Some(Owner::Call(run)) => run.connection_wait(),
+        None => db::connection_wait_of_lock(&held.leases, wait),
+    });
+    Ok(Reply::done().duration(Some(wait?)))
+}
+
+/// Always fails, with the error for work that has got no connection in time.
+pub fn refuse_connection(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    Err(db::no_connection(&request.text(), request.duration().unwrap_or_default()))
 }
 
 fn describe(step: Step) -> Reply {

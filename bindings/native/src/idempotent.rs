@@ -2,17 +2,24 @@
 
 use std::ops::ControlFlow;
 
-use leasehold::bindings::idempotent::{Description, Options, Value};
+use leasehold::bindings::idempotent::{Begun, Description, Lookup, Options, Replay, Run, Value};
 use leasehold::bindings::lock::Setting;
 use leasehold::{Lost, LostReason, Result};
 
+use crate::handles::Table;
 use crate::lease::{self, Owner};
 use crate::message::{Reply, Request};
-use crate::worker::Handle;
+use crate::worker::{Handle, Worker};
 use crate::{call, client};
 
+/// What the result of [`begin_in`] starts with if the binding must read the row. A replay has 0, and a run 1.
+const LOOKUP: i64 = 2;
+
+/// Each has the name of its lock.
+static LOOKUPS: Table<(String, Lookup)> = Table::new();
+
 /// Reads what the binding writes.
-fn read_description(request: &mut Request<'_>) -> Result<Description> {
+pub(crate) fn read_description(request: &mut Request<'_>) -> Result<Description> {
     let key = request.text();
     let options = Options {
         fingerprint: request.optional_text().map(String::into_bytes),
@@ -30,13 +37,56 @@ pub fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let description = read_description(&mut request)?;
     call::start(async move {
         Ok(match description.begin(&client).await? {
-            ControlFlow::Continue(run) => {
-                let names = [description.name().to_owned()];
-                lease::hold(Reply::done().flag(true), &names, run.leases(), Some(Owner::Call(run))).await
-            }
-            ControlFlow::Break(replay) => Reply::done().flag(false).text(replay.json()).text(&replay.text()),
+            ControlFlow::Continue(run) => describe_run(description.name(), run).await,
+            ControlFlow::Break(replay) => describe_replay(&replay),
         })
     })
+}
+
+async fn describe_run(name: &str, run: Run) -> Reply {
+    lease::hold(Reply::done().flag(true), &[name.to_owned()], run.leases(), Some(Owner::Call(run))).await
+}
+
+fn describe_replay(replay: &Replay) -> Reply {
+    Reply::done().flag(false).text(replay.json()).text(&replay.text())
+}
+
+async fn describe(name: &str, begun: Begun) -> Result<Reply> {
+    Ok(match begun {
+        Begun::Run(run) => describe_run(name, run).await,
+        Begun::Replay(replay) => describe_replay(&replay),
+        Begun::Lookup(lookup) => {
+            let wait = lookup.connection_wait()?;
+            Reply::done().number(LOOKUP).number(LOOKUPS.add((name.to_owned(), lookup))).duration(Some(wait))
+        }
+    })
+}
+
+/// Like [`begin`], for a call with `db`. The result may also be the handle of a lookup, and its wait for a connection.
+pub fn begin_in(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let client = client::get(client)?;
+    let description = read_description(&mut request)?;
+    let is_joined = request.flag();
+    call::start(
+        async move { describe(description.name(), description.begin_in(&client, is_joined).await?).await },
+    )
+}
+
+/// Reads a lookup. `read` must not wait.
+pub(crate) fn read_lookup<R>(lookup: Handle, read: impl FnOnce(&Lookup) -> R) -> Result<R, Lost> {
+    LOOKUPS.read(lookup, |(_, lookup)| read(lookup)).ok_or(Lost::new(LostReason::Released))
+}
+
+/// Frees a lookup whose row has been read, and starts a call with a result like that of [`begin_in`].
+pub fn continue_lookup(lookup: Handle, _: Request<'_>) -> Result<Reply> {
+    let (name, lookup) = LOOKUPS.remove(lookup).ok_or(Lost::new(LostReason::Released))?;
+    call::start(async move { describe(&name, lookup.go_on().await?).await })
+}
+
+/// Frees a lookup. It does nothing a second time.
+pub fn end_lookup(lookup: Handle, _: Request<'_>) -> Result<Reply> {
+    drop(LOOKUPS.remove(lookup));
+    Ok(Reply::done())
 }
 
 /// Reads the result of the work, if the request has an encoding.
@@ -73,4 +123,9 @@ pub fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request)?;
     call::start(async move { Ok(Reply::done().flag(description.forget(&client).await?)) })
+}
+
+/// Frees a worker's lookups.
+pub(crate) fn end_worker(worker: &Worker) {
+    drop(LOOKUPS.remove_all(worker));
 }

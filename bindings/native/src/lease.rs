@@ -61,7 +61,7 @@ pub(crate) fn with_run(lease: Handle, use_run: impl FnOnce(&job::Run)) {
 }
 
 /// Returns handles that do not release the leases.
-fn views(lease: Handle) -> Result<Vec<Lease>, Lost> {
+pub(crate) fn views(lease: Handle) -> Result<Vec<Lease>, Lost> {
     read(lease, |held| leases::views(&held.leases))
 }
 

@@ -75,6 +75,14 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("awaitPhase", db::wait),
     ("endTransaction", db::end),
     ("databaseSql", db::sql),
+    ("beginIdempotentIn", idempotent::begin_in),
+    ("continueLookup", idempotent::continue_lookup),
+    ("endLookup", idempotent::end_lookup),
+    ("newLookupTransaction", db::new_lookup),
+    ("newForget", db::new_forget),
+    ("keepLease", db::keep),
+    ("connectionWait", db::connection_wait),
+    ("refuseConnection", db::refuse_connection),
 ];
 
 /// Returns the version, which must be that of the TypeScript.

@@ -1,8 +1,11 @@
 //! The `db` option. Python runs the statements that each phase yields.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use leasehold::bindings::db::{self, Dialect, Failure, Options, Phase, Reply, Step, StepFields};
+use leasehold::bindings::db::{
+    self, Dialect, Failure, Options, Phase, Placeholders, Reply, Step, StepFields,
+};
 use leasehold::bindings::idempotent::Value;
 use leasehold::{Code, Result};
 use pyo3::IntoPyObjectExt as _;
@@ -23,6 +26,18 @@ pub(crate) fn add_constants(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("DATABASE_CODE", Code::DATABASE.to_string())
 }
 
+/// Returns the exception for work that has got no connection of its pool in time.
+#[pyfunction]
+pub(crate) fn no_connection(py: Python<'_>, name: &str, waited: f64) -> PyErr {
+    to_exception(py, &db::no_connection(name, Duration::try_from_secs_f64(waited).unwrap_or_default()))
+}
+
+impl ToPython for db::Transaction {
+    fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        Ok(Py::new(py, Transaction(Owned::new(self)))?.into_any())
+    }
+}
+
 impl ToPython for Step {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let StepFields { kind, text, params, number, result_text: _ } = self.into();
@@ -36,6 +51,18 @@ impl ToPython for Step {
 pub(crate) struct Transaction(Owned<db::Transaction>);
 
 impl Transaction {
+    /// Reads the arguments that a transaction without work has, and passes them to `make`.
+    pub(crate) fn without_work(
+        py: Python<'_>,
+        dialect: &str,
+        placeholders: &str,
+        make: impl FnOnce(Dialect, Placeholders) -> Result<db::Transaction>,
+    ) -> PyResult<Self> {
+        Self::new(py, (dialect, placeholders), false, None, |dialect, options| {
+            make(dialect, options.placeholders)
+        })
+    }
+
     /// Reads the arguments that every kind of work has, and passes them to `make`.
     pub(crate) fn new(
         py: Python<'_>,
@@ -51,7 +78,7 @@ impl Transaction {
         made.map(|made| Self(Owned::new(made))).map_err(|error| to_exception(py, &error))
     }
 
-    fn get(&self, py: Python<'_>) -> Result<db::Transaction> {
+    pub(crate) fn get(&self, py: Python<'_>) -> Result<db::Transaction> {
         Ok(self.0.read(py, Clone::clone)?)
     }
 
@@ -68,8 +95,8 @@ impl Transaction {
 impl Transaction {
     #[staticmethod]
     fn sweep(py: Python<'_>, dialect: &str, placeholders: &str) -> PyResult<Self> {
-        let make = |dialect, options: Options| Ok(db::Transaction::sweep(dialect, options.placeholders));
-        Self::new(py, (dialect, placeholders), false, None, make)
+        let make = |dialect, placeholders| Ok(db::Transaction::sweep(dialect, placeholders));
+        Self::without_work(py, dialect, placeholders, make)
     }
 
     /// Returns the first step of a phase. `json` is the result of an idempotent call, if it could be encoded.

@@ -2,9 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use leasehold::bindings::idempotent::{Description, Options, Run, Value};
+use leasehold::bindings::idempotent::{self, Description, Options, Run, Value};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::{db, leases};
+use leasehold::{Lost, LostReason};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -41,6 +42,14 @@ pub(crate) struct Idempotent {
     description: Description,
 }
 
+impl Idempotent {
+    fn described(&self, fingerprint: Option<&[u8]>, canonical: Option<&[u8]>) -> Description {
+        self.description
+            .clone()
+            .with_fingerprint(fingerprint.map(<[u8]>::to_vec), canonical.map(<[u8]>::to_vec))
+    }
+}
+
 #[pymethods]
 impl Idempotent {
     #[new]
@@ -53,10 +62,7 @@ impl Idempotent {
     #[pyo3(signature = (fingerprint, canonical=None))]
     fn begin(&self, py: Python<'_>, fingerprint: Option<&[u8]>, canonical: Option<&[u8]>) -> Call {
         let connection = self.client.get().connection(py);
-        let description = self
-            .description
-            .clone()
-            .with_fingerprint(fingerprint.map(<[u8]>::to_vec), canonical.map(<[u8]>::to_vec));
+        let description = self.described(fingerprint, canonical);
         Call::new(async move {
             Ok(match description.begin(connection.client().await?).await? {
                 ControlFlow::Continue(run) => {
@@ -64,6 +70,39 @@ impl Idempotent {
                 }
                 ControlFlow::Break(replay) => Begun::Replay(replay.json().to_owned()),
             })
+        })
+    }
+
+    /// Like `begin`, for a call with `db`. The result may also be a `Lookup`.
+    fn begin_in(
+        &self,
+        py: Python<'_>,
+        fingerprint: Option<&[u8]>,
+        canonical: Option<&[u8]>,
+        is_joined: bool,
+    ) -> Call {
+        let connection = self.client.get().connection(py);
+        let description = self.described(fingerprint, canonical);
+        Call::new(async move {
+            let begun = description.begin_in(connection.client().await?, is_joined).await?;
+            Begun::new(description.name().to_owned(), begun)
+        })
+    }
+
+    /// The result is the transaction that forgets a call with `db`.
+    fn forget_in(&self, py: Python<'_>, dialect: String, placeholders: String, is_joined: bool) -> Call {
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
+        Call::new(async move {
+            let dialect = db::dialect(&dialect)?;
+            let placeholders = db::placeholders(&placeholders)?;
+            db::Transaction::forget(
+                connection.client().await?,
+                &description,
+                dialect,
+                placeholders,
+                is_joined,
+            )
         })
     }
 
@@ -82,6 +121,20 @@ impl Idempotent {
 enum Begun {
     Run(IdempotentRun),
     Replay(String),
+    Lookup(Lookup),
+}
+
+impl Begun {
+    fn new(name: String, begun: idempotent::Begun) -> leasehold::Result<Self> {
+        Ok(match begun {
+            idempotent::Begun::Run(run) => Self::Run(IdempotentRun { name, run: Owned::new(run) }),
+            idempotent::Begun::Replay(replay) => Self::Replay(replay.json().to_owned()),
+            idempotent::Begun::Lookup(lookup) => {
+                let connection_wait = lookup.connection_wait()?.as_secs_f64();
+                Self::Lookup(Lookup { name, connection_wait, call: Owned::new(lookup) })
+            }
+        })
+    }
 }
 
 impl ToPython for Begun {
@@ -89,7 +142,36 @@ impl ToPython for Begun {
         match self {
             Self::Run(run) => Ok(Py::new(py, run)?.into_any()),
             Self::Replay(json) => json.to_python(py),
+            Self::Lookup(lookup) => Ok(Py::new(py, lookup)?.into_any()),
         }
+    }
+}
+
+/// A call with `db` that must read its row before it goes on. It holds no lease.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    name: String,
+    /// For how many seconds the read may wait for a connection of a pool.
+    #[pyo3(get)]
+    connection_wait: f64,
+    call: Owned<idempotent::Lookup>,
+}
+
+#[pymethods]
+impl Lookup {
+    /// Prepares the read, whose only phase is `look`.
+    fn transaction(&self, py: Python<'_>, dialect: &str, placeholders: &str) -> PyResult<Transaction> {
+        Transaction::without_work(py, dialect, placeholders, |dialect, placeholders| {
+            self.call.read(py, |lookup| db::Transaction::of_lookup(lookup, dialect, placeholders))?
+        })
+    }
+
+    /// Goes on after the read. The result is like that of `begin_in`.
+    fn go_on(&self, py: Python<'_>) -> Call {
+        let lookup = self.call.take(py).and_then(|lookup| lookup.ok_or(Lost::new(LostReason::Released)));
+        let name = self.name.clone();
+        Call::new(async move { Begun::new(name, lookup?.go_on().await?) })
     }
 }
 
@@ -107,6 +189,12 @@ impl IdempotentRun {
     fn lease(&self, py: Python<'_>) -> PyResult<Lease> {
         let views = self.run.read(py, Run::leases).and_then(|views| leases::check(&views).map(|()| views));
         views.map(|views| Lease::of_job(&self.name, views)).map_err(|lost| to_exception(py, &lost.into()))
+    }
+
+    /// Returns for how many seconds its work may wait for a connection of a pool.
+    fn connection_wait(&self, py: Python<'_>) -> PyResult<f64> {
+        let wait = self.run.read(py, Run::connection_wait);
+        wait.map(|wait| wait.as_secs_f64()).map_err(|lost| to_exception(py, &lost.into()))
     }
 
     /// Prepares the call's transaction. A later call with the same key in the caller's transaction passes its fingerprints `again`.

@@ -212,6 +212,12 @@ impl JobRun {
         })
     }
 
+    /// Returns for how many seconds its work may wait for a connection of a pool.
+    fn connection_wait(&self, py: Python<'_>) -> PyResult<f64> {
+        let wait = self.run.read(py, db::connection_wait_of_job);
+        wait.map(|wait| wait.as_secs_f64()).map_err(|lost| to_exception(py, &lost.into()))
+    }
+
     /// Prepares the run's transaction.
     fn transaction(
         &self,

@@ -1,5 +1,6 @@
 //! The leases that one acquire returned: one, or several for a multi-lock.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
@@ -76,6 +77,27 @@ impl Drop for Lease {
 
 #[pymethods]
 impl Lease {
+    /// Returns a handle to the parts of `leases` that have these names, which does not release them. Fails if one has ended.
+    #[staticmethod]
+    fn view_of(py: Python<'_>, leases: Vec<Py<Self>>, names: Vec<String>) -> PyResult<Self> {
+        let lost = |lost: Lost| to_exception(py, &lost.into());
+        let mut parts = BTreeMap::new();
+        for lease in leases {
+            let lease = lease.get();
+            if lease.tokens.iter().any(|(name, _)| names.contains(name)) {
+                let own_names = lease.tokens.iter().map(|(name, _)| name.clone());
+                parts.extend(own_names.zip(lease.views(py).map_err(lost)?));
+            }
+        }
+        let (names, views): (Vec<_>, Vec<_>) =
+            parts.into_iter().filter(|(name, _)| names.contains(name)).unzip();
+        if views.is_empty() {
+            return Err(lost(Lost::new(LostReason::Released)));
+        }
+        leases::check(&views).map_err(lost)?;
+        Ok(Self::new(&names, views, Waker::noop().clone()))
+    }
+
     #[getter]
     fn tokens(&self) -> Vec<(String, u64)> {
         self.tokens.clone()
@@ -139,6 +161,20 @@ impl Lease {
         Transaction::new(py, (dialect, placeholders), is_joined, max_idle, |dialect, options| {
             db::Transaction::of_lock(&names, &self.views(py)?, wait, dialect, options)
         })
+    }
+
+    /// Makes the commit of a transaction depend on the leases. Python still releases them.
+    fn keep_in(&self, py: Python<'_>, transaction: &Bound<'_, Transaction>) -> PyResult<()> {
+        let views = self.views(py).map_err(|lost| to_exception(py, &lost.into()))?;
+        transaction.get().get(py).map_err(|error| to_exception(py, &error))?.keep(&views);
+        Ok(())
+    }
+
+    /// Returns for how many seconds work with this `wait` may wait for a connection of a pool.
+    fn connection_wait(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<f64> {
+        let wait = optional_duration(wait)?;
+        let wait = self.leases.read(py, |held| db::connection_wait_of_lock(held, wait));
+        wait.map(|wait| wait.as_secs_f64()).map_err(|lost| to_exception(py, &lost.into()))
     }
 
     /// Returns a call that ends when a lease does.

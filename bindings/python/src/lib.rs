@@ -43,6 +43,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<election::Term>()?;
     module.add_class::<idempotent::Idempotent>()?;
     module.add_class::<idempotent::IdempotentRun>()?;
+    module.add_class::<idempotent::Lookup>()?;
     module.add_class::<job::Job>()?;
     module.add_class::<job::JobRun>()?;
     module.add_class::<lease::Lease>()?;
@@ -55,6 +56,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<timed::TimedLease>()?;
     module.add_class::<timed::TimedLock>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
+    module.add_function(wrap_pyfunction!(db::no_connection, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;

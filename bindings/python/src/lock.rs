@@ -118,11 +118,13 @@ impl Lock {
         self.start(py, Some(Wait::Try), false)
     }
 
-    /// The result is `None` if the store is unreachable.
-    fn acquire_or_fail_open(&self, py: Python<'_>) -> PyResult<Call> {
+    /// The result is `None` if the store is unreachable. If it `is_joined`, it waits as `acquire_joined` does.
+    #[pyo3(signature = (is_joined=false))]
+    fn acquire_or_fail_open(&self, py: Python<'_>, is_joined: bool) -> PyResult<Call> {
         if self.description.kind() == Kind::All {
             return Err(PyValueError::new_err("a multi-lock cannot fail open"));
         }
-        Ok(self.start(py, Some(self.wait(None)?), true))
+        let wait = if is_joined { self.wait.map(Wait::Within) } else { Some(self.wait(None)?) };
+        Ok(self.start(py, wait, true))
     }
 }

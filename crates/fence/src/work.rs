@@ -6,6 +6,7 @@
 //! Leasehold's library uses this module, and exports the stable part of it as `leasehold::db`.
 
 // Layers, from top to bottom. A module imports only from those below it.
+mod lookup;
 mod sweep;
 
 mod transaction;
@@ -26,6 +27,7 @@ pub use self::done::{Row, RowKey, Verdict};
 pub use self::failure::Stop;
 pub use self::fence::Fence;
 pub use self::limits::Limits;
+pub use self::lookup::RowAccess;
 pub use self::sql::{Placeholders, blockers, done_table, fence_table};
 pub use self::sweep::sweep;
 pub use self::transaction::{Closed, Holder, Opened, Plan, Transaction};

@@ -101,6 +101,10 @@ pub(crate) struct Client {
     pub(crate) schedulers: Schedulers,
     /// Whether it has left a lease of its own in the store on purpose, without renewing it.
     pub(crate) has_kept_lease: AtomicBool,
+    /// Whether it has warned that a transaction keeps a lock without `db`.
+    pub(crate) has_warned_of_kept_lock: AtomicBool,
+    /// Whether it has warned that a transaction cannot keep a lock.
+    pub(crate) has_warned_of_early_release: AtomicBool,
     process: Process,
 }
 
@@ -126,6 +130,8 @@ impl Client {
             ending_runs: Mutex::default(),
             schedulers: Schedulers::default(),
             has_kept_lease: AtomicBool::new(false),
+            has_warned_of_kept_lock: AtomicBool::new(false),
+            has_warned_of_early_release: AtomicBool::new(false),
             process: Process::this(),
         })
     }

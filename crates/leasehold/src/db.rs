@@ -5,10 +5,16 @@
 //! the fencing token, or both. So no crash, lost lease or lost marker can repeat what has committed. The locks may be in any
 //! store. Effects outside that database can still repeat.
 //!
+//! Inside that work, a lock, call or job that is given the work's `db` joins its transaction. An exclusive lock without `db` stays
+//! held until the transaction ends. Neither reaches a task that the work has spawned.
+//!
 //! Implement [`Database`] for your driver, and create the tables of [`done_table`] and [`fence_table`] in a migration.
 
 // Layers, from top to bottom. A module imports only from those below it.
 mod run_in;
+
+pub(crate) mod lookup;
+mod place;
 
 pub(crate) mod guard;
 

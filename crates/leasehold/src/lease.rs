@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_core::{ConfigError, LockName, Lost, LostReason, ReleaseMode, Result, Token, fault};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
@@ -86,11 +86,18 @@ struct Extras {
     announcement: Option<Announcement>,
     /// Set once the release has been sent with a marker.
     early_end: Option<EarlyEnd>,
+    /// Set if a transaction owns the lease, and has only lent it.
+    loan: Option<Loan>,
+}
+
+struct Loan {
+    /// Keeps the transaction's other blocks out.
+    _turn: Option<OwnedMutexGuard<()>>,
 }
 
 impl Extras {
     fn new(span: Span) -> Box<Self> {
-        Box::new(Self { scope_ref: None, span, announcement: None, early_end: None })
+        Box::new(Self { scope_ref: None, span, announcement: None, early_end: None, loan: None })
     }
 }
 
@@ -126,6 +133,17 @@ impl Lease {
         scope_ref.is_some_and(|scope_ref| scope_ref.is_shared(&self.shared))
     }
 
+    /// Returns a handle whose release only ends its `turn`.
+    pub(crate) fn lend(&self, turn: Option<OwnedMutexGuard<()>>) -> Self {
+        let mut lent = self.view();
+        lent.extras().loan = Some(Loan { _turn: turn });
+        lent
+    }
+
+    pub(crate) fn is_lent(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.loan.is_some())
+    }
+
     fn take_scope_ref(&mut self) -> Option<ScopeRef> {
         self.extras.as_mut()?.scope_ref.take()
     }
@@ -159,6 +177,9 @@ impl Lease {
 
     /// Decrements the scope's reference count. Returns how to end the lock if this was its last lease.
     fn leave(&mut self, end: End) -> Option<End> {
+        if self.is_lent() {
+            return None;
+        }
         match self.take_scope_ref() {
             Some(scope_ref) => scope_ref.leave(&self.shared, end),
             None => Some(end),

@@ -10,11 +10,12 @@ mod spec;
 mod transaction;
 
 pub use crontab::first_skipped_firing;
-pub(crate) use ops::{Put, Remove, Written, is_forgotten, list, list_for, withdraw, write};
+pub(crate) use ops::{Put, Remove, Written, forget_hint, is_forgotten, list, list_for, withdraw, write};
 pub use ops::{eviction_warning, forget};
 pub(crate) use persist::persist;
 pub(crate) use slot::{
     FixedSlot, Relation, SlotMarker, Stamp, Task, Work, is_backfill, is_from_start, is_start_of, remembered,
+    row_of,
 };
 pub use slot::{PeriodSlot, is_alias, token_of};
 pub use spec::OnceSpec;

@@ -3,6 +3,7 @@
 
 pub(crate) mod election;
 pub(crate) mod fallback;
+pub(crate) mod kept;
 pub(crate) mod multi;
 pub(crate) mod mutex;
 pub(crate) mod pair;

@@ -5,11 +5,13 @@
 //!    error. After an error, the phase has already rolled back.
 //! 3. When the outermost transaction has ended, end the lease as usual. A job or call is then marked as done exactly if its
 //!    work has committed, whatever the binding reports.
+//!
+//! A plain lock whose block ends inside the work is [kept](Transaction::keep) until then too.
 
 mod relay;
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -17,18 +19,21 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Error, LockName, Result};
-use leasehold_fence::work::{self, Stop};
+use leasehold_fence::work::{self, Row, RowAccess, Stop};
 pub use leasehold_fence::work::{
     Dialect, Failure, Placeholders, Reply, Statement, StatementKind, blockers, done_table, fence_table,
 };
 
 use self::relay::{DriverError, Relay};
 use super::{idempotent, job};
+use crate::client::Leasehold;
 pub use crate::db::guard::Options;
-use crate::db::guard::{Guard, Start};
-use crate::jobs::idempotent::Fingerprint;
+use crate::db::guard::{self, Guard, Start};
+use crate::db::lookup;
 use crate::jobs::idempotent::stored::{Replay, Request, Value};
+use crate::jobs::idempotent::{Fingerprint, Idempotent};
 use crate::lease::Lease;
+use crate::primitives::kept::{self, Kept};
 
 /// A sequence of statements.
 #[derive(Debug)]
@@ -39,6 +44,9 @@ pub enum Phase {
     Close(Option<Value>),
     /// After work that has failed. It never fails.
     Abort,
+    /// Just before the commit of a joined transaction, which must not commit if this fails. A success counts as
+    /// [`Confirm`](Self::Confirm).
+    Verify,
     /// Just before or after the commit of a joined transaction. It never fails.
     Confirm,
     /// After a joined transaction has committed. That counts only if [`Confirm`](Self::Confirm) has found the work.
@@ -47,6 +55,10 @@ pub enum Phase {
     RolledBack,
     /// The only phase of a [sweep](Transaction::sweep).
     Sweep,
+    /// The only phase of a [lookup](Transaction::of_lookup). It begins no transaction.
+    Look,
+    /// The only phase of a [`forget`](Transaction::forget).
+    Forget,
 }
 
 impl Phase {
@@ -56,10 +68,13 @@ impl Phase {
             "open" => Self::Open,
             "close" => Self::Close(value()),
             "abort" => Self::Abort,
+            "verify" => Self::Verify,
             "confirm" => Self::Confirm,
             "committed" => Self::Committed,
             "rolled_back" => Self::RolledBack,
             "sweep" => Self::Sweep,
+            "look" => Self::Look,
+            "forget" => Self::Forget,
             _ => return Err(misuse(&format!("{name} is not a phase"))),
         })
     }
@@ -82,6 +97,8 @@ pub enum Step {
     Ended(Option<String>),
     /// A sweep has deleted this many rows.
     Swept(u64),
+    /// A `forget` has ended. It says whether the key was done.
+    Forgot(bool),
     /// Raise the driver's error with this index, among those that were reported to this transaction.
     Raise(usize),
 }
@@ -89,13 +106,13 @@ pub enum Step {
 /// A [`Step`] in the form that other languages receive.
 #[derive(Debug, Default)]
 pub struct StepFields {
-    /// `query`, `change`, `begin`, `commit`, `rollback`, `wait`, `work`, `done`, `ok`, `swept` or `raise`.
+    /// `query`, `change`, `begin`, `commit`, `rollback`, `wait`, `work`, `done`, `ok`, `swept`, `forgot` or `raise`.
     pub kind: &'static str,
     /// The SQL, the result as JSON, the client's id or the reason for a failure.
     pub text: String,
     /// The statement's parameters.
     pub params: Vec<String>,
-    /// The number of rows, or the index of the error.
+    /// The number of rows, the index of the error, or 1 if a forgotten key was done.
     pub number: u64,
     /// The result as text.
     pub result_text: String,
@@ -123,6 +140,7 @@ impl From<Step> for StepFields {
             Step::Skip(by) => Self { kind: "done", text: by, ..none },
             Step::Ended(note) => Self { kind: "ok", text: note.unwrap_or_default(), ..none },
             Step::Swept(number) => Self { kind: "swept", number, ..none },
+            Step::Forgot(was_done) => Self { kind: "forgot", number: was_done.into(), ..none },
             Step::Raise(index) => Self { kind: "raise", number: index as u64, ..none },
         }
     }
@@ -151,6 +169,23 @@ pub fn placeholders(sign: &str) -> Result<Placeholders> {
     }
 }
 
+/// Returns how long the work of a lock with this `wait` may wait for a connection of a pool.
+pub fn connection_wait_of_lock(leases: &[Lease], wait: Option<Duration>) -> Duration {
+    guard::connection_wait(wait, leases.first().map(Lease::ttl).unwrap_or_default())
+}
+
+/// Returns how long the work of a job may wait for a connection of a pool.
+pub fn connection_wait_of_job(run: &job::Run) -> Duration {
+    guard::connection_wait(guard::wait_of(&run.0, false), run.0.lease().ttl())
+}
+
+/// Builds the error for work that has got no connection of its pool in time.
+pub fn no_connection(name: &str, waited: Duration) -> Error {
+    let fix = "give nested work the connection of the work around it, or enlarge the pool";
+    let message = format!("the pool had no free connection for {name} within {waited:.1?}: {fix}");
+    ConfigError::new(message).code(Code::DATABASE).help(fix).into()
+}
+
 fn misuse(message: &str) -> Error {
     ConfigError::new(message).code(Code::BUG).into()
 }
@@ -164,10 +199,18 @@ pub struct Transaction(Arc<Inner>);
 
 struct Inner {
     relay: Relay,
-    placeholders: Placeholders,
-    /// A phase locks it while it runs. A sweep has none.
-    guard: Option<Arc<tokio::sync::Mutex<Guard>>>,
+    /// A phase locks it while it runs.
+    subject: Arc<tokio::sync::Mutex<Subject>>,
+    kept: Arc<Kept>,
     phase: Mutex<Option<BoxFuture<'static, Result<Step>>>>,
+}
+
+/// What the statements are for.
+enum Subject {
+    Work(Box<Guard>),
+    Sweep(Placeholders),
+    Lookup { access: RowAccess, found: Arc<OnceLock<Option<Row>>> },
+    Forget { access: RowAccess, call: Box<Idempotent> },
 }
 
 impl std::fmt::Debug for Transaction {
@@ -177,9 +220,14 @@ impl std::fmt::Debug for Transaction {
 }
 
 impl Transaction {
-    fn new(dialect: Dialect, placeholders: Placeholders, guard: Option<Guard>) -> Self {
-        let guard = guard.map(|guard| Arc::new(tokio::sync::Mutex::new(guard)));
-        Self(Arc::new(Inner { relay: Relay::new(dialect), placeholders, guard, phase: Mutex::default() }))
+    fn new(dialect: Dialect, subject: Subject, kept: Arc<Kept>) -> Self {
+        let subject = Arc::new(tokio::sync::Mutex::new(subject));
+        Self(Arc::new(Inner { relay: Relay::new(dialect), subject, kept, phase: Mutex::default() }))
+    }
+
+    fn of_work(dialect: Dialect, guard: Guard) -> Self {
+        let kept = Arc::<Kept>::default();
+        Self::new(dialect, Subject::Work(Box::new(guard.keeping(kept.clone()))), kept)
     }
 
     /// For a lock. `names` have no namespace, and are in the order of `leases`. Without a `wait`, it waits for two TTLs.
@@ -191,7 +239,7 @@ impl Transaction {
         options: Options,
     ) -> Result<Self> {
         let guard = Guard::of_lock(names, &Vec::from_iter(leases), wait, options)?;
-        Ok(Self::new(dialect, options.placeholders, Some(guard)))
+        Ok(Self::of_work(dialect, guard))
     }
 
     /// For a job.
@@ -204,7 +252,7 @@ impl Transaction {
         };
         let names: Vec<_> = run.0.leases().into_iter().map(short_name).collect();
         let guard = Guard::of_job(&names, &run.0, options)?;
-        Ok(Self::new(dialect, options.placeholders, Some(guard)))
+        Ok(Self::of_work(dialect, guard))
     }
 
     /// For an idempotent call. A later call with the same key in one joined transaction reuses its run `again`.
@@ -223,30 +271,55 @@ impl Transaction {
             None => run.0.request.clone(),
         };
         let guard = Guard::of_call(&run.0.run, request, options)?;
-        Ok(Self::new(dialect, options.placeholders, Some(guard)))
+        Ok(Self::of_work(dialect, guard))
     }
 
     /// For deleting the expired rows.
     pub fn sweep(dialect: Dialect, placeholders: Placeholders) -> Self {
-        Self::new(dialect, placeholders, None)
+        Self::new(dialect, Subject::Sweep(placeholders), Arc::default())
+    }
+
+    /// For reading the row of a call that has no lease yet.
+    pub fn of_lookup(
+        lookup: &idempotent::Lookup,
+        dialect: Dialect,
+        placeholders: Placeholders,
+    ) -> Result<Self> {
+        let access = lookup.lookup.access(placeholders)?;
+        Ok(Self::new(dialect, Subject::Lookup { access, found: lookup.found.clone() }, Arc::default()))
+    }
+
+    /// For letting the row of a call expire, and removing its marker. It `is_joined` if the connection has an open transaction.
+    pub fn forget(
+        client: &Leasehold,
+        call: &idempotent::Description,
+        dialect: Dialect,
+        placeholders: Placeholders,
+        is_joined: bool,
+    ) -> Result<Self> {
+        let call = Box::new(call.bind(client));
+        let access = lookup::access(&call, placeholders, is_joined)?;
+        Ok(Self::new(dialect, Subject::Forget { access, call }, Arc::default()))
+    }
+
+    /// Makes the commit depend on the leases of a lock without `db`, whose block has ended inside the work. The binding releases
+    /// them once the outermost transaction has ended.
+    pub fn keep(&self, leases: &[Lease]) {
+        for lease in leases {
+            kept::warn_of_kept(lease);
+            self.0.kept.watch(lease);
+        }
     }
 
     /// Starts a phase, and gives up one that has not ended.
     pub fn start(&self, phase: Phase) -> Result<Step> {
-        let Inner { relay, placeholders, guard, phase: current } = &*self.0;
+        let Inner { relay, subject, kept: _, phase: current } = &*self.0;
         drop(current.lock().ignore_poison().take());
         let mut relay = relay.cleared();
-        let placeholders = *placeholders;
-        let future = match guard.clone().map(tokio::sync::Mutex::try_lock_owned) {
-            Some(Ok(mut guard)) => {
-                async move { run(&mut guard, &mut relay, phase).await.or_else(raise) }.boxed()
-            }
-            Some(Err(_)) => return Err(misuse("two threads use one transaction")),
-            None => {
-                async move { work::sweep(&mut relay, placeholders).await.map(Step::Swept).or_else(raise) }
-                    .boxed()
-            }
+        let Ok(mut subject) = subject.clone().try_lock_owned() else {
+            return Err(misuse("two threads use one transaction"));
         };
+        let future = async move { run(&mut subject, &mut relay, phase).await.or_else(raise) }.boxed();
         *current.lock().ignore_poison() = Some(future);
         self.advance()
     }
@@ -264,12 +337,13 @@ impl Transaction {
 
     /// Returns whether the connection is as it was found. If not, discard it.
     pub fn is_clean(&self) -> bool {
-        let Inner { relay, guard, phase, .. } = &*self.0;
-        let is_idle = phase.lock().ignore_poison().is_none();
-        match guard {
-            Some(guard) => guard.try_lock().is_ok_and(|guard| guard.is_clean()),
+        // A phase that has not ended still has the lock.
+        let Ok(subject) = self.0.subject.try_lock() else { return false };
+        match &*subject {
+            Subject::Work(guard) => guard.is_clean(),
             // A sweep ends with a commit or a rollback.
-            None => is_idle && !relay.has_last_failed(),
+            Subject::Sweep(_) => !self.0.relay.has_last_failed(),
+            Subject::Lookup { access, found: _ } | Subject::Forget { access, call: _ } => access.is_clean(),
         }
     }
 
@@ -293,7 +367,28 @@ impl Transaction {
     }
 }
 
-async fn run(guard: &mut Guard, relay: &mut Relay, phase: Phase) -> Result<Step, Stop<DriverError>> {
+async fn run(subject: &mut Subject, relay: &mut Relay, phase: Phase) -> Result<Step, Stop<DriverError>> {
+    match (subject, phase) {
+        (Subject::Work(guard), phase) => run_work(guard, relay, phase).await,
+        (Subject::Sweep(placeholders), Phase::Sweep) => {
+            work::sweep(relay, *placeholders).await.map(Step::Swept)
+        }
+        (Subject::Lookup { access, found }, Phase::Look) => {
+            drop(found.set(access.read(relay).await?));
+            Ok(Step::Ended(None))
+        }
+        (Subject::Forget { access, call }, Phase::Forget) => {
+            lookup::forget(call, access, relay).await.map(Step::Forgot)
+        }
+        (Subject::Sweep(_) | Subject::Lookup { .. } | Subject::Forget { .. }, _) => Err(wrong_phase()),
+    }
+}
+
+fn wrong_phase() -> Stop<DriverError> {
+    Stop::Refused(misuse("the transaction has no such phase"))
+}
+
+async fn run_work(guard: &mut Guard, relay: &mut Relay, phase: Phase) -> Result<Step, Stop<DriverError>> {
     match phase {
         Phase::Open => {
             return Ok(match guard.open(relay).await? {
@@ -304,10 +399,11 @@ async fn run(guard: &mut Guard, relay: &mut Relay, phase: Phase) -> Result<Step,
         }
         Phase::Close(value) => guard.close(relay, value).await?,
         Phase::Abort => return Ok(Step::Ended(guard.abort(relay).await)),
+        Phase::Verify => guard.verify(relay).await?,
         Phase::Confirm => guard.confirm(relay).await,
         Phase::Committed => guard.end_joined(relay, true).await,
         Phase::RolledBack => guard.end_joined(relay, false).await,
-        Phase::Sweep => return Err(Stop::Refused(misuse("this is not a sweep"))),
+        Phase::Sweep | Phase::Look | Phase::Forget => return Err(wrong_phase()),
     }
     Ok(Step::Ended(None))
 }

@@ -5,15 +5,20 @@
 //! 3. With a run, do the work, and do not interrupt it if its lease is lost. Then encode the value and call
 //!    [`Run::finish`], or call [`Run::fail`] after an exception.
 //! 4. Give the first caller the value decoded from what was encoded, so that it has the types of a replay.
+//!
+//! A call with `db` starts with [`Description::begin_in`] instead, which may first ask for a [`Lookup`].
 
 use std::ops::ControlFlow;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use leasehold_core::{Error, Result};
+use leasehold_core::{Code, ConfigError, Error, Result};
+use leasehold_fence::work::Row;
 
 use super::leases;
 use super::lock::{Setting, configure};
 use crate::client::Leasehold;
+use crate::db::{guard, lookup};
 pub use crate::jobs::idempotent::stored::{MAX_RESULT_BYTES, Replay, Value};
 use crate::jobs::idempotent::{self, Idempotent, IdempotentRun};
 use crate::lease::Lease;
@@ -61,7 +66,7 @@ impl Description {
         &self.name
     }
 
-    fn bind(&self, client: &Leasehold) -> Idempotent {
+    pub(super) fn bind(&self, client: &Leasehold) -> Idempotent {
         let Options { fingerprint, canonical, wait, remember, lock } = &self.options;
         let call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
         let call = fingerprint.iter().fold(call, Idempotent::fingerprint);
@@ -83,6 +88,11 @@ impl Description {
     /// Give each of the last two an exception type of its own.
     pub async fn begin(&self, client: &Leasehold) -> Result<ControlFlow<Replay, Run>> {
         Ok(Box::pin(self.bind(client).begin()).await?.map_continue(Run))
+    }
+
+    /// Like [`begin`](Self::begin), for a call with `db`. It `is_joined` if its connection has an open transaction.
+    pub async fn begin_in(&self, client: &Leasehold, is_joined: bool) -> Result<Begun> {
+        Box::pin(lookup::begin(&self.bind(client), is_joined)).await.map(Begun::new)
     }
 
     /// Returns the error, with `Code::NO_RESULT`, for a replay that the caller's codec cannot decode.
@@ -108,6 +118,51 @@ impl std::fmt::Debug for Description {
     }
 }
 
+/// How far the begin of a call with `db` has got.
+#[derive(Debug)]
+pub enum Begun {
+    /// The caller has the key's lease, and opens its transaction.
+    Run(Run),
+    /// The work is done.
+    Replay(Replay),
+    /// The caller must read the key's row.
+    Lookup(Lookup),
+}
+
+impl Begun {
+    fn new(begun: lookup::Begun) -> Self {
+        match begun {
+            lookup::Begun::Run(run) => Self::Run(Run(run)),
+            lookup::Begun::Replay(replay) => Self::Replay(replay),
+            lookup::Begun::Lookup(lookup) => Self::Lookup(Lookup { lookup, found: Arc::default() }),
+        }
+    }
+}
+
+/// A call that holds no lease, and must read its row. Run its [transaction](super::db::Transaction::of_lookup), give the connection
+/// back, and [go on](Self::go_on).
+#[derive(Debug)]
+pub struct Lookup {
+    pub(super) lookup: Box<lookup::Lookup>,
+    /// Set by the read.
+    pub(super) found: Arc<OnceLock<Option<Row>>>,
+}
+
+impl Lookup {
+    /// Returns how long the read may wait for a connection of a pool.
+    pub fn connection_wait(&self) -> Result<Duration> {
+        self.lookup.connection_wait()
+    }
+
+    /// Goes on with what the read has found. It may wait for a concurrent caller, and fails as [`Description::begin`] does.
+    pub async fn go_on(self) -> Result<Begun> {
+        let Some(row) = self.found.get().cloned() else {
+            return Err(ConfigError::new("the row has not been read").code(Code::BUG).into());
+        };
+        Box::pin(self.lookup.go_on(row)).await.map(Begun::new)
+    }
+}
+
 /// A call whose work this caller does. If it is dropped, nothing is stored and the next caller does the work.
 #[derive(Debug)]
 pub struct Run(pub(super) IdempotentRun);
@@ -116,6 +171,11 @@ impl Run {
     /// Returns a handle to the key's lease, which does not release it.
     pub fn leases(&self) -> Vec<Lease> {
         vec![leases::view_with_origin(self.0.lease())]
+    }
+
+    /// Returns how long its work may wait for a connection of a pool.
+    pub fn connection_wait(&self) -> Duration {
+        guard::connection_wait(guard::wait_of(&self.0.run, true), self.0.lease().ttl())
     }
 
     /// Marks the key as done with this value, also if the lease was lost, and releases the lease.

@@ -1,10 +1,13 @@
 //! One transaction of a lock, a job or an idempotent call. It tells the run whether its work has committed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, Result};
-use leasehold_fence::work::{Database, Fence, Limits, Opened, Placeholders, Plan, Stop, Transaction};
+use leasehold_fence::work::{
+    Database, Dialect, Fence, Limits, Opened, Placeholders, Plan, Stop, Transaction,
+};
 
 use super::holder::{Holder, Run};
 use crate::config::Wait;
@@ -12,9 +15,12 @@ use crate::jobs::idempotent::stored::{Replay, Request, Value};
 use crate::jobs::outcome::{Commit, Committed, Remembered};
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
+use crate::primitives::kept::Kept;
 
 /// The lowest default of `max_idle`, so that a short TTL does not end healthy work.
 const MIN_DEFAULT_IDLE: Duration = Duration::from_secs(60);
+/// The shortest wait for a connection of a pool, so that a short `wait` does not fail a burst.
+const MIN_CONNECTION_WAIT: Duration = Duration::from_secs(10);
 
 /// How the work uses its connection.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +60,7 @@ impl Guard {
     ) -> Result<Self> {
         let fences = fences(leases, aliases);
         let leases = leases.iter().map(|lease| lease.view()).collect();
-        Self::new(Holder { leases, run: None }, fences, wait, options)
+        Self::new(Holder { leases, run: None, kept: Arc::default() }, fences, wait, options)
     }
 
     /// For a job. See [`fences`] for `aliases`.
@@ -72,15 +78,10 @@ impl Guard {
     fn of_run(run: &JobRun, request: Option<Request>, fences: Vec<Fence>, options: Options) -> Result<Self> {
         let attempt = run.steps();
         attempt.note_commit(Commit::Pending);
-        let wait = attempt
-            .settings()
-            .wait
-            .and_then(|wait| if let Wait::For(wait) = wait { Some(wait) } else { None });
-        // A call without a wait has asked for none, where a job has merely not set one.
-        let wait = wait.or(request.as_ref().map(|_| Duration::ZERO));
+        let wait = wait_of(run, request.is_some());
         let leases = run.leases().into_iter().map(Lease::view).collect();
         let run = Run { client: run.client().clone(), attempt, request };
-        Self::new(Holder { leases, run: Some(run) }, fences, wait, options)
+        Self::new(Holder { leases, run: Some(run), kept: Arc::default() }, fences, wait, options)
     }
 
     fn new(holder: Holder, fences: Vec<Fence>, wait: Option<Duration>, options: Options) -> Result<Self> {
@@ -109,6 +110,22 @@ impl Guard {
         Ok(Self { transaction: Transaction::new(plan), holder, pending: None, is_confirmed: false })
     }
 
+    /// Makes its commit depend on these leases.
+    pub(crate) fn keeping(mut self, kept: Arc<Kept>) -> Self {
+        self.holder.kept = kept;
+        self
+    }
+
+    /// Returns the text that joined work leaves to remember, if its caller's transaction commits.
+    pub(crate) fn pending_text(&self) -> Option<Remembered> {
+        self.pending.as_ref()?.remembered.clone()
+    }
+
+    /// Returns whether joined work has either succeeded or left nothing in its caller's transaction.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.pending.is_some() || self.is_clean()
+    }
+
     /// Returns whether the connection can be used again.
     pub(crate) fn is_clean(&self) -> bool {
         self.transaction.is_clean()
@@ -125,7 +142,16 @@ impl Guard {
         if let Err(Stop::Refused(Error::Busy(_))) = &opened {
             self.note(Commit::Blocked);
         }
-        let Opened::Done(row) = opened? else { return Ok(Start::Work) };
+        let Opened::Done(row) = opened? else {
+            if self.transaction.repeats_part() {
+                tracing::warn!(
+                    target: "leasehold::db",
+                    name = %self.holder.lease().name(),
+                    "an earlier run committed in the middle of its work and did not finish, so this run may repeat that part"
+                );
+            }
+            return Ok(Start::Work);
+        };
         let replay = self.holder.replay(&row).map_err(Stop::Refused)?;
         self.pending = self.transaction.plan().row.as_ref().map(|key| self.holder.recover(key, row));
         self.end_own(database).await;
@@ -146,12 +172,12 @@ impl Guard {
                 return Err(Stop::Refused(error));
             }
         };
-        if self.transaction.close(database, &self.holder, &result).await?.was_split {
-            tracing::warn!(
-                target: "leasehold::db",
-                name = %self.holder.lease().name(),
-                "the database has committed in the middle of the work, as MySQL does at DDL and TRUNCATE; a crash would repeat that part"
-            );
+        let closed = self.transaction.close(database, &self.holder, &result).await;
+        if closed.is_err() {
+            self.report_split_failure();
+        }
+        if closed?.was_split {
+            self.report_split_success(database.dialect());
         }
         let plan = self.transaction.plan();
         let row = plan.row.as_ref().map(|_| plan.run.clone());
@@ -162,9 +188,50 @@ impl Guard {
 
     /// Rolls back work that has failed. Returns what may have caused that.
     pub(crate) async fn abort<D: Database>(&mut self, database: &mut D) -> Option<String> {
-        let cause = self.transaction.abort(database, &self.holder).await?.to_string();
-        tracing::warn!(target: "leasehold::db", "{cause}");
-        Some(cause)
+        let cause = self.transaction.abort(database, &self.holder).await.map(|cause| cause.to_string());
+        if self.transaction.was_split() {
+            self.report_split_failure();
+        } else if let Some(cause) = &cause {
+            tracing::warn!(target: "leasehold::db", "{cause}");
+        }
+        cause
+    }
+
+    /// Logs an error if work that has failed has ended its transaction by itself.
+    fn report_split_failure(&self) {
+        if self.transaction.was_split() {
+            tracing::error!(
+                target: "leasehold::db",
+                name = %self.holder.lease().name(),
+                "the work has ended its transaction by itself and has then failed, so a retry repeats what it has committed; \
+                 do not commit inside the work"
+            );
+        }
+    }
+
+    fn report_split_success(&self, dialect: Dialect) {
+        let name = self.holder.lease().name();
+        if dialect == Dialect::MySql {
+            tracing::warn!(
+                target: "leasehold::db",
+                %name,
+                "the database has committed in the middle of the work, as MySQL does at DDL and TRUNCATE; a crash would repeat that part"
+            );
+        } else {
+            tracing::error!(
+                target: "leasehold::db",
+                %name,
+                "the work has committed by itself, so a failure or a crash would repeat that part; do not commit inside the work"
+            );
+        }
+    }
+
+    /// Fails unless the caller's transaction, which is about to commit, can commit the joined work.
+    pub(crate) async fn verify<D: Database>(&mut self, database: &mut D) -> Result<(), Stop<D::Error>> {
+        self.is_confirmed = false;
+        self.transaction.verify(database, &self.holder).await?;
+        self.is_confirmed = true;
+        Ok(())
     }
 
     /// Reads back what a joined transaction has done, just before or after its commit.
@@ -173,12 +240,20 @@ impl Guard {
         self.is_confirmed = self.holder.run.is_some() && self.transaction.confirm(database).await;
     }
 
-    /// Notes how the caller's transaction has ended.
+    /// Notes how the caller's transaction has ended, and restores the session.
     pub(crate) async fn end_joined<D: Database>(&mut self, database: &mut D, is_committed: bool) {
-        if let Some(committed) = self.pending.take().filter(|_| is_committed && self.is_confirmed) {
+        self.note_end(is_committed);
+        self.transaction.leave(database).await;
+    }
+
+    /// Notes how the caller's transaction has ended.
+    pub(crate) fn note_end(&mut self, is_committed: bool) {
+        if let Some(committed) = self.pending.take()
+            && is_committed
+            && self.is_confirmed
+        {
             self.note(Commit::Done(committed));
         }
-        self.transaction.leave(database).await;
     }
 
     async fn end_own<D: Database>(&mut self, database: &mut D) {
@@ -193,6 +268,20 @@ impl Guard {
             run.attempt.note_commit(commit);
         }
     }
+}
+
+/// Returns the wait of a job or a call. A call without one has asked for none, where a job has merely not set one.
+pub(crate) fn wait_of(run: &JobRun, is_call: bool) -> Option<Duration> {
+    match run.steps().settings().wait {
+        Some(Wait::For(wait)) => Some(wait),
+        Some(Wait::Forever) | None if is_call => Some(Duration::ZERO),
+        Some(Wait::Forever) | None => None,
+    }
+}
+
+/// Returns how long work with this `wait` waits for a connection of a pool, which the work around it may have used up.
+pub(crate) fn connection_wait(wait: Option<Duration>, ttl: Duration) -> Duration {
+    wait.unwrap_or(ttl.saturating_mul(2)).max(MIN_CONNECTION_WAIT)
 }
 
 /// Returns the fences of `leases`, in the order of their names.

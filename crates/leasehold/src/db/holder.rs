@@ -13,6 +13,7 @@ use crate::jobs::outcome::{Committed, Remembered};
 use crate::jobs::run::attempt::Attempt;
 use crate::lease::Lease;
 use crate::markers::{self, SlotMarker};
+use crate::primitives::kept::Kept;
 
 /// The longest name or slot of a row.
 const MAX_KEY_BYTES: usize = 200;
@@ -24,6 +25,8 @@ pub(super) struct Holder {
     /// Views, of which there is at least one.
     pub(super) leases: Vec<Lease>,
     pub(super) run: Option<Run>,
+    /// The leases of the locks inside the work.
+    pub(super) kept: Arc<Kept>,
 }
 
 /// The job or idempotent call that the leases belong to.
@@ -36,7 +39,7 @@ pub(super) struct Run {
 }
 
 /// Returns a text as the table stores it.
-fn key_text(text: &str) -> Result<String> {
+pub(super) fn key_text(text: &str) -> Result<String> {
     let fits = text.is_ascii() && text.len() <= MAX_KEY_BYTES;
     Ok(if fits { text.to_owned() } else { lock_name(text)?.to_string() })
 }
@@ -94,7 +97,10 @@ impl Holder {
         let Row { slot, run, result, left } = row;
         let name = self.lease().name();
         if self.request().is_some() {
-            tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
+            let has_marker = self.run.as_ref().is_some_and(|own| own.attempt.overruled_row().is_some());
+            if !has_marker {
+                tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
+            }
         } else {
             // A released version's `forget` removes only the marker.
             tracing::warn!(
@@ -138,6 +144,10 @@ impl work::Holder for Holder {
 
     fn check(&self) -> Result<(), Lost> {
         self.leases.iter().try_for_each(|lease| lease.check().map(drop))
+    }
+
+    fn check_kept(&self) -> Result<(), Lost> {
+        self.kept.check()
     }
 
     async fn judge(&self, row: &Row) -> Result<Verdict> {

@@ -6,21 +6,26 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Error, Result};
-use leasehold_fence::work::{self, Database, Placeholders, Stop};
+use futures_util::future::join;
+use leasehold_core::{Code, ConfigError, Error, Result};
+use leasehold_fence::work::{self, Database, Placeholders, RowAccess, Stop};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::OwnedMutexGuard;
 use tracing::Instrument as _;
 
-use super::guard::{Guard, Options, Start};
+use super::guard::{Guard, Start};
+use super::lookup::{self, Begun};
+use super::place::Place;
 use crate::history::RecordText;
-use crate::jobs::idempotent::stored::Value;
-use crate::jobs::idempotent::{Idempotent, encode};
+use crate::jobs::idempotent::stored::{Replay, Value};
+use crate::jobs::idempotent::{Idempotent, IdempotentRun, encode};
 use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::outcome::{Ending, Skip};
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
+use crate::primitives::kept::Purpose;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{LeaseGroup, poll_under, release_after_run, span_of, work_under};
@@ -28,12 +33,15 @@ use crate::primitives::run::{LeaseGroup, poll_under, release_after_run, span_of,
 /// Gives the connection back, also if its future is dropped. It is then closed, which rolls its transaction back.
 struct Borrowed<'a, D: Database> {
     database: &'a mut D,
-    guard: Guard,
+    place: &'a Place,
+    guard: OwnedMutexGuard<Guard>,
 }
 
 impl<D: Database> Drop for Borrowed<'_, D> {
     fn drop(&mut self) {
-        Database::release(self.database, self.guard.is_clean());
+        if !self.place.is_joined {
+            Database::release(self.database, self.guard.is_clean());
+        }
     }
 }
 
@@ -56,15 +64,32 @@ impl<D: Database> Borrowed<'_, D> {
             self.abort().await;
             return worked;
         };
+        if let Err(error) = Box::pin(self.place.confirm_nested(self.database)).await {
+            self.abort().await;
+            return Err(error);
+        }
         let (stored, value) = store(value);
-        let closed = Box::pin(self.guard.close(self.database, stored)).await;
-        closed.map_or_else(stopped, |()| Ok(Ok(value)))
+        if let Err(stop) = Box::pin(self.guard.close(self.database, stored)).await {
+            return stopped(stop);
+        }
+        self.place.note_commit();
+        Ok(Ok(value))
     }
 }
 
-fn options(database: &impl Database) -> Options {
-    let placeholders = Placeholders::native(database.dialect());
-    Options { placeholders, is_joined: false, max_idle: database.max_idle() }
+/// Like [`Borrowed`], for an access to a row without a lease.
+struct BorrowedForRow<'a, D: Database> {
+    database: &'a mut D,
+    is_joined: bool,
+    access: RowAccess,
+}
+
+impl<D: Database> Drop for BorrowedForRow<'_, D> {
+    fn drop(&mut self) {
+        if !self.is_joined {
+            Database::release(self.database, self.access.is_clean());
+        }
+    }
 }
 
 /// A driver's error is the work's.
@@ -78,6 +103,9 @@ fn stopped<T, E: From<F>, F>(stop: Stop<F>) -> Result<Result<T, E>> {
 impl Idempotent {
     /// Like [`run`](Self::run), but does the work in a transaction of `db`, which also stores the result. So the work commits
     /// once per key, through any crash. See [`db`](crate::db).
+    ///
+    /// The key's row in `db` decides whether the work is done, so a repeat reads it. After a restore of the database, the work that
+    /// was lost runs again. A finished row is also replayed while the key is busy or the store is down.
     ///
     /// The inner `Err` is that of `work` or of the driver. If a commit fails, call again: that either returns the result or
     /// does the work.
@@ -99,22 +127,29 @@ impl Idempotent {
     where
         T: Serialize + DeserializeOwned,
     {
-        let call = match Box::pin(self.begin()).await? {
-            ControlFlow::Continue(call) => call,
-            ControlFlow::Break(replay) => return self.decode(&replay).map(Ok),
+        let place = &Place::of(db);
+        let earlier = place.take_call(self);
+        let is_repeat = earlier.is_some();
+        let call = match earlier {
+            Some(call) => call,
+            None => match Box::pin(self.begin_in(db, place.is_joined)).await {
+                Ok(ControlFlow::Continue(call)) => call,
+                Ok(ControlFlow::Break(replay)) => return self.decode(&replay).map(Ok),
+                Err(stop) => return stopped(stop),
+            },
         };
         let lease = call.lease();
         let transact = async {
-            let guard = Guard::of_call(&call.run, call.request.clone(), options(db))?;
-            let mut borrowed = Borrowed { database: db, guard };
+            let guard = place.admit(Guard::of_call(&call.run, self.request().clone(), place.options(db))?);
+            let mut borrowed = Borrowed { database: db, place, guard: guard.await };
             match borrowed.open().await {
                 Ok(Start::Done(Some(replay))) => return self.decode(&replay).map(Ok),
                 Ok(Start::Work | Start::Done(None)) => {}
                 Err(stop) => return stopped(stop),
             }
             let leases = [lease];
-            let worked =
-                poll_under(&leases, work(lease, borrowed.database).instrument(span_of(&leases))).await;
+            let work = place.enclose(work(lease, borrowed.database)).instrument(span_of(&leases));
+            let worked = poll_under(&leases, work).await;
             let store = |value| {
                 let (stored, value) = encode(lease.name(), value);
                 (Some(stored), value)
@@ -122,9 +157,55 @@ impl Idempotent {
             borrowed.end(Ok(worked), store).await
         };
         let result = transact.await;
-        // The transaction has told the run whether it is done.
-        Box::pin(call.fail()).await;
+        if place.is_joined && (is_repeat || matches!(result, Ok(Ok(_)))) {
+            place.hold_call(call);
+        } else {
+            // The transaction has told the run whether it is done.
+            Box::pin(join(call.fail(), place.end())).await;
+        }
         result
+    }
+
+    /// Returns the stored result, or takes the key's lock. It holds no connection while it waits.
+    async fn begin_in<D: Database>(
+        &self,
+        database: &mut D,
+        is_joined: bool,
+    ) -> Result<ControlFlow<Replay, IdempotentRun>, Stop<D::Error>> {
+        let mut begun = lookup::begin(self, is_joined).await;
+        loop {
+            let lookup = match begun.map_err(Stop::Refused)? {
+                Begun::Run(run) => return Ok(ControlFlow::Continue(run)),
+                Begun::Replay(replay) => return Ok(ControlFlow::Break(replay)),
+                Begun::Lookup(lookup) => lookup,
+            };
+            let access = lookup.access(Placeholders::native(database.dialect())).map_err(Stop::Refused)?;
+            let mut borrowed = BorrowedForRow { database: &mut *database, is_joined, access };
+            let row = borrowed.access.read(borrowed.database).await?;
+            drop(borrowed);
+            begun = lookup.go_on(row).await;
+        }
+    }
+
+    /// Like [`forget`](Self::forget), for work that ran in `db`. It lets that database's row expire, whichever row the key's marker
+    /// names, and also if there is no marker. The rows of other databases stay as they are.
+    ///
+    /// The inner `Err` is the driver's.
+    ///
+    /// # Errors
+    ///
+    /// - The errors of [`forget`](Self::forget). The row may then have expired already.
+    /// - An error with [`Code::DATABASE`](crate::Code::DATABASE) if the table or a grant is missing.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the result may have been deleted.
+    pub async fn forget_in<D: Database>(&self, db: &mut D) -> Result<Result<bool, D::Error>> {
+        let is_joined = Place::of(db).is_joined;
+        let access = lookup::access(self, Placeholders::native(db.dialect()), is_joined)?;
+        let mut borrowed = BorrowedForRow { database: db, is_joined, access };
+        let forgotten = Box::pin(lookup::forget(self, &mut borrowed.access, borrowed.database)).await;
+        forgotten.map_or_else(stopped, |was_done| Ok(Ok(was_done)))
     }
 }
 
@@ -195,19 +276,21 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
     database: &mut D,
     work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E>,
 ) -> Result<JobOutcome<T, E>> {
+    let place = &Place::of(database);
     let transact = async {
-        let guard = Guard::of_job(&[], &run, options(database))?;
-        let mut borrowed = Borrowed { database, guard };
+        let guard = place.admit(Guard::of_job(&[], &run, place.options(database))?).await;
+        let mut borrowed = Borrowed { database, place, guard };
         match borrowed.open().await {
             Ok(Start::Work) => {}
             Ok(Start::Done(_)) => {
                 let by = borrowed.guard.owner_id().to_owned();
-                let remembered = run.steps().committed_text();
+                let remembered = run.steps().committed_text().or_else(|| borrowed.guard.pending_text());
                 return Ok(JobOutcome::Skipped(Skip::Done { by, age: Duration::ZERO, remembered }));
             }
             Err(stop) => return stopped(stop).map(JobOutcome::Ran),
         }
-        let worked = work_under(&run.leases(), work(&run, borrowed.database)).await.map_err(Error::from);
+        let work = place.enclose(work(&run, borrowed.database));
+        let worked = work_under(&run.leases(), work).await.map_err(Error::from);
         borrowed.end(worked, |value| (run.remembered().map(Value::Text), value)).await.map(JobOutcome::Ran)
     };
     // A panic may end the process, so its record cannot be left to the background.
@@ -218,8 +301,12 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
         Ok(Err(error)) => Ending::failed(&RecordText::short_error(&error.to_string())),
         Err(_) => Ending::failed("panic"),
     };
-    // It fails only for a lost lease, which the outcome reports unless the work has failed first.
-    drop(Box::pin(run.finish(ending)).await);
+    if place.is_joined && ending.failure.is_none() {
+        place.hold_job(run);
+    } else {
+        // It fails only for a lost lease, which the outcome reports unless the work has failed first.
+        drop(Box::pin(join(run.finish(ending), place.end())).await);
+    }
     outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
@@ -247,7 +334,13 @@ impl Lock {
         db: &mut D,
         work: impl AsyncFnOnce(&Lease, &mut D) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        run_fenced(self.acquire_within(wait).await?, wait, db, work).await
+        let place = &Place::of(db);
+        let lease = if place.is_joined {
+            Box::pin(place.enclose(self.acquire_with(Purpose::Joined, Some(wait), false, true))).await?
+        } else {
+            self.acquire_within(wait).await?
+        };
+        run_fenced(lease, wait, place, db, work).await
     }
 }
 
@@ -267,31 +360,40 @@ impl LockAll {
         db: &mut D,
         work: impl AsyncFnOnce(&LeaseSet, &mut D) -> Result<T, E>,
     ) -> Result<Result<T, E>> {
-        run_fenced(self.acquire_within(wait).await?, wait, db, work).await
+        let place = &Place::of(db);
+        let leases = if place.is_joined {
+            Box::pin(place.enclose(self.acquire_for(Purpose::Joined, wait))).await?
+        } else {
+            self.acquire_within(wait).await?
+        };
+        run_fenced(leases, wait, place, db, work).await
     }
 }
 
 async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
     group: G,
     wait: Duration,
+    place: &Place,
     database: &mut D,
     work: impl AsyncFnOnce(&G, &mut D) -> Result<T, E>,
 ) -> Result<Result<T, E>> {
     let transact = async {
         let leases = group.leases();
-        let guard = Guard::of_lock(&[], &leases, Some(wait), options(database))?;
-        let mut borrowed = Borrowed { database, guard };
+        let guard = place.admit(Guard::of_lock(&[], &leases, Some(wait), place.options(database))?).await;
+        let mut borrowed = Borrowed { database, place, guard };
         if let Err(stop) = borrowed.open().await {
             return stopped(stop);
         }
-        let worked = work_under(&leases, work(&group, borrowed.database)).await.map_err(Error::from);
+        let work = place.enclose(work(&group, borrowed.database));
+        let worked = work_under(&leases, work).await.map_err(Error::from);
         borrowed.end(worked, |value| (None, value)).await
     };
     let result = transact.await;
-    // After a loss the store may be down, and the caller must learn of it at once.
-    if !matches!(result, Err(Error::Lost(_)))
-        && let Err(lost) = release_after_run(group).await
-    {
+    if matches!(result, Err(Error::Lost(_))) {
+        // The store may be down, and the caller must learn of the loss at once. What is dropped here ends in the background.
+        return result;
+    }
+    if let (Err(lost), ()) = Box::pin(join(release_after_run(group), place.end())).await {
         tracing::warn!(target: "leasehold::db", %lost, "the lease had ended by its release; the fence has protected the work");
     }
     result
@@ -303,7 +405,7 @@ async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
 ///
 /// # Errors
 ///
-/// An error with [`Code::DATABASE`](crate::Code::DATABASE) if the table or a grant is missing.
+/// An error with [`Code::DATABASE`](crate::Code::DATABASE) if the table or a grant is missing, or if `db` is that of enclosing work.
 ///
 /// # Cancel safety
 ///
@@ -320,6 +422,13 @@ pub async fn sweep<D: Database>(db: &mut D) -> Result<Result<u64, D::Error>> {
         }
     }
 
+    if Place::of(db).is_joined {
+        let error = ConfigError::new("sweep would commit the transaction of the work around it");
+        return Err(error
+            .code(Code::DATABASE)
+            .help("call it from a job without db, or give it another connection")
+            .into());
+    }
     let placeholders = Placeholders::native(db.dialect());
     let mut sweeping = Sweeping { database: db, is_clean: false };
     let swept = work::sweep(sweeping.database, placeholders).await;

@@ -4,9 +4,10 @@
 //! other's work.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Busy, Error, LockName, Result};
+use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
@@ -18,12 +19,13 @@ use super::job::handle::Job;
 use super::once;
 use super::outcome::{Ending, Refusal, Remembered, Skip};
 use super::policy::Rules;
+use super::run::hint::Hint;
 use super::run::job_run::JobRun;
 use super::settings::JobOptions;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
-use crate::markers;
+use crate::markers::{self, PeriodSlot};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
@@ -31,6 +33,11 @@ use crate::primitives::run::{poll_under, span_of};
 const DEFAULT_REMEMBER: Duration = Duration::from_secs(24 * 3600);
 /// The shortest default wait. Some stores round a short TTL up.
 const MIN_DEFAULT_WAIT: Duration = Duration::from_secs(10);
+
+fn wait_or_default(wait: Option<Duration>, ttl: Duration) -> Duration {
+    // One TTL until a dead caller's lease ends, and one for the work of whoever takes over.
+    wait.unwrap_or_else(|| ttl.saturating_mul(2).max(MIN_DEFAULT_WAIT))
+}
 
 /// Returns the options of the job behind a call whose lock has this `ttl`.
 #[must_use]
@@ -40,8 +47,7 @@ pub fn job_options(
     ttl: Duration,
     file: &LockSettings,
 ) -> JobOptions {
-    // One TTL until a dead caller's lease ends, and one for the work of whoever takes over.
-    let wait = wait.unwrap_or_else(|| ttl.saturating_mul(2).max(MIN_DEFAULT_WAIT));
+    let wait = wait_or_default(wait, ttl);
     let configured = file.once_keep.as_ref().map(|keep| keep.value);
     JobOptions {
         once: Some(once::done()),
@@ -178,6 +184,9 @@ impl Idempotent {
 
     /// Deletes the stored result, so that the next caller does the work again. Returns whether the key was done.
     ///
+    /// Of work that ran in a database, it reaches only the row that the key's marker names. Prefer
+    /// [`forget_in`](Self::forget_in) for that.
+    ///
     /// # Errors
     ///
     /// Returns an error if the key is empty, the store request fails, or the store does not support markers.
@@ -199,29 +208,80 @@ impl Idempotent {
 
     /// Returns the stored result, or takes the key's lock.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
+        match self.begin_with(None).await? {
+            ControlFlow::Continue(run) => Ok(ControlFlow::Continue(run)),
+            ControlFlow::Break(remembered) => self.replay(remembered.as_deref()).map(ControlFlow::Break),
+        }
+    }
+
+    /// Returns the remembered text of the key's marker, or takes the key's lock. A call with `db` has a `hint`.
+    pub(crate) async fn begin_with(
+        &self,
+        hint: Option<&Arc<Hint>>,
+    ) -> Result<ControlFlow<Option<String>, IdempotentRun>> {
         let job = self.resolved()?;
-        let request = &self.request;
-        let busy = match job.begin().await? {
+        let file = job.file();
+        let busy = match job.begin_as(job.attempt(&file)?.with_hint(hint), &file).await? {
             ControlFlow::Continue(run) => {
-                return Ok(ControlFlow::Continue(IdempotentRun { run, request: request.clone() }));
+                return Ok(ControlFlow::Continue(IdempotentRun { run, request: self.request.clone() }));
             }
             ControlFlow::Break(Skip::Done { remembered, .. }) => {
-                let text = remembered.as_ref().map(Remembered::text);
-                return Replay::of_text(&job.name, text, request).map(ControlFlow::Break);
+                return Ok(ControlFlow::Break(remembered.map(|Remembered(text)| text)));
             }
             ControlFlow::Break(Skip::Held(busy) | Skip::Cooldown(busy)) => busy,
             ControlFlow::Break(Skip::Paused { .. } | Skip::GaveUp { .. }) => {
                 Box::new(Busy::unknown(job.lock.full_name()?.clone(), None))
             }
         };
+        if hint.is_some_and(|hint| hint.approach.is_probe) {
+            return Err(Error::Busy(busy));
+        }
         // The wait may have run out behind callers that were only reading the result.
-        match job.attempt(&job.file())?.check(&job.client).await {
-            Ok(Some(Refusal::Done(marker))) => {
-                Replay::of_text(&job.name, markers::remembered(&marker).as_deref(), request)
-                    .map(ControlFlow::Break)
-            }
+        match job.attempt(&file)?.with_hint(hint).check(&job.client).await {
+            Ok(Some(Refusal::Done(marker))) => Ok(ControlFlow::Break(markers::remembered(&marker))),
             Ok(_) | Err(_) => Err(Error::Busy(busy)),
         }
+    }
+
+    /// Returns the result in the text of a marker or a row, unless that is for another fingerprint.
+    pub(crate) fn replay(&self, text: Option<&str>) -> Result<Replay> {
+        Replay::of_text(&self.job.name, text, &self.request)
+    }
+
+    pub(crate) fn client(&self) -> &Leasehold {
+        &self.job.client
+    }
+
+    pub(crate) fn request(&self) -> &Request {
+        &self.request
+    }
+
+    /// Returns the name of the key's lock, with its namespace.
+    pub(crate) fn full_name(&self) -> Result<&LockName> {
+        self.job.lock.full_name()
+    }
+
+    /// Returns the slot of its marker and its row.
+    pub(crate) fn slot(&self) -> Result<PeriodSlot> {
+        let job = self.resolved()?;
+        let slot = job.attempt(&job.file())?.slot().cloned();
+        Ok(slot.ok_or_else(|| ConfigError::new("an idempotent call has no slot").code(Code::BUG))?)
+    }
+
+    /// Returns how long it waits for a concurrent caller.
+    pub(crate) fn resolved_wait(&self) -> Result<Duration> {
+        Ok(wait_or_default(self.wait, self.job.lock.options(true)?.ttl))
+    }
+
+    pub(crate) fn may_wait(&self) -> bool {
+        self.wait != Some(Duration::ZERO)
+    }
+
+    /// Returns whether a run is for the same key on the same client.
+    pub(crate) fn has_key_of(&self, run: &IdempotentRun) -> bool {
+        let lease = run.lease();
+        lease.client().id() == self.client().client.id()
+            && self.full_name().is_ok_and(|name| name == lease.name())
     }
 
     pub(crate) fn decode<T: DeserializeOwned>(&self, replay: &Replay) -> Result<T> {

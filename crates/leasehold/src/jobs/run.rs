@@ -17,6 +17,7 @@ pub(crate) mod begin;
 pub(crate) mod busy;
 mod committed;
 pub(crate) mod finish;
+pub(crate) mod hint;
 pub(crate) mod job_run;
 mod keyed;
 mod leases;

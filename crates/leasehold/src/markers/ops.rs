@@ -41,10 +41,12 @@ pub(crate) async fn write(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
-    let SlotMarker { marker, alias, slot } = slot_marker;
+    let SlotMarker { marker, alias, slot, replaces } = slot_marker;
     let now = client.clock().wall_micros();
     let is_irrelevant = |other: &Marker| !slot.is_done_by(other, now) && slot.rival(other, now).is_none();
-    if let Some(existing) = put(client, marker, is_irrelevant, &mut retry).await? {
+    let is_replaced =
+        |other: &Marker| is_irrelevant(other) || (replaces.is_some() && row_of(other) == *replaces);
+    if let Some(existing) = put(client, marker, is_replaced, &mut retry).await? {
         let Some(rival) = slot.rival(&existing, now) else { return Ok(Written::Already(existing)) };
         if let Some(existing) = put(client, &beside(marker), |_| false, &mut retry).await? {
             return Ok(Written::Already(existing));
@@ -122,7 +124,7 @@ pub(crate) async fn withdraw(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<bool> {
-    let SlotMarker { marker, alias, slot } = slot_marker;
+    let SlotMarker { marker, alias, slot, replaces: _ } = slot_marker;
     let beside = slot.may_share_key().then(|| beside(marker));
     let mut found = false;
     for marker in std::iter::once(marker).chain(&beside).chain(alias) {
@@ -170,6 +172,14 @@ pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> R
         was_done = client.with_ledger(Remove(name.clone(), slot.key().to_owned())).await?;
     }
     Ok(was_done)
+}
+
+/// Removes the marker of a constant key, and leaves the row that it names alone. Returns whether there was one that names no
+/// row, and so was more than a hint.
+pub(crate) async fn forget_hint(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
+    let markers = list_for(client, name, slot).await?;
+    let was_removed = client.with_ledger(Remove(name.clone(), slot.key().to_owned())).await?;
+    Ok(was_removed && markers.iter().any(|marker| row_of(marker).is_none()))
 }
 
 fn forgotten_rows(client: &Leasehold, name: &LockName) -> Result<LockName> {

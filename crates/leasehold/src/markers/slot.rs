@@ -74,9 +74,16 @@ pub(crate) struct SlotMarker {
     pub(super) marker: Marker,
     pub(super) alias: Option<Marker>,
     pub(super) slot: PeriodSlot,
+    /// The `run` of a row, if it replaces the marker that names that row.
+    pub(super) replaces: Option<String>,
 }
 
 impl SlotMarker {
+    /// Lets it replace a marker that names the row with this `run`.
+    pub(crate) fn replacing(self, row: Option<String>) -> Self {
+        Self { replaces: row, ..self }
+    }
+
     /// Returns the marker, and its alias if it has one.
     pub(crate) fn into_markers(self) -> Vec<Marker> {
         std::iter::once(self.marker).chain(self.alias).collect()
@@ -419,7 +426,7 @@ impl PeriodSlot {
             }
             Marker { key, text: text.to_string(), ..marker.clone() }
         });
-        SlotMarker { marker, alias, slot: self.clone() }
+        SlotMarker { marker, alias, slot: self.clone(), replaces: None }
     }
 
     /// Returns a warning if this run was probably meant for the next slot: that begins in a moment, and the marker is

@@ -9,7 +9,10 @@ use leasehold_core::{ConfigError, Error, Result};
 
 use self::acquire::WaitMode;
 use crate::client::{Client, Leasehold};
+use crate::engine::options::AcquireOptions;
+use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
+use crate::primitives::kept::{Borrower, Purpose};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{Outcome, run_under};
 
@@ -126,7 +129,7 @@ impl LockAll {
         self.each(Lock::release_in_background)
     }
 
-    async fn acquire_with(&self, wait_mode: WaitMode) -> Result<LeaseSet> {
+    async fn acquire_with(&self, purpose: Purpose, wait_mode: WaitMode) -> Result<LeaseSet> {
         if self.locks.is_empty() || self.locks.len() > MAX_LOCKS {
             let given = if self.locks.is_empty() {
                 "none were given".to_owned()
@@ -138,11 +141,52 @@ impl LockAll {
         }
         let no_wait = matches!(wait_mode, WaitMode::Try { .. });
         let options = self.locks.iter().map(|lock| lock.options(no_wait)).collect::<Result<Vec<_>>>()?;
-        let mut leases = acquire::acquire_all(&self.client, acquire::sorted(options), wait_mode).await?;
+        let options = acquire::sorted(options);
+        let wait = if let WaitMode::Wait(wait) = wait_mode { wait } else { None };
+        let leases = match Borrower::of(&self.client, &options, purpose, wait) {
+            Some(borrower) => Box::pin(self.borrow(borrower, options, wait_mode)).await?,
+            None => self.acquire_from_store(options, wait_mode).await?,
+        };
+        Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
+    }
+
+    /// Acquires the locks inside `db` work.
+    async fn borrow(
+        &self,
+        mut borrower: Box<Borrower>,
+        options: Vec<Arc<AcquireOptions>>,
+        wait_mode: WaitMode,
+    ) -> Result<Vec<Lease>> {
+        let mut missing = Vec::new();
+        for lock in options {
+            if !borrower.borrow(&lock, false).await? {
+                missing.push(lock);
+            }
+        }
+        let wait_mode = match wait_mode {
+            WaitMode::Wait(_) => WaitMode::Wait(borrower.wait_left()),
+            WaitMode::Try { .. } => wait_mode,
+        };
+        let acquired =
+            if missing.is_empty() { Vec::new() } else { self.acquire_from_store(missing, wait_mode).await? };
+        Ok(borrower.finish(acquired))
+    }
+
+    async fn acquire_from_store(
+        &self,
+        options: Vec<Arc<AcquireOptions>>,
+        wait_mode: WaitMode,
+    ) -> Result<Vec<Lease>> {
+        let mut leases = acquire::acquire_all(&self.client, options, wait_mode).await?;
         for lease in &mut leases {
             lease.releases_in_background = self.locks[0].releases_in_background;
         }
-        Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
+        Ok(leases)
+    }
+
+    /// Like [`acquire_within`](Self::acquire_within), for any purpose.
+    pub(crate) async fn acquire_for(&self, purpose: Purpose, wait: Duration) -> Result<LeaseSet> {
+        self.acquire_with(purpose, WaitMode::Wait(Some(wait))).await
     }
 
     /// Acquires all the locks, waiting indefinitely.
@@ -169,7 +213,7 @@ impl LockAll {
     /// # });
     /// ```
     pub async fn acquire(&self) -> Result<LeaseSet> {
-        self.acquire_with(WaitMode::Wait(None)).await
+        self.acquire_with(Purpose::Handle, WaitMode::Wait(None)).await
     }
 
     /// Acquires all the locks, waiting up to `wait` in total.
@@ -199,7 +243,7 @@ impl LockAll {
     /// # one.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<LeaseSet> {
-        self.acquire_with(WaitMode::Wait(Some(wait))).await
+        self.acquire_with(Purpose::Handle, WaitMode::Wait(Some(wait))).await
     }
 
     /// Acquires the locks if all are free, and returns `None` otherwise.
@@ -212,7 +256,7 @@ impl LockAll {
     ///
     /// If the future is dropped, any leases that were granted are released in the background.
     pub async fn try_acquire(&self) -> Result<Option<LeaseSet>> {
-        match self.acquire_with(WaitMode::Try { identify_holder: false }).await {
+        match self.acquire_with(Purpose::Handle, WaitMode::Try { identify_holder: false }).await {
             Ok(leases) => Ok(Some(leases)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -230,7 +274,7 @@ impl LockAll {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<LeaseSet> {
-        self.acquire_with(WaitMode::Try { identify_holder: true }).await
+        self.acquire_with(Purpose::Handle, WaitMode::Try { identify_holder: true }).await
     }
 
     /// Acquires all the locks, runs `work`, and releases them. If any lease is lost, `work` is cancelled by
@@ -255,7 +299,7 @@ impl LockAll {
     /// # Ok(()) });
     /// ```
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<T> {
-        run_under(self.acquire().await?, work).await
+        run_under(self.acquire_with(Purpose::Block, WaitMode::Wait(None)).await?, work).await
     }
 
     /// Like [`run`](Self::run), but waits up to `wait` for the locks.
@@ -268,7 +312,7 @@ impl LockAll {
     ///
     /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<T> {
-        run_under(self.acquire_within(wait).await?, work).await
+        run_under(self.acquire_for(Purpose::Block, wait).await?, work).await
     }
 
     /// Like [`run`](Self::run), but skips `work` if any lock is busy.
@@ -281,7 +325,7 @@ impl LockAll {
     ///
     /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<Outcome<T>> {
-        match self.attempt().await {
+        match self.acquire_with(Purpose::Block, WaitMode::Try { identify_holder: true }).await {
             Ok(leases) => run_under(leases, work).await.map(Outcome::Ran),
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),

@@ -13,6 +13,7 @@ use crate::engine::options::{self, AcquireOptions};
 use crate::engine::shared::marker_check::MarkerCheck;
 use crate::lease::acquire::Acquire;
 use crate::lease::{Lease, outer};
+use crate::primitives::kept::{Borrower, Purpose};
 use crate::primitives::reentrant::Scope;
 use crate::primitives::run::{Outcome, run_under};
 
@@ -278,13 +279,40 @@ impl Lock {
         Self { options: Default::default(), ..self }
     }
 
-    async fn acquire_with(
+    pub(crate) async fn acquire_with(
         &self,
+        purpose: Purpose,
         wait: Option<Duration>,
         no_wait: bool,
         identify_holder: bool,
     ) -> Result<Lease> {
         let options = self.cached_options(no_wait)?;
+        match Borrower::of(&self.client, std::slice::from_ref(&options), purpose, wait) {
+            Some(borrower) => Box::pin(self.borrow(borrower, options, identify_holder)).await,
+            None => self.acquire_from_store(options, wait, identify_holder).await,
+        }
+    }
+
+    /// Acquires the lock inside `db` work.
+    async fn borrow(
+        &self,
+        mut borrower: Box<Borrower>,
+        options: Arc<AcquireOptions>,
+        identify_holder: bool,
+    ) -> Result<Lease> {
+        let mut acquired = Vec::new();
+        if !borrower.borrow(&options, self.scope.is_some()).await? {
+            acquired.push(self.acquire_from_store(options, borrower.wait_left(), identify_holder).await?);
+        }
+        Ok(borrower.finish(acquired).remove(0))
+    }
+
+    async fn acquire_from_store(
+        &self,
+        options: Arc<AcquireOptions>,
+        wait: Option<Duration>,
+        identify_holder: bool,
+    ) -> Result<Lease> {
         if !self.is_job && self.client.shared.enclosing.may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
         }
@@ -323,7 +351,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub async fn acquire(&self) -> Result<Lease> {
-        self.acquire_with(None, false, false).await
+        self.acquire_with(Purpose::Handle, None, false, false).await
     }
 
     /// Acquires the lock, waiting up to `wait`.
@@ -357,7 +385,7 @@ impl Lock {
     /// # first.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<Lease> {
-        self.acquire_with(Some(wait), false, true).await
+        self.acquire_with(Purpose::Handle, Some(wait), false, true).await
     }
 
     /// Acquires the lock if it is free, and returns `None` otherwise. Makes one attempt and does not join the
@@ -371,7 +399,7 @@ impl Lock {
     ///
     /// If the future is dropped, any lease that was granted is released in the background.
     pub async fn try_acquire(&self) -> Result<Option<Lease>> {
-        match self.acquire_with(None, true, false).await {
+        match self.acquire_with(Purpose::Handle, None, true, false).await {
             Ok(lease) => Ok(Some(lease)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -388,7 +416,7 @@ impl Lock {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<Lease> {
-        self.acquire_with(None, true, true).await
+        self.acquire_with(Purpose::Handle, None, true, true).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. If the lease is lost, `work` is cancelled by
@@ -397,6 +425,8 @@ impl Lock {
     /// The lock is not reentrant. Acquiring the same name inside `work` would deadlock, so every acquire
     /// method fails there immediately with an [`Error::Busy`] that identifies the caller as the holder. Pass
     /// the lease to the inner code instead, or use a [scope](crate::Scope).
+    ///
+    /// Inside work that runs in a [database](crate::db), an exclusive lock stays held until that transaction ends.
     ///
     /// # Errors
     ///
@@ -418,7 +448,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T> {
-        run_under(self.acquire().await?, work).await
+        run_under(self.acquire_with(Purpose::Block, None, false, false).await?, work).await
     }
 
     /// Like [`run`](Self::run), but waits up to `wait` for the lock.
@@ -431,7 +461,7 @@ impl Lock {
     ///
     /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T> {
-        run_under(self.acquire_within(wait).await?, work).await
+        run_under(self.acquire_with(Purpose::Block, Some(wait), false, true).await?, work).await
     }
 
     /// Like [`run`](Self::run), but skips `work` if the lock is busy.
@@ -444,7 +474,7 @@ impl Lock {
     ///
     /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<Outcome<T>> {
-        match self.attempt().await {
+        match self.acquire_with(Purpose::Block, None, true, true).await {
             Ok(lease) => run_under(lease, work).await.map(Outcome::Ran),
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),

@@ -1,13 +1,14 @@
 //! One run of a job: what it is for, and how far it has got.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Error, LockName, MAX_DURATION, Marker, Owner, Result, Token, fault};
 use serde_json::json;
 
+use super::hint::{Approach, Hint};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
 use crate::config::{OnceAfter, Variables};
@@ -68,6 +69,8 @@ pub struct Attempt {
     pub(super) next_firing_at: Option<u64>,
     pub(super) on_retry: Box<RetryListener>,
     pub(super) marker: OwnMarker,
+    /// Set for an idempotent call with `db`.
+    hint: Option<Arc<Hint>>,
     state: Mutex<State>,
 }
 
@@ -133,6 +136,7 @@ impl Attempt {
             next_firing_at: None,
             on_retry: Box::new(|error| tracing::debug!(target: "leasehold::job", %error, "retrying")),
             marker: OwnMarker::default(),
+            hint: None,
             state: Mutex::new(state),
         }
     }
@@ -147,6 +151,28 @@ impl Attempt {
     #[must_use]
     pub fn without_reading_pauses(self) -> Self {
         Self { reads_pauses: false, ..self }
+    }
+
+    /// Makes this a try of an idempotent call with `db`, if there is a hint.
+    pub(crate) fn with_hint(self, hint: Option<&Arc<Hint>>) -> Self {
+        Self { hint: hint.cloned(), ..self }
+    }
+
+    pub(super) fn approach(&self) -> Approach {
+        self.hint.as_ref().map(|hint| hint.approach).unwrap_or_default()
+    }
+
+    /// Returns the marker that a read has found, unless this run overrules it.
+    pub(super) fn weigh(&self, marker: Option<Marker>) -> Option<Marker> {
+        match &self.hint {
+            Some(hint) => hint.weigh(marker?),
+            None => marker,
+        }
+    }
+
+    /// Returns the `run` of the row that is named by a marker which this run has overruled.
+    pub(crate) fn overruled_row(&self) -> Option<String> {
+        self.hint.as_ref()?.row()
     }
 
     /// Counts the failed attempts of this host as the caller's own, which does not remember them.
@@ -370,7 +396,7 @@ impl Attempt {
         let Some(slot) = self.slot() else { return Ok(None) };
         let name = self.target.marker_name.within(client.namespace())?;
         let lifetime = self.state().observations.marker.lifetime;
-        Ok(Some(slot.marker(name, lifetime, self.stamp(runner, remembered))))
+        Ok(Some(slot.marker(name, lifetime, self.stamp(runner, remembered)).replacing(self.overruled_row())))
     }
 
     pub(super) fn stamp(&self, runner: Runner<'_>, remembered: Option<String>) -> Stamp {

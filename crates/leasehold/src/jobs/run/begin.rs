@@ -18,6 +18,7 @@ use crate::engine::shared::marker_check::Finding;
 use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
 use crate::jobs::facts::marker::Progress;
 use crate::jobs::facts::pauses;
+use crate::jobs::facts::retry::may_pass;
 use crate::jobs::outcome::{GiveUp, Refusal, Remembered, Skip};
 use crate::lease::acquire::revalidate;
 use crate::lease::{Lease, outer};
@@ -116,13 +117,17 @@ async fn start(
     lock: &Lock,
     borrowed: Option<&Lease>,
 ) -> Result<ControlFlow<Stop, Vec<Lease>>> {
-    let wait = attempt.settings().wait;
+    let approach = attempt.approach();
+    let wait = if approach.is_probe { None } else { attempt.settings().wait };
     let started = client.clock().now();
     let mut was_lost = false;
     let mut checking = wait.and_then(|_| attempt.checking_lock(client, lock));
     loop {
         let left = wait.map(|wait| match wait {
-            Wait::For(wait) => Wait::For(wait.saturating_sub(client.clock().now().since(started))),
+            Wait::For(wait) => {
+                let waited = approach.waited.saturating_add(client.clock().now().since(started));
+                Wait::For(wait.saturating_sub(waited))
+            }
             Wait::Forever => wait,
         });
         let acquire = leases::acquire(client, attempt, checking.as_ref().unwrap_or(lock), left);
@@ -135,7 +140,13 @@ async fn start(
             checking = None;
             continue;
         }
-        let leases = leases?;
+        let leases = match leases {
+            // The wait that follows a probe outlasts a short outage.
+            Err(error @ Error::Store(_)) if approach.is_probe && may_pass(&error) => {
+                return Err(Error::Busy(Box::new(Busy::unknown(lock.full_name()?.clone(), None))));
+            }
+            leases => leases?,
+        };
         let mut unused = Unused { leases, attempt, client };
         let all: Vec<_> = borrowed.into_iter().chain(&unused.leases).collect();
         let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
@@ -167,6 +178,7 @@ async fn start(
 async fn skip(client: &Leasehold, attempt: &Attempt, stop: Stop, waited: Duration) -> Skip {
     let now = client.clock().wall_micros();
     if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
+        && !attempt.approach().is_probe
         && let Some(warning) = attempt.busy_warning(client, busy).await
     {
         tracing::warn!(target: "leasehold::job", "skipped, {busy}: {warning}");

@@ -258,6 +258,10 @@ impl Attempt {
         lease: &impl HeldLease,
     ) -> Option<Result<bool>> {
         let marker = marker.filter(|_| self.marker.progress() != Progress::Written)?;
+        if self.overruled_row().is_some() {
+            // The key is empty while one marker replaces another, so the lease must last until then.
+            return None;
+        }
         if self.needs_only_its_marker() && settlement.cooldown.unwrap_or_default().is_zero() {
             let outcome = lease.mark_and_release(marker.into_only_marker()?).await?;
             return Some(outcome.map(|outcome| outcome == MarkerOutcome::Made));

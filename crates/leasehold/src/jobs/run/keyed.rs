@@ -64,7 +64,7 @@ impl Attempt {
     pub(super) fn decide_on(&self, client: &Leasehold, marker: Option<&Marker>) -> Option<Refusal> {
         let now = client.clock().wall_micros();
         let marker = self.slot()?.find(marker.map(std::slice::from_ref).unwrap_or_default(), now).cloned();
-        let facts = Facts { marker, ..Facts::default() };
+        let facts = Facts { marker: self.weigh(marker), ..Facts::default() };
         self.state().observations.update(&facts, &self.settings, client.clock().now());
         if let Next::Skip(refusal) = self.decide(client, &facts) { Some(refusal) } else { None }
     }

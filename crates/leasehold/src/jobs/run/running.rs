@@ -1,9 +1,10 @@
 //! Ends a run under this library's leases: for its caller, at its time limit, or after it was dropped.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{BoxFuture, Either, OptionFuture, join, select};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BootTime, Code, Error, LockMode, LockName, Lost, LostReason, Op, Result, StoreError, StoreErrorKind,
@@ -27,6 +28,8 @@ use crate::primitives::run::first_lost;
 
 /// How long work may take to stop at its time limit, before it is recorded without waiting for it.
 const LIMIT_GRACE: Duration = Duration::from_secs(5);
+/// How long the caller of committed work waits for the store. Its transaction has already settled the matter.
+const COMMITTED_WAIT: Duration = Duration::from_secs(3);
 
 /// A run whose work has begun.
 #[derive(Debug, Clone)]
@@ -118,6 +121,29 @@ impl Running {
         });
     }
 
+    /// Finishes a run whose work has committed. If the store is slow or down, that goes on in the background.
+    async fn finish_committed(&self, end: RunEnd, leases: OwnLeases, lease: Lease) {
+        let run = self.clone();
+        let finish = async move {
+            let Self { client, attempt, .. } = &run;
+            let finished = attempt.finish(client, run.runner(lease.ttl()), &end, &leases).await;
+            // A caller that got an error would take its work for undone.
+            if let Err(error) = run.report(finished, &lease, Ok(())).await {
+                let name = attempt.name();
+                tracing::warn!(target: "leasehold::job", %name, %error, "the work is committed, and its row keeps it from being repeated");
+            }
+        };
+        let mut detachable = Detachable { run: self, task: Some(Box::pin(finish)) };
+        let Some(task) = &mut detachable.task else { return };
+        match select(task, pin!(self.client.client.sleep(COMMITTED_WAIT))).await {
+            Either::Left(((), _)) => {}
+            Either::Right((Ok(()), _)) => return,
+            // The client is closed, which ends the task.
+            Either::Right((Err(_), task)) => task.await,
+        }
+        detachable.task = None;
+    }
+
     /// Records a finished run, and returns the error for its caller. `lease` is a view of the job's own.
     async fn report(&self, finished: Finished, lease: &Lease, held: Result<(), Lost>) -> Result<()> {
         let Self { client, attempt, .. } = self;
@@ -173,6 +199,23 @@ impl Running {
     }
 }
 
+/// A task that goes on in the background once its caller stops waiting for it.
+struct Detachable<'a> {
+    run: &'a Running,
+    task: Option<BoxFuture<'static, ()>>,
+}
+
+impl Drop for Detachable<'_> {
+    fn drop(&mut self) {
+        // A task that has panicked cannot be polled again.
+        if let Some(task) = self.task.take()
+            && !std::thread::panicking()
+        {
+            self.run.in_background(task);
+        }
+    }
+}
+
 /// Finishes a run in the background if it is dropped before its caller has done so.
 #[derive(Debug)]
 pub(super) struct Unfinished {
@@ -222,19 +265,16 @@ impl Unfinished {
             run.warn_if_final();
             return Ok(held?);
         }
+        if run.attempt.is_committed() {
+            self.is_finished = true;
+            let leases = OwnLeases { leases: Mutex::new(self.leases.take()), stop: run.stop.clone() };
+            Box::pin(run.finish_committed(end.clone(), leases, lease)).await;
+            return Ok(());
+        }
         let finished =
             Box::pin(run.attempt.finish(&run.client, run.runner(lease.ttl()), end, &self.leases)).await;
         self.is_finished = true;
-        let reported = run.report(finished, &lease, held).await;
-        if run.attempt.is_committed()
-            && let Err(error) = &reported
-        {
-            // A caller that got an error would take its work for undone.
-            let name = run.attempt.name();
-            tracing::warn!(target: "leasehold::job", %name, %error, "the work is committed, and its row keeps it from being repeated");
-            return Ok(());
-        }
-        reported
+        run.report(finished, &lease, held).await
     }
 }
 

@@ -202,7 +202,8 @@ impl Attempt {
     }
 
     async fn read_in(&self, client: &Leasehold, lock: LockState, scope: Scope<'_>) -> Result<Facts> {
-        let facts = Facts::read(client, &self.target, &self.settings, lock, scope).await?;
+        let mut facts = Facts::read(client, &self.target, &self.settings, lock, scope).await?;
+        facts.marker = self.weigh(facts.marker.take());
         self.state().observations.update(&facts, &self.settings, client.clock().now());
         Ok(facts)
     }

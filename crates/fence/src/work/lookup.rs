@@ -1,0 +1,122 @@
+//! Reads or expires the row of an idempotent call without claiming it.
+
+use std::time::Duration;
+
+use super::database::{Database, Dialect, StatementKind};
+use super::done::{Row, RowKey};
+use super::failure::{Cause, Fault, Stop};
+use super::session::{Outcome, Session};
+use super::sql::Placeholders;
+
+const READ: &str = "\
+SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
+WHERE name = {text} AND slot = {text}";
+/// An update, because the released grants do not allow a `DELETE`.
+const EXPIRE: &str = "\
+UPDATE leasehold_done SET expires_ms = 0 WHERE name = {text} AND slot = {text} AND result IS NOT NULL AND expires_ms > {now}";
+/// It applies to the next transaction only. At other levels, MySQL would show an uncommitted row or wait for it.
+const MYSQL_READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+
+/// Reaches one row without a lease. It never decides that work runs.
+#[derive(Debug)]
+pub struct RowAccess {
+    key: RowKey,
+    placeholders: Placeholders,
+    is_joined: bool,
+    is_clean: bool,
+}
+
+impl RowAccess {
+    /// Prepares the access. If it `is_joined`, its statements run in a transaction that the caller has begun, and will end.
+    #[must_use]
+    pub fn new(key: RowKey, placeholders: Placeholders, is_joined: bool) -> Self {
+        Self { key, placeholders, is_joined, is_clean: true }
+    }
+
+    /// Returns whether the connection is as it was found, and can be used again.
+    #[must_use]
+    pub fn is_clean(&self) -> bool {
+        self.is_clean
+    }
+
+    /// Returns the row, if its work has committed and it has not expired. It begins no transaction.
+    ///
+    /// # Errors
+    ///
+    /// If the row cannot be read. A row that another transaction keeps from being read counts as missing.
+    pub async fn read<D: Database>(&mut self, database: &mut D) -> Result<Option<Row>, Stop<D::Error>> {
+        let session = &mut Session { database, placeholders: self.placeholders };
+        // It stays unset if this future is dropped.
+        self.is_clean = false;
+        let is_mysql = session.dialect() == Dialect::MySql;
+        // The statement fails inside a transaction.
+        let has_own_level =
+            is_mysql && !self.is_joined && session.change(MYSQL_READ_COMMITTED, &[]).await.is_ok();
+        let mut read = self.select(session, "").await;
+        if is_mysql && !has_own_level && matches!(read, Ok(Some(_))) {
+            // The caller's level may be READ UNCOMMITTED. The row exists, so this locks no gap.
+            read = self.select(session, " LOCK IN SHARE MODE").await;
+        }
+        let fault = match read {
+            Ok(row) => {
+                self.is_clean = true;
+                return Ok(row);
+            }
+            Err(fault) => fault,
+        };
+        // After a failed read, the level would otherwise apply to the user's next transaction.
+        let is_reset = !has_own_level || session.change("ROLLBACK", &[]).await.is_ok();
+        self.is_clean = is_reset && is_harmless(&fault);
+        let is_contended = matches!(fault.cause(), Some(Cause::Blocked | Cause::Conflict));
+        if is_contended && !self.is_joined { Ok(None) } else { Err(fault.into_stop()) }
+    }
+
+    async fn select<D: Database>(&self, session: &mut Session<'_, D>, lock: &str) -> Outcome<Option<Row>, D> {
+        let RowKey { name, slot, keep: _ } = &self.key;
+        let cells = session.rows(&format!("{READ}{lock}"), &[name, slot]).await?.into_iter().next();
+        let Ok([Some(run), Some(result), Some(left)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
+            return Ok(None);
+        };
+        let left = left.parse().ok().filter(|left| *left > 0).map(Duration::from_millis);
+        Ok(left.map(|left| Row { slot: slot.clone(), run, result, left }))
+    }
+
+    /// Lets the row expire now, and returns whether its work was done.
+    ///
+    /// # Errors
+    ///
+    /// If the row cannot be changed. A transaction of its own has been rolled back.
+    pub async fn expire<D: Database>(&mut self, database: &mut D) -> Result<bool, Stop<D::Error>> {
+        let session = &mut Session { database, placeholders: self.placeholders };
+        self.is_clean = false;
+        if self.is_joined {
+            let expired = self.update(session).await;
+            self.is_clean = expired.as_ref().err().is_none_or(is_harmless);
+            return expired.map_err(Fault::into_stop);
+        }
+        let begin = if session.dialect() == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" };
+        if let Err(fault) = session.run(StatementKind::Begin, begin, &[]).await {
+            self.is_clean = is_harmless(&fault);
+            return Err(fault.into_stop());
+        }
+        let expired = self.update_and_commit(session).await;
+        self.is_clean =
+            expired.is_ok() || session.run(StatementKind::Rollback, "ROLLBACK", &[]).await.is_ok();
+        expired.map_err(Fault::into_stop)
+    }
+
+    async fn update<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
+        Ok(session.change(EXPIRE, &[&self.key.name, &self.key.slot]).await? > 0)
+    }
+
+    async fn update_and_commit<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
+        let was_done = self.update(session).await?;
+        session.run(StatementKind::Commit, "COMMIT", &[]).await?;
+        Ok(was_done)
+    }
+}
+
+/// Returns whether the server has merely refused a statement, so that the connection still works.
+fn is_harmless<E>(fault: &Fault<E>) -> bool {
+    !matches!(fault.cause(), Some(Cause::Other | Cause::Idle))
+}

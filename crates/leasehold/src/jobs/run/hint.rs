@@ -1,0 +1,46 @@
+//! Lets an idempotent call with `db` treat a marker that names a row as a hint. The row is the truth.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use leasehold_core::Marker;
+use leasehold_core::poison::IgnorePoison as _;
+
+use crate::markers;
+
+/// How one try of such a call asks the lock store, and which row a marker has named.
+#[derive(Debug)]
+pub(crate) struct Hint {
+    pub(crate) approach: Approach,
+    row: Mutex<Option<String>>,
+}
+
+/// How a try asks the lock store.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Approach {
+    /// Whether it stops at a busy lock in silence, because the call reads the row before it waits.
+    pub(crate) is_probe: bool,
+    /// Whether it takes the lease despite a marker that names a row, and leaves the decision to its claim.
+    pub(crate) overrules_marker: bool,
+    /// How much of the call's wait has passed.
+    pub(crate) waited: Duration,
+}
+
+impl Hint {
+    pub(crate) fn new(approach: Approach) -> Self {
+        Self { approach, row: Mutex::default() }
+    }
+
+    /// Returns the `run` of the row that the last marker seen has named.
+    pub(crate) fn row(&self) -> Option<String> {
+        self.row.lock().ignore_poison().clone()
+    }
+
+    /// Notes the marker that a read has found, and returns it if it stops the call.
+    pub(super) fn weigh(&self, marker: Marker) -> Option<Marker> {
+        let row = markers::row_of(&marker);
+        let is_overruled = row.is_some() && self.approach.overrules_marker;
+        *self.row.lock().ignore_poison() = row;
+        if is_overruled { None } else { Some(marker) }
+    }
+}
