@@ -11,9 +11,15 @@ mod sweep;
 
 mod transaction;
 
+mod plan;
+
 mod done;
 mod fence;
+
 mod limits;
+
+mod fate;
+mod sqlite_file;
 
 mod session;
 
@@ -28,6 +34,7 @@ pub use self::failure::Stop;
 pub use self::fence::Fence;
 pub use self::limits::Limits;
 pub use self::lookup::RowAccess;
+pub use self::plan::{Holder, Plan};
 pub use self::sql::{Placeholders, blockers, done_table, fence_table};
 pub use self::sweep::sweep;
-pub use self::transaction::{Closed, Holder, Opened, Plan, Transaction};
+pub use self::transaction::{Closed, Opened, Transaction};

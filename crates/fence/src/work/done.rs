@@ -6,10 +6,12 @@ use std::time::Duration;
 use leasehold_core::fault;
 
 use super::database::{Database, Dialect};
+use super::fate::{Fate, WRITER, Writer};
+use super::limits::Limits;
 use super::session::{Outcome, Session};
 
-const INSERT: &str = "\
-INSERT INTO leasehold_done (name, slot, run, result, expires_ms) VALUES ({text}, {text}, {text}, NULL, {now} + {number})";
+const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
+const CLAIMED: &str = "{text}, {text}, {text}, NULL, {now} + {number}";
 const READ: &str = "\
 SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
 WHERE name = {text} AND slot = {text}";
@@ -17,6 +19,27 @@ const TAKE: &str = "\
 UPDATE leasehold_done SET run = {text}, result = NULL, expires_ms = {now} + {number} WHERE name = {text} AND slot = {text}";
 const STORE: &str = "\
 UPDATE leasehold_done SET result = {text}, expires_ms = {now} + {number} WHERE name = {text} AND slot = {text} AND run = {text}";
+
+// Under SERIALIZABLE, PostgreSQL remembers the whole index page that a SELECT or an UPDATE has scanned, so transactions with
+// neighbouring keys would fail. An upsert finds its row without a scan.
+
+/// Locks an existing row, and copies it into a setting that lasts for the transaction. `RETURNING` would need an update,
+/// which makes other repeats fail above READ COMMITTED. Only a row that this transaction may have written is updated, so
+/// that its [`Writer`] is known.
+const POSTGRES_LOCK: &str = "\
+ON CONFLICT (name, slot) DO UPDATE SET run = leasehold_done.run WHERE CASE WHEN set_config('leasehold.found', \
+concat_ws(' ', CAST(leasehold_done.run AS text), leasehold_done.expires_ms - {now}, leasehold_done.result), true) \
+IS NOT NULL THEN age(leasehold_done.xmin) <= 0 END";
+/// An earlier claim in the same transaction may have left its copy.
+const POSTGRES_CLEAR: &str = "WHERE set_config('leasehold.found', '', true) IS NOT NULL";
+const POSTGRES_FOUND: &str = "current_setting('leasehold.found', true)";
+const POSTGRES_TAKE: &str = "\
+ON CONFLICT (name, slot) DO UPDATE SET run = EXCLUDED.run, result = NULL, expires_ms = EXCLUDED.expires_ms";
+/// Only the conflict branch writes the result. A row that it inserts has expired, and belongs to no run.
+const POSTGRES_STORE: &str = "\
+SELECT {text}, {text}, '', NULL, 0 WHERE txid_status({number}) <> 'aborted' \
+ON CONFLICT (name, slot) DO UPDATE SET result = {text}, expires_ms = {now} + {number} WHERE leasehold_done.run = {text} \
+RETURNING CAST(result IS NOT NULL AS text), txid_status({number})";
 
 /// Identifies the row of some work. Both texts are ASCII, of at most 200 bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,13 +83,37 @@ pub enum Verdict {
     OtherSlot(String),
 }
 
-/// What a read has found.
+/// What a claim has found.
 pub(super) enum Found {
     /// The row of this run, whose work has not finished.
     Own,
     Finished(Row),
-    /// No row, or one that has expired or has no result.
+    /// The row of another run that has no result. That run's work has committed halfway.
+    Unfinished,
+    /// No row, or one that has expired.
     Free,
+}
+
+/// A row as the table has it.
+pub(super) struct Record {
+    pub(super) run: String,
+    pub(super) result: Option<String>,
+    /// The time until it expires, unless it has.
+    left: Option<Duration>,
+}
+
+impl Record {
+    fn new(run: String, result: Option<String>, left_ms: &str) -> Self {
+        let left = left_ms.parse().ok().filter(|left| *left > 0).map(Duration::from_millis);
+        Self { run, result, left }
+    }
+}
+
+/// What [`RowKey::store_on_postgres`] has learnt.
+pub(super) struct Stored {
+    /// What had become of the claim.
+    pub(super) fate: Fate,
+    pub(super) writer: Writer,
 }
 
 impl RowKey {
@@ -75,48 +122,83 @@ impl RowKey {
         &self,
         session: &mut Session<'_, D>,
         run: &str,
-    ) -> Outcome<Found, D> {
+        limits: Limits,
+    ) -> Outcome<(Found, Option<Writer>), D> {
         let on_conflict = match session.dialect() {
-            Dialect::Postgres => "ON CONFLICT (name, slot) DO UPDATE SET run = EXCLUDED.run WHERE false",
+            Dialect::Postgres => return self.claim_on_postgres(session, run, limits).await,
             Dialect::MySql => "ON DUPLICATE KEY UPDATE run = run",
             Dialect::Sqlite => "ON CONFLICT DO NOTHING",
         };
-        let claim = format!("{INSERT} {on_conflict}");
+        let claim = format!("{INSERT} VALUES ({CLAIMED}) {on_conflict}");
         // The count says nothing: under MySQL's CLIENT_FOUND_ROWS, a duplicate also counts as one.
         let count = session.change(&claim, &[&self.name, &self.slot, run, &self.keep_ms()]).await?;
         if fault!("db_trusts_row_count") && count == 1 {
-            return self.take(session, run).await.map(|()| Found::Own);
+            return self.take(session, run, limits).await.map(|writer| (Found::Own, writer));
         }
-        self.read(session, run).await
+        let found = self.read(session).await?.map_or(Found::Free, |record| self.meaning(record, run));
+        Ok((found, None))
     }
 
-    /// A statement of its own, because PostgreSQL's claim began before the commit that it has waited for.
-    pub(super) async fn read<D: Database>(
+    async fn claim_on_postgres<D: Database>(
         &self,
         session: &mut Session<'_, D>,
-        own: &str,
-    ) -> Outcome<Found, D> {
+        run: &str,
+        limits: Limits,
+    ) -> Outcome<(Found, Option<Writer>), D> {
+        let claim = format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_CLEAR} {POSTGRES_LOCK}");
+        let params = [&self.name, &self.slot, run, &self.keep_ms()];
+        let claimed = limits.upsert(session, &claim, &params, POSTGRES_FOUND).await?;
+        let copy = claimed.value.unwrap_or_default();
+        let mut fields = copy.splitn(3, ' ');
+        let found = match (fields.next(), fields.next()) {
+            (Some(its_run), Some(left_ms)) => {
+                self.meaning(Record::new(its_run.to_owned(), fields.next().map(str::to_owned), left_ms), run)
+            }
+            _ if claimed.writer.is_some() => Found::Own,
+            _ => Found::Free,
+        };
+        Ok((found, claimed.writer))
+    }
+
+    fn meaning(&self, record: Record, own: &str) -> Found {
+        let Record { run, result, left } = record;
+        match (result, left) {
+            (Some(result), Some(left)) => Found::Finished(Row { slot: self.slot.clone(), run, result, left }),
+            (None, _) if run == own => Found::Own,
+            (None, Some(_)) => Found::Unfinished,
+            (_, None) => Found::Free,
+        }
+    }
+
+    /// Reads the row on MySQL or SQLite.
+    pub(super) async fn read<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<Option<Record>, D> {
         // A plain read would see MySQL's snapshot, which may be older than the row.
         let is_locking = session.dialect() == Dialect::MySql && !fault!("db_reads_without_lock");
         let read = format!("{READ}{}", if is_locking { " FOR UPDATE" } else { "" });
         let cells = session.rows(&read, &[&self.name, &self.slot]).await?.into_iter().next();
-        let Ok([Some(run), result, Some(left)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
-            return Ok(Found::Free);
+        let Ok([Some(run), result, Some(left_ms)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
+            return Ok(None);
         };
-        let left = left.parse().ok().filter(|left| *left > 0).map(Duration::from_millis);
-        Ok(match (result, left) {
-            (Some(result), Some(left)) => Found::Finished(Row { slot: self.slot.clone(), run, result, left }),
-            (None, _) if run == own => Found::Own,
-            _ => Found::Free,
-        })
+        Ok(Some(Record::new(run, result, &left_ms)))
     }
 
     /// Makes a claimed row that of `run`.
-    pub(super) async fn take<D: Database>(&self, session: &mut Session<'_, D>, run: &str) -> Outcome<(), D> {
-        session.change(TAKE, &[run, &self.keep_ms(), &self.name, &self.slot]).await.map(drop)
+    pub(super) async fn take<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        run: &str,
+        limits: Limits,
+    ) -> Outcome<Option<Writer>, D> {
+        if session.dialect() != Dialect::Postgres {
+            session.change(TAKE, &[run, &self.keep_ms(), &self.name, &self.slot]).await?;
+            return Ok(None);
+        }
+        let take = format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_TAKE}");
+        let params = [&self.name, &self.slot, run, &self.keep_ms()];
+        Ok(limits.upsert(session, &take, &params, "CAST(NULL AS text)").await?.writer)
     }
 
-    /// Stores a JSON document, and returns whether the row still is that of `run`.
+    /// Stores a JSON document on MySQL or SQLite, and returns whether the row still is that of `run`.
     pub(super) async fn store<D: Database>(
         &self,
         session: &mut Session<'_, D>,
@@ -125,6 +207,27 @@ impl RowKey {
     ) -> Outcome<bool, D> {
         let params = [&to_ascii(result), &self.keep_ms(), &self.name, &self.slot, run];
         Ok(session.change(STORE, &params).await? == 1)
+    }
+
+    /// Stores a JSON document, if the row still is that of `run`. `claimer` has claimed it.
+    pub(super) async fn store_on_postgres<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        run: &str,
+        result: &str,
+        claimer: &Writer,
+    ) -> Outcome<Option<Stored>, D> {
+        let Writer(claimer) = claimer;
+        let params = [&self.name, &self.slot, claimer, &to_ascii(result), &self.keep_ms(), run, claimer];
+        let cells = session.rows(&format!("{INSERT} {POSTGRES_STORE}, {WRITER}"), &params).await?.pop();
+        let Ok([Some(has_result), status, Some(writer)]) = <[_; 3]>::try_from(cells.unwrap_or_default())
+        else {
+            return Ok(None);
+        };
+        if has_result != "true" {
+            return Ok(None);
+        }
+        Ok(Some(Stored { fate: Fate::of_status(status.as_deref()), writer: Writer(writer) }))
     }
 
     fn keep_ms(&self) -> String {

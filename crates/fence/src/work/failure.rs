@@ -53,6 +53,8 @@ pub(super) enum Cause {
     /// The server has ended the session, because its transaction was idle.
     Idle,
     MissingSavepoint,
+    /// The statement needs an open transaction, and there is none.
+    NoTransaction,
     Other,
 }
 
@@ -68,6 +70,8 @@ impl Cause {
                 "40001" | "40P01" => Self::Conflict,
                 "55P03" => Self::Blocked,
                 "25P03" => Self::Idle,
+                "3B001" => Self::MissingSavepoint,
+                "25P01" => Self::NoTransaction,
                 _ => Self::Other,
             },
             Dialect::MySql => match failure.number {
@@ -84,6 +88,8 @@ impl Cause {
             Dialect::Sqlite if says("no such table") => Self::MissingTable,
             Dialect::Sqlite if says("readonly database") => Self::ReadOnly,
             Dialect::Sqlite if says("is locked") => Self::Blocked,
+            Dialect::Sqlite if says("no such savepoint") => Self::MissingSavepoint,
+            Dialect::Sqlite if says("no transaction is active") => Self::NoTransaction,
             Dialect::Sqlite => Self::Other,
         }
     }
@@ -115,7 +121,12 @@ impl Cause {
                 "a statement has failed and aborted the transaction, but its error was caught".to_owned(),
                 "let that error through, or put a savepoint around the statement".to_owned(),
             ),
-            Self::Conflict | Self::Blocked | Self::Idle | Self::MissingSavepoint | Self::Other => {
+            Self::Conflict
+            | Self::Blocked
+            | Self::Idle
+            | Self::MissingSavepoint
+            | Self::NoTransaction
+            | Self::Other => {
                 return None;
             }
         };

@@ -3,6 +3,8 @@
 use leasehold_core::{Code, ConfigError, LockName, Op, StoreError, StoreErrorKind, Token};
 
 use super::database::{Database, Dialect};
+use super::fate::Writer;
+use super::limits::Limits;
 use super::session::{Outcome, Session};
 use crate::{mysql, postgres, sqlite};
 
@@ -21,13 +23,21 @@ pub struct Fence {
 
 impl Fence {
     /// Records the token, and fails if a higher one is recorded. Other holders then wait until the transaction ends.
-    pub(super) async fn pass<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+    pub(super) async fn pass<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        limits: Limits,
+    ) -> Outcome<Option<Writer>, D> {
         let resource = self.resource.as_str();
         let token = self.token.get().to_string();
+        let mut writer = None;
         let passes = match session.dialect() {
             Dialect::Postgres => {
-                let record = postgres::SHOW_TOKEN.replace("$1, $2", "{text}, {number}");
-                session.change(&record, &[resource, &token]).await? == 1
+                let record =
+                    postgres::SHOW_TOKEN.replace("VALUES ($1, $2)", "SELECT {text}, {number} FROM limits");
+                writer =
+                    limits.upsert(session, &record, &[resource, &token], "CAST(NULL AS text)").await?.writer;
+                writer.is_some()
             }
             Dialect::Sqlite => {
                 let record = sqlite::SHOW_TOKEN.replace("?, ?", "{text}, {number}");
@@ -39,7 +49,7 @@ impl Fence {
             }
         };
         if passes {
-            return Ok(());
+            return Ok(writer);
         }
         let message = format!("the token {token} is stale: a newer holder has already written to {resource}");
         Err(ConfigError::new(message).code(Code::STALE_TOKEN).help("acquire the lock again").into())
@@ -50,7 +60,8 @@ impl Fence {
         Ok(self.highest(session).await? >= Some(self.token.get()))
     }
 
-    async fn is_recorded<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
+    /// Returns whether the fence has exactly this token.
+    pub(super) async fn is_recorded<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
         Ok(self.highest(session).await? == Some(self.token.get()))
     }
 

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use super::database::{Database, Dialect};
-use super::failure::unusable;
+use super::fate::{WRITER, Writer};
 use super::session::{Outcome, Session};
 
-/// The `application_id` of a lock store's SQLite file.
-const STORE_FILE_ID: &str = "1279806532";
 /// The most that both servers accept: 2^31 milliseconds, in whole days.
 const MAX_LIMIT: Duration = Duration::from_secs(24 * 24 * 3600);
 /// Zero would mean no limit, and MySQL counts whole seconds.
@@ -21,7 +19,6 @@ set_config('idle_in_transaction_session_timeout', \
 CAST(LEAST(NULLIF(CAST(extract(epoch FROM CAST(idle AS interval)) * 1000 AS bigint), 0), {number}) AS text), true) \
 FROM (SELECT current_setting('lock_timeout') AS wait, \
 current_setting('idle_in_transaction_session_timeout') AS idle OFFSET 0) AS settings";
-const POSTGRES_END_WAIT: &str = "SELECT set_config('lock_timeout', {text}, true)";
 
 /// The session remembers its own values, so several calls in one transaction may restore them in any order.
 const MYSQL_SAVE: &str = "\
@@ -42,58 +39,63 @@ pub struct Limits {
     pub max_idle: Duration,
 }
 
-/// The wait that the user's own statements have on PostgreSQL.
-pub(super) struct UsersWait(Option<String>);
+/// What an upsert on PostgreSQL has done.
+pub(super) struct Upserted {
+    /// It is set if a row was inserted or updated.
+    pub(super) writer: Option<Writer>,
+    /// The value of the expression that was asked for.
+    pub(super) value: Option<String>,
+}
 
 impl Limits {
-    /// Applies both limits. On SQLite, it refuses the file of a lock store, whose renewals the transaction would block.
-    pub(super) async fn set<D: Database>(self, session: &mut Session<'_, D>) -> Outcome<UsersWait, D> {
-        let wait = self.wait.clamp(MIN_LIMIT, MAX_LIMIT).as_millis();
-        let idle = self.max_idle.clamp(MIN_LIMIT, MAX_LIMIT).as_millis();
-        match session.dialect() {
-            Dialect::Postgres => {
-                return session
-                    .value(POSTGRES_SET, &[&wait.to_string(), &idle.to_string()])
-                    .await
-                    .map(UsersWait);
-            }
-            Dialect::MySql => {
-                // To MySQL, the least of a signed and an unsigned number is a decimal, which these variables refuse.
-                let set = format!(
-                    "{MYSQL_SAVE}, \
-                     SESSION innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, {}) AS UNSIGNED), \
-                     SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, {}) AS UNSIGNED)",
-                    wait.div_ceil(1000),
-                    idle.div_ceil(1000)
-                );
-                session.change(&set, &[]).await?;
-            }
-            Dialect::Sqlite => {
-                let id = session
-                    .value("SELECT CAST(application_id AS TEXT) FROM pragma_application_id", &[])
-                    .await?;
-                if id.as_deref() == Some(STORE_FILE_ID) {
-                    return Err(unusable(
-                        "db is the lock store's own file",
-                        "keep your data in another file",
-                    )
-                    .into());
-                }
-            }
-        }
-        Ok(UsersWait(None))
+    /// Runs an upsert on PostgreSQL under both limits, and then evaluates the expression `value`, all in one statement.
+    ///
+    /// The upsert must select `FROM limits`, so that those are set before it waits. The aggregate makes it end before the
+    /// user's own `lock_timeout` is restored.
+    pub(super) async fn upsert<D: Database>(
+        self,
+        session: &mut Session<'_, D>,
+        upsert: &str,
+        params: &[&str],
+        value: &str,
+    ) -> Outcome<Upserted, D> {
+        let sql = format!(
+            "WITH limits AS ({POSTGRES_SET}), upserted AS ({upsert} RETURNING {WRITER} AS writer) \
+             SELECT writer, {value}, set_config('lock_timeout', wait, true) \
+             FROM limits, (SELECT max(writer) AS writer FROM upserted) AS finished"
+        );
+        let wait = millis(self.wait).to_string();
+        let idle = millis(self.max_idle).to_string();
+        let params = [&[wait.as_str(), idle.as_str()], params].concat();
+        let mut cells = session.rows(&sql, &params).await?.into_iter().flatten();
+        let writer = cells.next().flatten().map(Writer);
+        Ok(Upserted { writer, value: cells.next().flatten() })
+    }
+
+    /// Applies both limits to a session of MySQL.
+    pub(super) async fn set_on_mysql<D: Database>(self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+        // To MySQL, the least of a signed and an unsigned number is a decimal, which these variables refuse.
+        let set = format!(
+            "{MYSQL_SAVE}, \
+             SESSION innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, {}) AS UNSIGNED), \
+             SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, {}) AS UNSIGNED)",
+            millis(self.wait).div_ceil(1000),
+            millis(self.max_idle).div_ceil(1000)
+        );
+        session.change(&set, &[]).await.map(drop)
     }
 }
 
-impl UsersWait {
-    /// Lets the work's statements wait as they would without Leasehold.
-    pub(super) async fn restore<D: Database>(self, session: &mut Session<'_, D>) -> Outcome<(), D> {
-        match (session.dialect(), self.0) {
-            (Dialect::Postgres, Some(wait)) => session.rows(POSTGRES_END_WAIT, &[&wait]).await.map(drop),
-            (Dialect::MySql, _) => session.change(&format!("SET {MYSQL_RESTORE_WAIT}"), &[]).await.map(drop),
-            (Dialect::Postgres | Dialect::Sqlite, _) => Ok(()),
-        }
+fn millis(limit: Duration) -> u128 {
+    limit.clamp(MIN_LIMIT, MAX_LIMIT).as_millis()
+}
+
+/// Lets the work's statements wait as they would without Leasehold.
+pub(super) async fn restore_wait<D: Database>(session: &mut Session<'_, D>) -> Outcome<(), D> {
+    if session.dialect() == Dialect::MySql {
+        session.change(&format!("SET {MYSQL_RESTORE_WAIT}"), &[]).await?;
     }
+    Ok(())
 }
 
 /// Restores the session's own limits, once its transaction has ended.

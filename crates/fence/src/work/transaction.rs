@@ -2,54 +2,16 @@
 
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Busy, Error, LockName, Lost, fault};
+use leasehold_core::{BootTime, Busy, Error, Lost, fault};
 
 use super::database::{Database, Dialect, StatementKind};
-use super::done::{Found, Row, RowKey, Verdict};
+use super::done::{Found, Row, Verdict};
 use super::failure::{Cause, Fault, Stop, unusable};
-use super::fence::Fence;
+use super::fate::{self, Fate, Writer};
 use super::limits::{self, Limits};
+use super::plan::{Holder, Plan};
 use super::session::{Outcome, Session};
-use super::sql::Placeholders;
-
-/// What a transaction must protect.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The lock to name in errors.
-    pub name: LockName,
-    /// The row to claim, for work that must happen once.
-    pub row: Option<RowKey>,
-    /// The fences to pass, in the order of their names. Work with a fence is rolled back if its lease is lost.
-    pub fences: Vec<Fence>,
-    /// A random id of 32 hexadecimal digits.
-    pub run: String,
-    /// Whether the work joins a transaction that its caller has begun, and will end.
-    pub is_joined: bool,
-    /// How long it waits, and may be idle.
-    pub limits: Limits,
-    /// The driver's form of a parameter.
-    pub placeholders: Placeholders,
-}
-
-/// What a transaction needs from the holder of the lease.
-pub trait Holder: Sync {
-    /// Returns the time.
-    fn now(&self) -> BootTime;
-
-    /// Waits for this long.
-    fn sleep(&self, time: Duration) -> impl Future<Output = Result<(), Error>> + Send;
-
-    /// Fails if a lease is lost.
-    fn check(&self) -> Result<(), Lost>;
-
-    /// Fails if a lease is lost that a lock inside the work has handed over, to last until the commit.
-    fn check_kept(&self) -> Result<(), Lost> {
-        Ok(())
-    }
-
-    /// Decides what the row of an earlier run means.
-    fn judge(&self, row: &Row) -> impl Future<Output = Result<Verdict, Error>> + Send;
-}
+use super::sqlite_file;
 
 /// The result of [`Transaction::open`].
 #[derive(Debug)]
@@ -63,12 +25,13 @@ pub enum Opened {
 /// The result of [`Transaction::close`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Closed {
-    /// Whether MySQL has committed in the middle of the work, as it does at DDL. A crash would have repeated that part.
+    /// Whether there was a commit in the middle of the work, as MySQL makes at DDL. A crash would have repeated that part.
     pub was_split: bool,
 }
 
 /// The statements around one run of the work.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Transaction {
     plan: Plan,
     /// Whether there may be something to roll back.
@@ -77,7 +40,16 @@ pub struct Transaction {
     is_limited: bool,
     /// Whether a statement has failed that leaves the connection in an unknown state.
     is_damaged: bool,
-    /// The time just before the work began.
+    /// Whether an earlier run has left its row without a result.
+    repeats_part: bool,
+    /// Whether the work has ended its transaction in a way that may have committed something, such as a rollback after which
+    /// each statement commits by itself.
+    may_have_committed: bool,
+    /// What had become of the transaction when the work ended, once that is known.
+    fate: Option<Fate>,
+    /// Who has last written one of our rows, on PostgreSQL.
+    writer: Option<Writer>,
+    /// A time shortly before the work began.
     opened_at: Option<BootTime>,
     /// The run whose row must exist for the work to count as done.
     done_by: Option<String>,
@@ -90,7 +62,18 @@ impl Transaction {
     /// Prepares a transaction. It runs no statement.
     #[must_use]
     pub fn new(plan: Plan) -> Self {
-        Self { plan, is_begun: false, is_limited: false, is_damaged: false, opened_at: None, done_by: None }
+        Self {
+            plan,
+            is_begun: false,
+            is_limited: false,
+            is_damaged: false,
+            repeats_part: false,
+            may_have_committed: false,
+            fate: None,
+            writer: None,
+            opened_at: None,
+            done_by: None,
+        }
     }
 
     /// Returns what it protects.
@@ -103,6 +86,20 @@ impl Transaction {
     #[must_use]
     pub fn is_clean(&self) -> bool {
         !self.is_begun && !self.is_limited && !self.is_damaged
+    }
+
+    /// Returns whether the work has ended its transaction, so that a part of it has committed by itself, or may have.
+    #[must_use]
+    pub fn was_split(&self) -> bool {
+        self.fate == Some(Fate::Committed) || self.may_have_committed
+    }
+
+    /// Returns whether an earlier run has committed a part of the work, which this run repeats.
+    ///
+    /// Refusing would block the key for good, although work that begins with MySQL's `TRUNCATE` is meant to be repeated.
+    #[must_use]
+    pub fn repeats_part(&self) -> bool {
+        self.repeats_part
     }
 
     /// Begins, claims the row and passes the fences. A transaction of its own is retried after a conflict.
@@ -145,21 +142,29 @@ impl Transaction {
         limits: Limits,
     ) -> Outcome<Opened, D> {
         self.begin(session).await?;
-        self.is_limited = session.dialect() == Dialect::MySql;
-        let users_wait = limits.set(session).await?;
-        if let Some(row) = self.claim(session, holder).await? {
+        // The server counts from its last reply, so this must not be later than that.
+        self.opened_at = Some(holder.now());
+        match session.dialect() {
+            // Its upserts set the limits themselves.
+            Dialect::Postgres => {}
+            Dialect::MySql => {
+                self.is_limited = true;
+                limits.set_on_mysql(session).await?;
+            }
+            Dialect::Sqlite => sqlite_file::lock(session, self.plan.row.is_some()).await?,
+        }
+        if let Some(row) = self.claim(session, holder, limits).await? {
             if self.plan.is_joined {
-                users_wait.restore(session).await?;
+                limits::restore_wait(session).await?;
             }
             self.commit(session).await?;
             self.done_by = Some(row.run.clone());
             return Ok(Opened::Done(row));
         }
-        self.pass_first_fences(session).await?;
-        // The server counts from its last reply, which is read here a little later.
-        self.opened_at = Some(holder.now());
-        users_wait.restore(session).await?;
-        if session.dialect() == Dialect::MySql {
+        self.check_snapshot(session).await?;
+        self.pass_fences(session, limits).await?;
+        limits::restore_wait(session).await?;
+        if session.dialect() != Dialect::Postgres {
             session.change(&format!("SAVEPOINT {}", self.savepoint("work")), &[]).await?;
         }
         self.check(holder)?;
@@ -171,12 +176,16 @@ impl Transaction {
         &mut self,
         session: &mut Session<'_, D>,
         holder: &impl Holder,
+        limits: Limits,
     ) -> Outcome<Option<Row>, D> {
         let Plan { row: Some(key), run, .. } = &mut self.plan else { return Ok(None) };
         loop {
-            let row = match key.claim(session, run).await? {
+            let (found, writer) = key.claim(session, run, limits).await?;
+            self.writer = writer;
+            self.repeats_part = matches!(found, Found::Unfinished);
+            let row = match found {
                 Found::Own => return Ok(None),
-                Found::Free => break,
+                Found::Unfinished | Found::Free => break,
                 Found::Finished(row) => row,
             };
             match holder.judge(&row).await? {
@@ -185,10 +194,11 @@ impl Transaction {
                 Verdict::OtherSlot(slot) => key.slot = slot,
             }
         }
-        key.take(session, run).await.map(|()| None)
+        self.writer = key.take(session, run, limits).await?;
+        Ok(None)
     }
 
-    async fn pass_first_fences<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+    async fn check_snapshot<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
         if self.plan.is_joined && session.dialect() == Dialect::MySql {
             // The first plain read starts the snapshot, so every wait must be over by then.
             for fence in &self.plan.fences {
@@ -198,12 +208,16 @@ impl Transaction {
                 fence.check_snapshot(session, &self.plan.name).await?;
             }
         }
-        self.pass_fences(session).await
+        Ok(())
     }
 
-    async fn pass_fences<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+    async fn pass_fences<D: Database>(
+        &mut self,
+        session: &mut Session<'_, D>,
+        limits: Limits,
+    ) -> Outcome<(), D> {
         for fence in &self.plan.fences {
-            fence.pass(session).await?;
+            self.writer = fence.pass(session, limits).await?;
         }
         Ok(())
     }
@@ -213,7 +227,8 @@ impl Transaction {
         if self.plan.fences.is_empty() { Ok(()) } else { holder.check() }
     }
 
-    /// Passes the fences again, stores `result`, which is JSON, and commits. A joined transaction is left to its caller.
+    /// Makes sure that the transaction still has the work, stores `result`, which is JSON, and commits. A joined transaction
+    /// is left to its caller.
     ///
     /// # Errors
     ///
@@ -228,7 +243,7 @@ impl Transaction {
         let closed = match self.prepare(session, holder, result).await {
             Ok(closed) => closed,
             Err(fault) => {
-                self.roll_back(session).await;
+                self.undo(session).await;
                 let was_idle = match fault.cause() {
                     Some(Cause::Idle) => true,
                     Some(Cause::Other) => self.may_have_been_idle(session, holder),
@@ -250,91 +265,168 @@ impl Transaction {
     }
 
     async fn prepare<D: Database>(
-        &self,
+        &mut self,
         session: &mut Session<'_, D>,
         holder: &impl Holder,
         result: &str,
     ) -> Outcome<Closed, D> {
         self.check(holder)?;
-        let was_split = self.has_lost_savepoint(session).await?;
-        // MySQL also drops a savepoint when it rolls back the loser of a deadlock.
-        if was_split
-            && let Some(fence) = self.plan.fences.first()
-            && !fence.is_reached(session).await?
-        {
-            return Err(rolled_back());
-        }
-        // The work may have committed halfway, which has let a newer holder in.
-        if !fault!("db_without_closing_fence") {
-            self.pass_fences(session).await?;
-        }
-        if let Some(key) = &self.plan.row
-            && !key.store(session, &self.plan.run, result).await?
-        {
-            return Err(rolled_back());
+        holder.check_kept()?;
+        let was_split = self.store(session, result).await? == Fate::Committed;
+        // The commit has unlocked the fences, which may have let a newer holder in.
+        if was_split && !fault!("db_without_closing_fence") {
+            self.pass_fences(session, self.plan.limits).await?;
         }
         self.check(holder)?;
         holder.check_kept()?;
         Ok(Closed { was_split })
     }
 
-    async fn has_lost_savepoint<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
-        if session.dialect() != Dialect::MySql {
-            return Ok(false);
+    /// Stores the result, if there is a row. Fails if the transaction is aborted, or was rolled back.
+    ///
+    /// Work that has committed by itself still gets its result stored, because a retry would repeat it otherwise.
+    async fn store<D: Database>(&mut self, session: &mut Session<'_, D>, result: &str) -> Outcome<Fate, D> {
+        if let (Some(key), Some(claimer)) = (&self.plan.row, &self.writer) {
+            let stored = key.store_on_postgres(session, &self.plan.run, result, claimer).await?;
+            let Some(stored) = stored else { return Err(rolled_back()) };
+            self.fate = Some(stored.fate);
+            self.writer = Some(stored.writer);
+            return Ok(stored.fate);
         }
-        match session.change(&format!("RELEASE SAVEPOINT {}", self.savepoint("work")), &[]).await {
-            Err(Fault::Driver(_, Cause::MissingSavepoint)) => Ok(true),
-            released => released.map(|_| false),
+        let fate = self.learn_fate(session).await?;
+        if fate == Fate::RolledBack {
+            return Err(rolled_back());
+        }
+        if let Some(key) = &self.plan.row
+            && !key.store(session, &self.plan.run, result).await?
+        {
+            return Err(rolled_back());
+        }
+        Ok(fate)
+    }
+
+    /// Finds out what the work has done to its transaction. It asks only once, because that uses up the savepoint.
+    async fn learn_fate<D: Database>(&mut self, session: &mut Session<'_, D>) -> Outcome<Fate, D> {
+        let fate = match self.fate {
+            Some(fate) => fate,
+            None if session.dialect() == Dialect::Postgres => {
+                fate::of_writer(session, self.writer.as_ref()).await?
+            }
+            None if fate::release(session, &self.savepoint("work")).await? => Fate::Open,
+            None if self.has_first_writes(session).await? => Fate::Committed,
+            None => Fate::RolledBack,
+        };
+        self.fate = Some(fate);
+        Ok(fate)
+    }
+
+    /// Returns whether MySQL or SQLite still has what was written before the work. A newer holder may have overwritten it.
+    async fn has_first_writes<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<bool, D> {
+        match (self.plan.fences.first(), &self.plan.row) {
+            (Some(fence), _) => fence.is_reached(session).await,
+            (None, Some(key)) => {
+                Ok(key.read(session).await?.is_some_and(|record| record.run == self.plan.run))
+            }
+            (None, None) => Ok(false),
         }
     }
 
-    /// Undoes work that has failed. Returns an error that explains the failure, if the server has probably ended the
-    /// transaction because it was idle.
+    /// Undoes work that has failed. Returns what its caller must know: that a part of it has committed by itself, or that
+    /// the server has probably ended the transaction because it was idle.
     pub async fn abort<D: Database>(&mut self, database: &mut D, holder: &impl Holder) -> Option<Error> {
         let session = &mut Session { database, placeholders: self.plan.placeholders };
-        self.roll_back(session).await;
+        self.undo(session).await;
+        if self.was_split() {
+            return Some(self.split_error());
+        }
         self.may_have_been_idle(session, holder).then(|| self.idle_error())
     }
 
-    /// Makes sure that the caller's commit, which must follow at once, includes the work of a joined transaction.
+    /// Rolls the work back, and notes whether a part of it is beyond that.
+    async fn undo<D: Database>(&mut self, session: &mut Session<'_, D>) {
+        if !self.is_begun {
+            return self.roll_back(session).await;
+        }
+        let fate = self.learn_fate(session).await.ok();
+        if fate == Some(Fate::RolledBack) {
+            self.may_have_committed = fate::is_autocommitting(session).await.unwrap_or(false);
+        }
+        self.roll_back(session).await;
+        // An aborted transaction answers no question, and neither does one that a framework has marked for a rollback.
+        if fate.is_some() || self.plan.is_joined || self.is_damaged {
+            return;
+        }
+        // Some of PostgreSQL's drivers would begin a transaction by themselves, and leave it open.
+        if session.dialect() != Dialect::Postgres || self.begin(session).await.is_ok() {
+            drop(self.learn_fate(session).await);
+            self.roll_back(session).await;
+        }
+    }
+
+    /// Makes sure that the caller's commit, which must follow at once, includes the work of a joined transaction. Work that
+    /// has failed and was undone needs nothing.
     ///
     /// # Errors
     ///
-    /// The transaction is aborted or no longer has the work, or a lease is lost. The caller must roll back.
+    /// If the transaction is aborted or no longer has the work, or if a lease is lost. The caller must then roll back.
     pub async fn verify<D: Database>(
         &mut self,
         database: &mut D,
         holder: &impl Holder,
     ) -> Result<(), Stop<D::Error>> {
-        if self.done_by.is_some() && !self.confirm(database).await {
-            return Err(rolled_back().into_stop());
+        let session = &mut Session { database, placeholders: self.plan.placeholders };
+        self.try_verify(session, holder).await.map_err(Fault::into_stop)
+    }
+
+    async fn try_verify<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        holder: &impl Holder,
+    ) -> Outcome<(), D> {
+        if self.is_begun || self.is_damaged {
+            let problem = format!("the transaction has work of {} that has not finished", self.plan.name);
+            return Err(
+                unusable(&problem, "do not commit inside the work, and roll back after its error").into()
+            );
         }
-        self.check(holder).and_then(|()| holder.check_kept()).map_err(|lost| Stop::Refused(lost.into()))
+        let Some(run) = &self.done_by else { return Ok(()) };
+        let has_work = match (session.dialect(), &self.plan.row, self.plan.fences.first()) {
+            // A higher token would show that the transaction has ended.
+            (Dialect::MySql | Dialect::Sqlite, None, Some(fence)) => fence.is_recorded(session).await?,
+            _ => self.has_work(session, run).await?,
+        };
+        if !has_work {
+            let problem = format!("the work of {} was rolled back after it had returned", self.plan.name);
+            return Err(
+                unusable(&problem, "let database errors through, and retry the whole transaction").into()
+            );
+        }
+        // A replay has passed no fence.
+        if *run == self.plan.run {
+            self.check(holder)?;
+        }
+        Ok(holder.check_kept()?)
     }
 
-    /// Returns whether a part of the work has committed by itself, or may have.
-    #[must_use]
-    pub fn was_split(&self) -> bool {
-        false
-    }
-
-    /// Returns whether an earlier run has committed a part of the work that this one repeats.
-    #[must_use]
-    pub fn repeats_part(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the work of a joined transaction is still there, just before or after the caller's commit.
-    /// Frameworks also report a commit that PostgreSQL has turned into a rollback.
+    /// Returns whether the work of a joined transaction is still there, after the caller's commit. Frameworks also report a
+    /// commit that PostgreSQL has turned into a rollback.
     pub async fn confirm<D: Database>(&self, database: &mut D) -> bool {
         let session = &mut Session { database, placeholders: self.plan.placeholders };
         let Some(run) = &self.done_by else { return false };
+        self.has_work(session, run).await.unwrap_or(false)
+    }
+
+    async fn has_work<D: Database>(&self, session: &mut Session<'_, D>, run: &str) -> Outcome<bool, D> {
+        if session.dialect() == Dialect::Postgres {
+            return Ok(fate::of_writer(session, self.writer.as_ref()).await? != Fate::RolledBack);
+        }
         match (&self.plan.row, self.plan.fences.first()) {
             (Some(key), _) => {
-                matches!(key.read(session, run).await, Ok(Found::Finished(row)) if row.run == *run)
+                let record = key.read(session).await?;
+                Ok(record.is_some_and(|record| record.run == run && record.result.is_some()))
             }
-            (None, Some(fence)) => fence.is_reached(session).await.unwrap_or(false),
-            (None, None) => true,
+            (None, Some(fence)) => fence.is_reached(session).await,
+            (None, None) => Ok(true),
         }
     }
 
@@ -361,7 +453,11 @@ impl Transaction {
     async fn commit<D: Database>(&mut self, session: &mut Session<'_, D>) -> Outcome<(), D> {
         let release = format!("RELEASE SAVEPOINT {}", self.savepoint("call"));
         let sql = if self.plan.is_joined { &release } else { "COMMIT" };
-        self.control(session, StatementKind::Commit, sql).await?;
+        match self.control(session, StatementKind::Commit, sql).await {
+            // The work has left SQLite nothing to commit.
+            Err(Fault::Driver(_, Cause::NoTransaction)) if self.was_split() && !self.plan.is_joined => {}
+            committed => committed?,
+        }
         self.is_begun = false;
         Ok(())
     }
@@ -370,7 +466,19 @@ impl Transaction {
         if self.is_begun {
             let to_savepoint = format!("ROLLBACK TO SAVEPOINT {}", self.savepoint("call"));
             let sql = if self.plan.is_joined { &to_savepoint } else { "ROLLBACK" };
-            self.is_damaged |= self.control(session, StatementKind::Rollback, sql).await.is_err();
+            match self.control(session, StatementKind::Rollback, sql).await {
+                Ok(()) => {}
+                Err(Fault::Driver(_, Cause::NoTransaction)) if !self.plan.is_joined => {
+                    self.may_have_committed |= self.fate == Some(Fate::RolledBack);
+                }
+                Err(fault) => {
+                    self.is_damaged = true;
+                    // Only the work can have removed the savepoint, where MySQL also does that after a deadlock.
+                    self.may_have_committed |= self.fate.is_none()
+                        && session.dialect() == Dialect::Postgres
+                        && fault.cause() == Some(Cause::MissingSavepoint);
+                }
+            }
             self.is_begun = false;
         }
         self.restore(session).await;
@@ -413,6 +521,22 @@ impl Transaction {
             self.plan.name, self.plan.limits.max_idle
         );
         unusable(&problem, "move slow steps out of the transaction, or raise max_idle")
+    }
+
+    fn split_error(&self) -> Error {
+        let name = &self.plan.name;
+        let problem = if self.fate == Some(Fate::Committed) {
+            format!("a part of the work of {name} has committed by itself, so a retry repeats that part")
+        } else {
+            format!(
+                "the transaction of {name} has ended in the middle of the work, so a part of that may have committed by \
+                 itself, which a retry repeats"
+            )
+        };
+        unusable(
+            &problem,
+            "do not commit or roll back inside the work, also not through an ORM or MySQL's DDL",
+        )
     }
 
     fn busy(&self) -> Error {

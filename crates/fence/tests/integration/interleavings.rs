@@ -2,8 +2,9 @@
 //! scenario says so, as in a process that was frozen, so the database alone must keep them apart.
 
 mod caller;
-mod connection;
 mod invariants;
+mod paced;
+mod released;
 mod scenario;
 mod turns;
 
@@ -11,9 +12,9 @@ use leasehold_fence::work::Dialect;
 use leasehold_testbed::servers::mysql::Flavor;
 
 use self::caller::{Caller, Role};
-use self::connection::{Connection, Isolation, Place};
 use self::scenario::Scenario;
 use self::turns::{Order, Turns};
+use crate::connection::{Connection, Isolation, Place};
 
 const SEED: u64 = 1;
 /// The number of tests that share the scenarios of one database, so that each ends within the runner's time limit.
@@ -21,7 +22,7 @@ const SHARES: usize = 4;
 
 #[derive(Clone, Copy)]
 enum Coverage {
-    /// Every scenario, in one random order.
+    /// Every scenario, in one random order, and with a released client in some.
     Sample,
     /// This share of the scenarios, in every order but those that only swap statements that commute.
     Share(usize),
@@ -86,9 +87,10 @@ async fn explore(place: Option<Place>, coverage: Coverage) {
     };
     for &isolation in levels {
         let mut stage = Stage::new(&place, isolation).await;
-        let scenarios = match coverage {
-            Coverage::Sample => scenario::all(),
-            Coverage::Share(share) => scenario::all().into_iter().skip(share).step_by(SHARES).collect(),
+        let variants = scenario::all().into_iter().map(Scenario::with_releases);
+        let scenarios: Vec<_> = match coverage {
+            Coverage::Sample => variants.map(|variants| random.choice(variants).unwrap()).collect(),
+            Coverage::Share(share) => variants.flatten().skip(share).step_by(SHARES).collect(),
         };
         for &scenario in &scenarios {
             let mut order = match coverage {

@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Error, LockName, Lost, LostReason, Token};
 use leasehold_fence::work::{
-    Database, Dialect, Failure, Fence, Holder, Limits, Opened, Placeholders, Plan, Reply, Row, RowKey,
-    Statement, StatementKind, Stop, Transaction, Verdict,
+    Database, Dialect, Failure, Fence, Holder, Limits, Opened, Placeholders, Plan, Row, RowKey, Stop,
+    Transaction, Verdict,
 };
 
-use super::connection::{Connection, number};
-use super::scenario::{Ending, Kind, Scenario, Script};
+use super::paced::Paced;
+use super::released::Released;
+use super::scenario::{Ending, Scenario, Script};
 use super::turns::Seat;
+use crate::connection::{Connection, number};
+use crate::kind::Kind;
 
 /// Longer than any stall of the machine.
 const LONG: Duration = Duration::from_secs(120);
@@ -40,7 +43,8 @@ impl Role {
         match self {
             Self::Older => scenario.older,
             Self::Newer => scenario.newer,
-            Self::Past | Self::Retry => Script::PLAIN,
+            // Each release must understand the rows that the other has left.
+            Self::Past | Self::Retry => Script { is_released: scenario.newer.is_released, ..Script::PLAIN },
         }
     }
 }
@@ -85,6 +89,10 @@ impl<'a> Caller<'a> {
     /// Without a seat, it has the database to itself.
     pub(super) async fn run(self, connection: &mut Connection, seat: Option<Seat<'_>>) -> Report {
         let db = &mut Paced { connection, seat };
+        if self.script.is_released {
+            let outcome = self.call_as_released(db).await.unwrap_or_else(Outcome::Stopped);
+            return Report { outcome, has_committed_outer: false };
+        }
         let transaction = &mut Transaction::new(self.plan(db.dialect()));
         if self.script.is_joined {
             db.begin().await;
@@ -102,10 +110,13 @@ impl<'a> Caller<'a> {
             return Report { outcome, has_committed_outer: false };
         }
         let commits_outer = self.script.is_joined && self.script.ending != Ending::IsUndone;
+        if commits_outer {
+            transaction.verify(db, &self).await.unwrap();
+        }
         if self.script.is_joined {
             db.change(if commits_outer { "COMMIT" } else { "ROLLBACK" }).await;
-            // Only a row can tell whose transaction has committed.
-            let may_count = has_result && (commits_outer || self.kind.has_row());
+            // Elsewhere, only a row can tell whose transaction has committed.
+            let may_count = commits_outer || self.kind.has_row() || db.dialect() == Dialect::Postgres;
             if has_result && !(may_count && transaction.confirm(db).await) {
                 outcome = Outcome::GaveUp;
             }
@@ -137,13 +148,7 @@ impl<'a> Caller<'a> {
         if let Opened::Done(row) = transaction.open(db, self).await? {
             return Ok(Outcome::Replayed(row.result.parse().unwrap()));
         }
-        if self.script.ending == Ending::CommitsHalfway {
-            db.change(&self.insert("half", 0)).await;
-            db.change("COMMIT").await;
-            db.begin().await;
-        }
-        let seen = if self.kind == Kind::Lock { self.count_effects(db).await } else { 0 };
-        db.change(&self.insert("work", seen)).await;
+        self.work(db).await;
         match self.script.ending {
             Ending::Fails => {
                 assert!(transaction.abort(db, self).await.is_none());
@@ -155,12 +160,31 @@ impl<'a> Caller<'a> {
                 return Ok(Outcome::GaveUp);
             }
             Ending::LosesLease => self.is_lost.store(true, Ordering::Relaxed),
-            Ending::Succeeds | Ending::CommitsHalfway | Ending::IsUndone => {}
+            Ending::Succeeds | Ending::CommitsHalfway | Ending::RollsBackHalfway | Ending::IsUndone => {}
         }
         let closed = transaction.close(db, self, &self.role.token().to_string()).await?;
-        let is_split = self.script.ending == Ending::CommitsHalfway && db.dialect() == Dialect::MySql;
-        assert_eq!(closed.was_split, is_split);
+        assert_eq!(closed.was_split, self.script.ending == Ending::CommitsHalfway);
         Ok(Outcome::Worked)
+    }
+
+    async fn call_as_released(&self, db: &mut Paced<'_, '_>) -> Result<Outcome, Stop<Failure>> {
+        let mut released = Released { plan: &self.plan(db.dialect()), db };
+        if let Opened::Done(row) = released.open(self).await? {
+            return Ok(Outcome::Replayed(row.result.parse().unwrap()));
+        }
+        self.work(released.db).await;
+        released.close(&self.role.token().to_string()).await?;
+        Ok(Outcome::Worked)
+    }
+
+    async fn work(&self, db: &mut Paced<'_, '_>) {
+        if self.script.ending.is_halfway() {
+            db.change(&self.insert("half", 0)).await;
+            db.change(if self.script.ending == Ending::CommitsHalfway { "COMMIT" } else { "ROLLBACK" }).await;
+            db.begin().await;
+        }
+        let seen = if self.kind == Kind::Lock { self.count_effects(db).await } else { 0 };
+        db.change(&self.insert("work", seen)).await;
     }
 
     fn insert(&self, part: &str, seen: u64) -> String {
@@ -176,8 +200,7 @@ impl<'a> Caller<'a> {
             "SELECT CAST(count(*) AS char(9)) FROM effect WHERE work = '{}' AND part = 'work'",
             self.key
         );
-        db.wait_for_turn(&sql).await;
-        number(db.connection.query(&sql, &[]).await.unwrap()[0][0].as_deref())
+        number(db.try_query(&sql, &[]).await.unwrap()[0][0].as_deref())
     }
 }
 
@@ -196,67 +219,5 @@ impl Holder for Caller<'_> {
 
     async fn judge(&self, row: &Row) -> Result<Verdict, Error> {
         Ok(if row.run == Role::Past.run() { Verdict::Forgotten } else { Verdict::Done })
-    }
-}
-
-/// A connection whose statements wait for their turn.
-struct Paced<'a, 'b> {
-    connection: &'a mut Connection,
-    seat: Option<Seat<'b>>,
-}
-
-impl Paced<'_, '_> {
-    async fn wait_for_turn(&mut self, sql: &str) {
-        if let Some(seat) = &self.seat {
-            seat.wait_for_turn(sql).await;
-        }
-    }
-
-    async fn try_change(&mut self, sql: &str, params: &[String]) -> Result<u64, Failure> {
-        self.wait_for_turn(sql).await;
-        loop {
-            match (self.connection.change(sql, params).await, &self.seat) {
-                (Err(failure), Some(seat)) if failure.message == "database is locked" => {
-                    seat.wait_for_sqlite().await
-                }
-                (changed, _) => return changed,
-            }
-        }
-    }
-
-    /// Runs one of the user's statements.
-    async fn change(&mut self, sql: &str) {
-        self.try_change(sql, &[]).await.unwrap();
-    }
-
-    async fn begin(&mut self) {
-        self.change(if self.dialect() == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" }).await;
-    }
-}
-
-impl Database for Paced<'_, '_> {
-    type Error = Failure;
-
-    fn dialect(&self) -> Dialect {
-        self.connection.dialect()
-    }
-
-    async fn execute(&mut self, statement: &Statement) -> Result<Reply, Failure> {
-        let Statement { kind, sql, params, .. } = statement;
-        if *kind != StatementKind::Query {
-            return self.try_change(sql, params).await.map(Reply::Changed);
-        }
-        self.wait_for_turn(sql).await;
-        self.connection.query(sql, params).await.map(Reply::Rows)
-    }
-
-    fn describe(error: &Failure) -> Failure {
-        error.clone()
-    }
-
-    fn release(&mut self, is_clean: bool) {
-        if !is_clean {
-            self.connection.close();
-        }
     }
 }

@@ -4,8 +4,9 @@ use leasehold_core::{Code, Error};
 use leasehold_fence::work::{Dialect, Failure, Stop};
 
 use super::caller::{Outcome, Report, Role};
-use super::connection::{Connection, number};
-use super::scenario::{Ending, Kind, Scenario};
+use super::scenario::{Ending, Scenario};
+use crate::connection::{Connection, number};
+use crate::kind::Kind;
 
 /// A committed write.
 #[derive(Debug)]
@@ -81,9 +82,9 @@ pub(super) fn check(
 /// Keeps the other invariants from holding only because every caller fails.
 fn is_allowed(scenario: Scenario, role: Role, outcome: &Outcome) -> bool {
     let script = role.script(scenario);
-    let is_split = script.ending == Ending::CommitsHalfway;
+    let is_split = script.ending.is_halfway();
     match outcome {
-        Outcome::Worked => script.ending == Ending::Succeeds || is_split,
+        Outcome::Worked => matches!(script.ending, Ending::Succeeds | Ending::CommitsHalfway),
         Outcome::Replayed(_) => scenario.kind.has_row(),
         Outcome::GaveUp => matches!(script.ending, Ending::Fails | Ending::Crashes | Ending::IsUndone),
         Outcome::Stopped(Stop::Refused(Error::Lost(_))) => script.ending == Ending::LosesLease,
@@ -100,6 +101,6 @@ fn is_allowed(scenario: Scenario, role: Role, outcome: &Outcome) -> bool {
     }
 }
 
-fn is_conflict(failure: &Failure) -> bool {
+pub(super) fn is_conflict(failure: &Failure) -> bool {
     matches!(failure.sqlstate.as_deref(), Some("40001" | "40P01")) || failure.number == 1020
 }

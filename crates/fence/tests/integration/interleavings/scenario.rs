@@ -1,22 +1,6 @@
 //! What the two callers do.
 
-/// What the transactions protect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Call,
-    Lock,
-    Job,
-}
-
-impl Kind {
-    pub(super) fn has_row(self) -> bool {
-        self != Self::Lock
-    }
-
-    pub(super) fn has_fence(self) -> bool {
-        self != Self::Call
-    }
-}
+use crate::kind::Kind;
 
 /// How a caller's work ends, if it gets to do it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,10 +12,19 @@ pub(super) enum Ending {
     Crashes,
     /// It commits a first write and goes on in a new transaction.
     CommitsHalfway,
+    /// It rolls a first write back and goes on in a new transaction.
+    RollsBackHalfway,
     /// It succeeds, but its lease is then known to be lost.
     LosesLease,
     /// It succeeds, but the outer transaction rolls back, and its framework reports a commit.
     IsUndone,
+}
+
+impl Ending {
+    /// Returns whether the work ends its transaction.
+    pub(super) fn is_halfway(self) -> bool {
+        matches!(self, Self::CommitsHalfway | Self::RollsBackHalfway)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,10 +32,20 @@ pub(super) struct Script {
     /// Whether it joins an outer transaction, which has already read and written.
     pub(super) is_joined: bool,
     pub(super) ending: Ending,
+    /// Whether it sends the statements of release 0.1.4.
+    pub(super) is_released: bool,
 }
 
 impl Script {
-    pub(super) const PLAIN: Self = Self { is_joined: false, ending: Ending::Succeeds };
+    pub(super) const PLAIN: Self = Self { is_joined: false, ending: Ending::Succeeds, is_released: false };
+
+    /// Returns it for a released client, if that would commit something in a transaction of its own.
+    fn released(self) -> Option<Self> {
+        if self.is_joined || !matches!(self.ending, Ending::Succeeds | Ending::CommitsHalfway) {
+            return None;
+        }
+        Some(Self { is_released: true, ..self })
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -59,14 +62,28 @@ impl Scenario {
     pub(super) fn commits_halfway(self) -> bool {
         [self.older, self.newer].iter().any(|script| script.ending == Ending::CommitsHalfway)
     }
+
+    /// Returns it as it is, and with each caller that can be a released client as one.
+    pub(super) fn with_releases(self) -> Vec<Self> {
+        let mut variants = vec![self];
+        variants.extend(self.older.released().map(|older| Self { older, ..self }));
+        variants.extend(self.newer.released().map(|newer| Self { newer, ..self }));
+        variants
+    }
 }
 
 fn scripts(kind: Kind) -> Vec<Script> {
-    let mut scripts = vec![Script { is_joined: true, ending: Ending::IsUndone }];
+    let mut scripts = vec![Script { is_joined: true, ending: Ending::IsUndone, is_released: false }];
     for is_joined in [false, true] {
-        let endings = [Ending::Succeeds, Ending::Fails, Ending::Crashes, Ending::CommitsHalfway].into_iter();
-        let endings = endings.chain(kind.has_fence().then_some(Ending::LosesLease));
-        scripts.extend(endings.map(|ending| Script { is_joined, ending }));
+        let endings = [
+            Ending::Succeeds,
+            Ending::Fails,
+            Ending::Crashes,
+            Ending::CommitsHalfway,
+            Ending::RollsBackHalfway,
+        ];
+        let endings = endings.into_iter().chain(kind.has_fence().then_some(Ending::LosesLease));
+        scripts.extend(endings.map(|ending| Script { is_joined, ending, is_released: false }));
     }
     scripts
 }
@@ -74,7 +91,7 @@ fn scripts(kind: Kind) -> Vec<Script> {
 /// Returns every script against a caller that succeeds. Two that succeed also start from the rows of an earlier run.
 pub(super) fn all() -> Vec<Scenario> {
     let mut all = Vec::new();
-    for kind in [Kind::Call, Kind::Lock, Kind::Job] {
+    for kind in Kind::ALL {
         for older in scripts(kind) {
             // Without tokens, the two callers are interchangeable.
             for newer in scripts(kind).into_iter().filter(|newer| kind.has_fence() || older <= *newer) {

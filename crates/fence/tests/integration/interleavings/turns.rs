@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::poison::IgnorePoison as _;
 use tokio::sync::watch;
 
-use super::connection::Connection;
+use crate::connection::Connection;
 
 /// How often the server is asked whether a statement waits for a lock. Only its answer counts.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -155,7 +155,7 @@ pub(super) struct Seat<'a> {
 impl Seat<'_> {
     /// Waits for the turn of this statement, unless its place in the order cannot matter.
     pub(super) async fn wait_for_turn(&self, sql: &str) {
-        let private = ["SET ", "SELECT set_config", "START TRANSACTION", "SAVEPOINT", "RELEASE"];
+        let private = ["SET ", "SELECT txid_status", "START TRANSACTION", "SAVEPOINT", "RELEASE"];
         if sql != "BEGIN" && !private.iter().any(|start| sql.starts_with(start)) {
             sql.clone_into(&mut self.turns.statements.lock().ignore_poison()[self.index]);
             self.pause(State::Ready).await;

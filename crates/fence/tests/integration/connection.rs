@@ -10,10 +10,17 @@ use tempfile::TempDir;
 use tokio_postgres::NoTls;
 use tokio_postgres::types::{ToSql, Type};
 
-pub(super) type Rows = Vec<Vec<Option<String>>>;
+/// `visitor` may use no table.
+const POSTGRES_ROLES: &str = "CREATE ROLE visitor; GRANT visitor TO locks;";
+/// Leaves only the grants that the manual asks for.
+const POSTGRES_GRANTS: &str = "\
+REVOKE ALL ON leasehold_done, leasehold_fence FROM locks; \
+GRANT SELECT, INSERT, UPDATE ON leasehold_done, leasehold_fence TO locks";
+
+pub(crate) type Rows = Vec<Vec<Option<String>>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Isolation {
+pub(crate) enum Isolation {
     /// PostgreSQL's default.
     ReadCommitted,
     /// MySQL's default.
@@ -23,7 +30,7 @@ pub(super) enum Isolation {
 }
 
 /// A database with Leasehold's tables, and the table `effect` into which the work writes.
-pub(super) enum Place {
+pub(crate) enum Place {
     Postgres(Server),
     Innodb(Server),
     Sqlite(TempDir),
@@ -40,16 +47,17 @@ fn tables(dialect: Dialect, id: &str) -> String {
 }
 
 impl Place {
-    pub(super) fn postgres() -> Option<Self> {
+    pub(crate) fn postgres() -> Option<Self> {
         let server = Postgres::default().without_login().line("synchronous_commit = off");
         // Work that commits halfway deadlocks in many orders.
         let server = or_skip(server.line("deadlock_timeout = 10ms").start())?;
-        postgres::query(&server, &format!("SET ROLE locks; {}", tables(Dialect::Postgres, "serial")))
+        let tables = tables(Dialect::Postgres, "serial");
+        postgres::query(&server, &format!("{POSTGRES_ROLES} SET ROLE locks; {tables} {POSTGRES_GRANTS}"))
             .unwrap();
         Some(Self::Postgres(server))
     }
 
-    pub(super) fn innodb(flavor: Flavor) -> Option<Self> {
+    pub(crate) fn innodb(flavor: Flavor) -> Option<Self> {
         let lines = ["innodb_flush_log_at_trx_commit = 0", "sync_binlog = 0"].map(str::to_owned).to_vec();
         let server = or_skip(Mysqld { lines, password: false, ..Mysqld::new(flavor) }.start())?;
         let tables = tables(Dialect::MySql, "int AUTO_INCREMENT");
@@ -57,14 +65,14 @@ impl Place {
         Some(Self::Innodb(server))
     }
 
-    pub(super) fn sqlite() -> Self {
+    pub(crate) fn sqlite() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let setup = format!("PRAGMA journal_mode = WAL; {}", tables(Dialect::Sqlite, "INTEGER"));
         open_sqlite(&folder).execute_batch(&setup).unwrap();
         Self::Sqlite(folder)
     }
 
-    pub(super) fn dialect(&self) -> Dialect {
+    pub(crate) fn dialect(&self) -> Dialect {
         match self {
             Self::Postgres(_) => Dialect::Postgres,
             Self::Innodb(_) => Dialect::MySql,
@@ -72,7 +80,7 @@ impl Place {
         }
     }
 
-    pub(super) async fn connect(&self, isolation: Isolation) -> Connection {
+    pub(crate) async fn connect(&self, isolation: Isolation) -> Connection {
         let level = match isolation {
             Isolation::ReadCommitted => "ISOLATION LEVEL READ COMMITTED",
             Isolation::RepeatableRead => "ISOLATION LEVEL REPEATABLE READ",
@@ -110,7 +118,7 @@ fn open_sqlite(folder: &TempDir) -> rusqlite::Connection {
 }
 
 /// Parses a cell that was cast to `char(n)`, which all the databases can do.
-pub(super) fn number(cell: Option<&str>) -> u64 {
+pub(crate) fn number(cell: Option<&str>) -> u64 {
     cell.unwrap().trim().parse().unwrap()
 }
 
@@ -120,31 +128,31 @@ enum Driver {
     Sqlite(rusqlite::Connection),
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     driver: Option<Driver>,
     dialect: Dialect,
     session: u64,
 }
 
 impl Connection {
-    pub(super) fn dialect(&self) -> Dialect {
+    pub(crate) fn dialect(&self) -> Dialect {
         self.dialect
     }
 
     /// Returns the server's id for it.
-    pub(super) fn session(&self) -> u64 {
+    pub(crate) fn session(&self) -> u64 {
         self.session
     }
 
-    pub(super) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.driver = None;
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.driver.is_none()
     }
 
-    pub(super) async fn change(&mut self, sql: &str, params: &[String]) -> Result<u64, Failure> {
+    pub(crate) async fn change(&mut self, sql: &str, params: &[String]) -> Result<u64, Failure> {
         match self.driver.as_mut().unwrap() {
             Driver::Postgres(client) => {
                 client.execute_typed(sql, &typed(params)).await.map_err(|it| of_postgres(&it))
@@ -163,7 +171,7 @@ impl Connection {
         }
     }
 
-    pub(super) async fn query(&mut self, sql: &str, params: &[String]) -> Result<Rows, Failure> {
+    pub(crate) async fn query(&mut self, sql: &str, params: &[String]) -> Result<Rows, Failure> {
         match self.driver.as_mut().unwrap() {
             Driver::Postgres(client) => {
                 let rows = client.query_typed(sql, &typed(params)).await.map_err(|it| of_postgres(&it))?;
@@ -190,7 +198,7 @@ impl Connection {
 
     /// Returns whether another session waits for a lock. Both servers update this before the holder's commit returns,
     /// which InnoDB's counters and `innodb_trx` do not.
-    pub(super) async fn is_waiting(&mut self, session: u64) -> bool {
+    pub(crate) async fn is_waiting(&mut self, session: u64) -> bool {
         match self.dialect {
             Dialect::Postgres => {
                 let blockers = format!("SELECT CAST(unnest(pg_blocking_pids({session})) AS text)");

@@ -1,0 +1,141 @@
+//! What one transaction of `db` does on the real databases, beside others and with work that misbehaves.
+
+mod call;
+mod endings;
+mod neighbours;
+mod verifying;
+
+use std::time::Duration;
+
+use leasehold_core::Error;
+use leasehold_fence::work::{Database, Dialect, Failure, Opened, Reply, Statement, Stop};
+use leasehold_testbed::servers::mysql::Flavor;
+
+use self::call::{Call, Db, Keys};
+use crate::connection::{Connection, Isolation, Place};
+use crate::kind::Kind;
+
+/// The checks share a server, because starting one takes longer than all of them.
+async fn check_any_database(place: &Place, keys: &mut Keys) {
+    endings::work_that_rolls_back_fails(place, keys).await;
+    endings::work_that_commits_is_reported_and_recorded(place, keys).await;
+    endings::work_that_commits_and_fails_is_reported_to_it_and_its_retry(place, keys).await;
+    endings::ordinary_failure_is_not_reported(place, keys).await;
+    endings::statements_after_a_rollback_are_reported(place, keys).await;
+    verifying::work_is_verified_until_it_is_undone(place, keys).await;
+    verifying::replay_of_uncommitted_work_is_undone_with_it(place, keys).await;
+    verifying::lost_lease_stops_the_commit(place, keys).await;
+    if place.dialect() != Dialect::Sqlite {
+        neighbours::unrelated_keys_do_not_conflict(place, keys).await;
+        wait_for_an_open_transaction_is_limited(place, keys).await;
+    }
+}
+
+#[tokio::test]
+async fn postgres() {
+    let Some(place) = &Place::postgres() else { return };
+    let keys = &mut Keys::default();
+    check_any_database(place, keys).await;
+    first_call_takes_five_round_trips(place, keys).await;
+    work_has_the_callers_lock_timeout(place, keys).await;
+    endings::swallowed_error_fails(place, keys).await;
+    endings::commit_is_reported_after_a_failed_statement(place, keys).await;
+    verifying::aborted_transaction_is_refused(place, keys).await;
+    verifying::later_settings_do_not_hide_the_work(place, keys).await;
+    neighbours::repeats_do_not_conflict(place, keys).await;
+}
+
+#[tokio::test]
+async fn mysql() {
+    let Some(place) = &Place::innodb(Flavor::MySql) else { return };
+    check_any_database(place, &mut Keys::default()).await;
+}
+
+#[tokio::test]
+async fn mariadb() {
+    let Some(place) = &Place::innodb(Flavor::MariaDb) else { return };
+    check_any_database(place, &mut Keys::default()).await;
+}
+
+#[tokio::test]
+async fn sqlite() {
+    check_any_database(&Place::sqlite(), &mut Keys::default()).await;
+}
+
+async fn first_call_takes_five_round_trips(place: &Place, keys: &mut Keys) {
+    for (kind, expected) in [(Kind::Call, 5), (Kind::Lock, 5), (Kind::Job, 6)] {
+        let db = &mut Db::connect(place).await;
+        let mut call = Call::new(kind, &keys.fresh(), false, db);
+        call.work(db).await;
+        call.close(db).await.unwrap();
+        assert_eq!(db.sent.len(), expected, "{:#?}", db.sent);
+    }
+}
+
+async fn work_has_the_callers_lock_timeout(place: &Place, keys: &mut Keys) {
+    let db = &mut Db::connect(place).await;
+    db.run("SET lock_timeout = '1h'").await;
+    let limits = "SELECT current_setting('lock_timeout') || ' ' || current_setting('idle_in_transaction_session_timeout')";
+    for kind in Kind::ALL {
+        let mut call = Call::new(kind, &keys.fresh(), false, db);
+        call.work(db).await;
+        assert_eq!(db.value(limits).await, "1h 2min");
+        call.close(db).await.unwrap();
+        assert_eq!(db.value(limits).await, "1h 0");
+    }
+}
+
+async fn wait_for_an_open_transaction_is_limited(place: &Place, keys: &mut Keys) {
+    let frozen = &mut Db::connect(place).await;
+    let key = keys.fresh();
+    Call::new(Kind::Job, &key, false, frozen).work(frozen).await;
+    let wait = async |kind| {
+        let db = &mut Db::connect(place).await;
+        let opened = Call::waiting(Duration::ZERO, kind, &key, false, db).open(db).await;
+        assert!(matches!(opened, Err(Stop::Refused(Error::Busy(_)))), "{opened:?}");
+    };
+    tokio::join!(wait(Kind::Call), wait(Kind::Lock));
+    frozen.run("ROLLBACK").await;
+}
+
+/// After each statement, another connection writes if it can.
+struct Overtaken {
+    db: Db,
+    other: Connection,
+}
+
+impl Database for Overtaken {
+    type Error = Failure;
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Sqlite
+    }
+
+    async fn execute(&mut self, statement: &Statement) -> Result<Reply, Failure> {
+        let reply = self.db.execute(statement).await;
+        drop(self.other.change("INSERT INTO effect (work) VALUES ('other')", &[]).await);
+        reply
+    }
+
+    fn describe(error: &Failure) -> Failure {
+        error.clone()
+    }
+
+    fn release(&mut self, _is_clean: bool) {}
+}
+
+/// A transaction that has read cannot write after another one has, however long it may wait.
+#[tokio::test]
+async fn deferred_transaction_of_sqlite_writes_before_it_reads() {
+    let place = &Place::sqlite();
+    let other = place.connect(Isolation::Serializable).await;
+    let overtaken = &mut Overtaken { db: Db::connect(place).await, other };
+    let keys = &mut Keys::default();
+    for kind in Kind::ALL {
+        let mut call = Call::new(kind, &keys.fresh(), true, &overtaken.db);
+        overtaken.db.run("BEGIN DEFERRED").await;
+        let opened = call.transaction.open(overtaken, &call.leases).await;
+        assert!(matches!(opened, Ok(Opened::Work)), "{opened:?}");
+        overtaken.db.run("ROLLBACK").await;
+    }
+}
