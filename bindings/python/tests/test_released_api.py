@@ -8,7 +8,11 @@ import inspect
 import re
 import typing
 from collections.abc import Callable, Iterator
-from pathlib import Path
+from datetime import datetime, timedelta
+from decimal import Decimal
+from pathlib import Path, PurePosixPath
+
+from leasehold import _fingerprints
 
 PINS = Path(__file__).with_name("released_api.txt")
 SUBMODULES = ["aio", "errors", "info", "redis", "testing", "redis.asyncio"]
@@ -99,6 +103,24 @@ def test_the_released_api_remains() -> None:
 def test_released_functions_require_no_new_argument() -> None:
     paths = {fact.split()[0] for fact in released()}
     assert [fact for fact in set(facts()) - released() if REQUIRES in fact and fact.split()[0] in paths] == []
+
+
+def test_the_canonical_form_of_a_fingerprint_remains() -> None:
+    """Its hash is stored since 0.1.4. With another form, the repeat of a stored call would be refused."""
+    content = {
+        "at": datetime.fromisoformat("2027-01-01T13:00:00+01:00"),
+        "bytes": b"\x00\xff",
+        "path": PurePosixPath("/a/b"),
+        "tags": {"b", "ä"},
+        "total": Decimal("49.90"),
+        "wait": timedelta(seconds=90),
+    }
+    _, canonical = _fingerprints.of(content)
+    expected = (
+        '{"at":{"microseconds":1798804800000000},"bytes":"00ff","path":"/a/b",'
+        r'"tags":["\"b\"","\"ä\""],"total":"49.9","wait":"0:01:30"}'
+    )
+    assert canonical == expected.encode()
 
 
 if __name__ == "__main__":
