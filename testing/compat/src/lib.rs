@@ -1,4 +1,4 @@
-//! Compile-time pins of the public Rust API as released in commits 45515a8, fd507719, 344ab8f8 and 858e688e.
+//! Compile-time pins of the public Rust API as released in commits 45515a8, fd507719, 344ab8f8, 858e688e and 4a380eb3.
 //!
 //! No pin runs. Each uses the API as a downstream program can: it calls a function with the released
 //! signature, builds a struct from all its fields, matches an enum without a wildcard, implements a trait with only
@@ -28,6 +28,7 @@ mod api;
 mod api_0_1_1;
 mod api_0_1_2;
 mod api_0_1_3;
+mod api_0_1_4;
 #[cfg(test)]
 mod features;
 #[cfg(all(test, feature = "metrics"))]
