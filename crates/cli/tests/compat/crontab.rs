@@ -13,11 +13,17 @@ use crate::fixture::{Fixture, Process};
 /// Starts the comment that says what the next line of a crontab means.
 const EXPECTED: &str = "#= ";
 
-/// Returns the number of each line that follows such a comment, and the comment's columns.
+/// Returns the number of the first line after each such comment that is no comment itself, and the comment's columns.
 fn expectations(crontab: &str) -> Vec<(usize, Vec<&str>)> {
-    let comments =
-        (2..).zip(crontab.lines()).filter_map(|(next, line)| Some((next, line.strip_prefix(EXPECTED)?)));
-    let all: Vec<_> = comments.map(|(next, text)| (next, text.split(" ; ").collect())).collect();
+    let mut all = Vec::new();
+    let mut pending = None;
+    for (number, line) in (1..).zip(crontab.lines()) {
+        if let Some(text) = line.strip_prefix(EXPECTED) {
+            pending = Some(text.split(" ; ").collect());
+        } else if !line.starts_with('#') {
+            all.extend(pending.take().map(|columns| (number, columns)));
+        }
+    }
     assert!(!all.is_empty());
     all
 }
@@ -58,7 +64,16 @@ fn check(fixture: &Fixture, crontab: &str) -> Vec<Value> {
 
 #[test]
 fn released_schedules_keep_their_firings() {
-    let crontab = std::fs::read_to_string(data("schedules.crontab")).unwrap();
+    assert_names_and_firings("schedules.crontab");
+}
+
+#[test]
+fn released_plain_lines_keep_their_names() {
+    assert_names_and_firings("plain.crontab");
+}
+
+fn assert_names_and_firings(file: &str) {
+    let crontab = std::fs::read_to_string(data(file)).unwrap();
     let expected = expectations(&crontab);
     let fixture = Fixture::sqlite();
     for (start, line_end) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
@@ -106,6 +121,14 @@ fn released_lines_keep_their_commands() {
     let finished = scheduler.wait();
     assert_eq!(written(), expected, "{finished:?}");
     assert_eq!(finished.code, Some(0), "{finished:?}");
+}
+
+#[test]
+fn user_column_is_no_part_of_a_name() {
+    let fixture = Fixture::sqlite();
+    let script = r#"echo "0 2 * * * $(id -un) echo a" >crontab; "$LH" cron --check --system --json crontab"#;
+    let printed = Process::spawn(&mut fixture.shell(script)).wait().stdout;
+    assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["name"], "echo-cdc63255c6");
 }
 
 #[test]

@@ -11,11 +11,13 @@ use crate::facts::{self, Facts};
 use crate::fixture::Fixture;
 use crate::json::collect;
 use crate::service::Service;
+use crate::webhook::Webhook;
 
 const REQUIRED: &str = " is required";
 
-fn serve(fixture: &Fixture) -> Service {
-    Service::start(fixture.leasehold(&[]), &["--allow", "break,pause", "--lead", "leader"])
+fn serve(fixture: &Fixture, flags: &[&str]) -> Service {
+    let common = ["--allow", "break,pause,output,trigger", "--lead", "leader"];
+    Service::start(fixture.leasehold(&[]), &[&common, flags].concat())
 }
 
 fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -25,7 +27,7 @@ fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// What the OpenAPI document states. Schemathesis checks the real responses against it.
 fn openapi() -> Facts {
     let fixture = Fixture::sqlite();
-    let root = serve(&fixture).request("GET /openapi.json", &[], "").json(200);
+    let root = serve(&fixture, &[]).request("GET /openapi.json", &[], "").json(200);
     let mut facts = Facts::new();
     let mut inputs = Facts::new();
     for (path, methods) in entries(&root["paths"]) {
@@ -89,6 +91,7 @@ fn use_routes(service: &Service) {
     service.release(&broken, "").text(410);
     assert_eq!(service.acquire("-", &["Lock-Name: e%2Ff"], "").json(201)["name"], "e/f");
     service.request("PUT /v1/pauses/c", &[], r#"{"for": "1h"}"#).text(200);
+    service.request("POST /v1/jobs/a/trigger", &[], r#"{"for": "2020-01-01", "again": true}"#).text(404);
     wait::until("the server leads", || service.request("GET /v1/leader/leader", &[], "").status == 200);
     for route in [
         "DELETE /v1/pauses/c",
@@ -96,6 +99,7 @@ fn use_routes(service: &Service) {
         "GET /v1/locks?match=a*&all=true",
         "GET /v1/locks/a",
         "GET /v1/locks/a/history?limit=1",
+        "GET /v1/locks/a/output",
         "GET /v1/events?match=a*",
         "GET /v1/jobs",
         "GET /v1/overview",
@@ -115,20 +119,25 @@ fn released_headers_carry_a_token() {
     const SECRET: &str = "0123456789abcdef";
     let fixture = Fixture::sqlite();
     let file = fixture.path("tokens.toml");
-    std::fs::write(&file, format!("[[token]]\nname = 'ci'\nsecret = '{SECRET}'\nread = ['*']\n")).unwrap();
+    let rights = "read = ['*']\nlock = []\nadmin = []\noutput = ['a']\ntrigger = ['a']";
+    std::fs::write(&file, format!("[[token]]\nname = 'ci'\nsecret = '{SECRET}'\n{rights}\n")).unwrap();
     std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-    let service = Service::start(fixture.leasehold(&[]), &["--auth-file", "tokens.toml"]);
+    let service = serve(&fixture, &["--auth-file", "tokens.toml"]);
     service.request("GET /v1/locks", &[], "").text(401);
     for header in ["Authorization: Bearer", "Leasehold-Token:"] {
         service.request("GET /v1/locks", &[&format!("{header} {SECRET}")], "").text(200);
     }
+    let status = |route| service.request(route, &[&format!("Leasehold-Token: {SECRET}")], "").status;
+    assert_eq!(["GET /v1/locks/a/output", "GET /v1/locks/b/output"].map(status), [200, 403]);
+    assert_eq!(["POST /v1/jobs/a/trigger", "POST /v1/jobs/b/trigger"].map(status), [404, 403]);
 }
 
 /// The type of each metric and the labels of each series, once the sampler has found what `is_complete` needs.
 fn metrics(is_complete: impl Fn(&Facts) -> bool) -> Facts {
     let fixture = Fixture::sqlite();
     assert_eq!(fixture.run(&["run", "job", "--overdue", "1h", "--", "true"]).code, Some(0));
-    let service = serve(&fixture);
+    let webhook = Webhook::start();
+    let service = serve(&fixture, &["--notify-url", &webhook.url()]);
     use_routes(&service);
     // Which requests reach the store is not promised.
     let varying = Regex::new(r#"\b(le|op)="[^"]*""#).unwrap();

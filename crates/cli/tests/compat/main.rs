@@ -4,6 +4,7 @@
 
 mod commands;
 mod crontab;
+mod database;
 mod documents;
 mod dump;
 mod facts;

@@ -1,6 +1,8 @@
 //! Every released notification of `leasehold serve` keeps its request and its JSON keys.
 
+use leasehold::backend::Record;
 use leasehold::blocking::Leasehold;
+use leasehold_testbed::wait;
 use serde_json::Value;
 
 use crate::facts::{self, Facts};
@@ -10,7 +12,7 @@ use crate::service::Service;
 use crate::webhook::{Notification, Webhook};
 
 /// The keys whose values do not depend on the time or the host, and are not prose.
-const CONSTANT: [&str; 5] = ["/v", "/event", "/namespace", "/job/name", "/job/state"];
+const CONSTANT: [&str; 6] = ["/v", "/event", "/reminder", "/namespace", "/job/name", "/job/state"];
 const CHAT_FORMATS: [&str; 3] = ["slack", "discord", "teams"];
 
 /// Adds the type of a value, and of all that it contains.
@@ -71,7 +73,32 @@ fn facts() -> Facts {
     describe(&webhook.next_of("report"), &mut facts);
     markers::remove_epoch(&Leasehold::connect(&fixture.url()).unwrap(), "ns:");
     describe(&webhook.next_with("/event", "data_lost"), &mut facts);
+    facts.extend(missed_facts());
     facts.extend(CHAT_FORMATS.into_iter().flat_map(chat_facts));
+    facts
+}
+
+/// The facts of a missed firing, and of its reminder.
+fn missed_facts() -> Facts {
+    let fixture = Fixture::sqlite();
+    let client = Leasehold::connect(&fixture.url()).unwrap();
+    let _blocker = client.lock("report").acquire().unwrap();
+    fixture.write("crontab", "@every 1s leasehold run report -- true\n");
+    let scheduler = fixture.spawn(&["cron", "crontab"]);
+    wait::until("the scheduler has skipped two firings", || markers::records(&client, "report").len() >= 2);
+    scheduler.signal("TERM");
+    scheduler.wait();
+    // A real miss takes over a minute, so a skip's record is repeated with that reason.
+    let skip = markers::records(&client, "report").pop().unwrap();
+    markers::record(&client, Record { text: skip.text.replace(r#""busy""#, r#""missed""#), ..skip });
+
+    let webhook = Webhook::start();
+    let flags = ["--notify-url", &webhook.url(), "--notify-repeat", "1s"];
+    let _service = Service::start(fixture.leasehold(&[]), &flags);
+    let mut facts = Facts::new();
+    for _ in 0..2 {
+        describe(&webhook.next_of("report"), &mut facts);
+    }
     facts
 }
 

@@ -2,12 +2,17 @@
 
 mod attempts;
 mod clients;
+mod db;
 mod epoch;
 mod export;
 mod idempotent;
 mod jobs;
+mod output;
 mod past;
+mod sharers;
+mod skips;
 mod times;
+mod triggers;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -156,6 +161,10 @@ impl Store {
         Leasehold::builder().timeout(TIMEOUT).connect(&self.url).unwrap()
     }
 
+    async fn async_client(&self) -> leasehold::Leasehold {
+        leasehold::Leasehold::builder().timeout(TIMEOUT).connect(&self.url).await.unwrap()
+    }
+
     fn serve(&self, flags: &[&str]) -> Service {
         Service::start(self.leasehold(&[]), flags)
     }
@@ -167,6 +176,21 @@ impl Store {
         assert_eq!(finished.code, Some(0), "{args:?}: {finished:?}");
         finished.stdout.trim().to_owned()
     }
+}
+
+fn block_on(work: impl Future<Output = ()>) {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(Box::pin(work));
+}
+
+/// Starts `leasehold cron` with these lines, in UTC.
+fn start_scheduler(store: &Store, lines: &str, flags: &[&str]) -> Process {
+    store.fixture.write("crontab", &format!("CRON_TZ=UTC\n{lines}\n"));
+    Process::spawn(store.leasehold(&["cron", "crontab"]).args(flags))
+}
+
+fn stop_scheduler(scheduler: Process) {
+    scheduler.signal("TERM");
+    assert_eq!(scheduler.wait().code, Some(0));
 }
 
 fn json_lines(store: &Store, args: &[&str]) -> Vec<Value> {
@@ -197,6 +221,10 @@ fn check(release: Version, target: Target) {
     if release >= Version::V0_1_3 {
         attempts::check_periods(&store);
     }
+    if release >= Version::V0_1_4 {
+        db::check(&store, &kept["db"]);
+        skips::check(&store);
+    }
     for (name, flags) in MARKERS {
         assert_eq!(report(&store, name, flags)["reason"], "done", "the marker of {name}");
     }
@@ -226,9 +254,15 @@ fn check(release: Version, target: Target) {
         attempts::check_handle(&store, &service, &kept["attempt"]);
         idempotent::check_handle(&service, &kept["idempotent"]);
     }
+    if release >= Version::V0_1_4 {
+        attempts::check_limit(&store);
+        output::check(&store);
+        sharers::check(&store);
+        triggers::check(&store);
+    }
     if release >= Version::V0_1_2 {
         let webhook = Webhook::start();
-        let _service = jobs::check(&store, &webhook);
+        let _service = jobs::check(&store, release, &webhook);
         if release >= Version::V0_1_3 {
             epoch::check(&store, &webhook);
         }
@@ -265,13 +299,17 @@ fn check_lease(store: &Store, ticket: LeaseTicket) {
 fn record(target: Target) {
     assert_eq!(binary(), LATEST.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
     let store = Store::start(target).unwrap();
-    let began = Timestamp::now();
+    let began = now_within_one_hour();
     past::record_earlier(&store);
     let earlier = began..Timestamp::now();
     past::record(&store);
     epoch::record(&store);
     attempts::record(&store);
     idempotent::record(&store);
+    output::record(&store);
+    sharers::record(&store);
+    triggers::record(&store);
+    skips::record(&store);
     assert_eq!(store.run(&["pause", "paused:*", "--for", "2h", "--note", "maintenance"]).code, Some(0));
     report(&store, "history", &[]);
     assert_eq!(store.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
@@ -282,6 +320,7 @@ fn record(target: Target) {
     let service = store.serve(&[]);
     kept["attempt"] = attempts::record_handle(&store, &service);
     kept["idempotent"] = idempotent::record_handle(&service);
+    attempts::record_limit(&service);
     drop(service);
     jobs::record(&store);
 
@@ -296,60 +335,75 @@ fn record(target: Target) {
         report(&store, name, flags);
     }
     attempts::record_periods(&store);
+    kept["db"] = db::record(&store);
     let ended = Timestamp::now();
     assert!(ended.duration_since(started).as_secs() < 30, "the dump would not fit into one period");
-    assert_eq!(times::day(began), times::day(ended), "the dump would not fit into one day");
+    assert_eq!(began.as_second() / 3600, ended.as_second() / 3600, "the dump would not fit into one hour");
     let contents = backdate(&store.save(), &earlier, past::AGE);
     std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
 }
 
-/// Declares the tests of a store. The dumps of each release since the named one are checked.
-macro_rules! store {
-    ($name:ident: $target:expr, since $first:ident) => {
-        mod $name {
-            use super::*;
-
-            const TARGET: Target = $target;
-
-            store!($first);
-
-            #[test]
-            #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
-            fn record() {
-                super::record(TARGET);
-            }
-        }
+/// Declares a test for each store that the named release has. Each test calls `test` with its target.
+macro_rules! store_tests {
+    (V0_1_0 $(, #[$attribute:meta])?) => {
+        store_tests!($(#[$attribute])? sqlite: Target::Plain(Kind::Sqlite));
+        store_tests!($(#[$attribute])? redis_server: Target::Plain(Kind::Redis));
+        store_tests!($(#[$attribute])? etcd: Target::Plain(Kind::Etcd));
+        store_tests!($(#[$attribute])? zookeeper: Target::Plain(Kind::Zookeeper));
+        store_tests!($(#[$attribute])? postgres: Target::Plain(Kind::Postgres));
+        store_tests!($(#[$attribute])? mysql: Target::Plain(Kind::Mysql));
     };
-    (V0_1_0) => {
-        store!(data_of_0_1_0_still_counts = V0_1_0);
-        store!(V0_1_1);
+    (V0_1_1 $(, #[$attribute:meta])?) => {
+        store_tests!(V0_1_0 $(, #[$attribute])?);
+        store_tests!($(#[$attribute])? redis_redisson: Target::Layout("redisson"));
+        store_tests!($(#[$attribute])? redis_redisson_fenced: Target::Layout("redisson-fenced"));
     };
-    (V0_1_1) => {
-        store!(data_of_0_1_1_still_counts = V0_1_1);
-        store!(V0_1_2);
+    ($release:ident $(, #[$attribute:meta])?) => {
+        store_tests!(V0_1_1 $(, #[$attribute])?);
+        store_tests!($(#[$attribute])? kubernetes: Target::Kubernetes);
+        store_tests!($(#[$attribute])? mongodb: Target::MongoDb);
     };
-    (V0_1_2) => {
-        store!(data_of_0_1_2_still_counts = V0_1_2);
-        store!(V0_1_3);
-    };
-    (V0_1_3) => {
-        store!(data_of_0_1_3_still_counts = V0_1_3);
-    };
-    ($test:ident = $release:ident) => {
+    ($(#[$attribute:meta])? $name:ident: $target:expr) => {
         #[test]
-        fn $test() {
-            check(Version::$release, TARGET);
+        $(#[$attribute])?
+        fn $name() {
+            test($target);
         }
     };
 }
 
-store!(sqlite: Target::Plain(Kind::Sqlite), since V0_1_0);
-store!(redis_server: Target::Plain(Kind::Redis), since V0_1_0);
-store!(redis_redisson: Target::Layout("redisson"), since V0_1_1);
-store!(redis_redisson_fenced: Target::Layout("redisson-fenced"), since V0_1_1);
-store!(etcd: Target::Plain(Kind::Etcd), since V0_1_0);
-store!(zookeeper: Target::Plain(Kind::Zookeeper), since V0_1_0);
-store!(postgres: Target::Plain(Kind::Postgres), since V0_1_0);
-store!(mysql: Target::Plain(Kind::Mysql), since V0_1_0);
-store!(kubernetes: Target::Kubernetes, since V0_1_2);
-store!(mongodb: Target::MongoDb, since V0_1_2);
+/// Declares a module of tests that check the dumps of a release.
+macro_rules! release {
+    ($(#[$tier:meta])? $name:ident: $release:ident) => {
+        $(#[$tier])?
+        mod $name {
+            use super::*;
+
+            fn test(target: Target) {
+                check(Version::$release, target);
+            }
+
+            store_tests!($release);
+        }
+    };
+}
+
+// The default tier has the oldest release and the newest, whose dumps have every kind of data that those between have.
+release!(data_of_0_1_0_still_counts: V0_1_0);
+release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_1_still_counts: V0_1_1);
+release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_2_still_counts: V0_1_2);
+release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_3_still_counts: V0_1_3);
+release!(data_of_0_1_4_still_counts: V0_1_4);
+
+mod record {
+    use super::*;
+
+    fn test(target: Target) {
+        record(target);
+    }
+
+    store_tests!(
+        LATEST,
+        #[ignore = "overwrites the dump; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
+    );
+}

@@ -10,11 +10,13 @@ pub(crate) enum Version {
     V0_1_1,
     V0_1_2,
     V0_1_3,
+    V0_1_4,
     Current,
 }
 
 impl Version {
-    pub(crate) const RELEASES: [Self; 4] = [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3];
+    pub(crate) const RELEASES: [Self; 5] =
+        [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3, Self::V0_1_4];
 
     /// The commit of a release.
     pub(crate) fn name(self) -> &'static str {
@@ -23,6 +25,7 @@ impl Version {
             Self::V0_1_1 => "fd507719",
             Self::V0_1_2 => "344ab8f8",
             Self::V0_1_3 => "858e688e",
+            Self::V0_1_4 => "4a380eb3",
             Self::Current => "current",
         }
     }

@@ -89,6 +89,17 @@ pub(super) fn check(store: &Store) {
     }
 }
 
+/// Leaves an attempt without an ending, whose lease was to last until its time limit. Dumps have this since 0.1.4.
+pub(super) fn record_limit(service: &Service) {
+    let body = r#"{"ttl": "10m", "at_most": "10m", "once_key": "k", "standby": "1m"}"#;
+    vanish(service, &service.acquire("attempts:limit", &[], body).json(201));
+}
+
+/// That attempt has failed, so it is not taken over.
+pub(super) fn check_limit(store: &Store) {
+    assert_eq!(report(store, "attempts:limit", &flags(KEY, "0"))["reason"], "gave_up");
+}
+
 /// Returns the grant of a second attempt, or null if the dump cannot have its lease.
 pub(super) fn record_handle(store: &Store, service: &Service) -> Value {
     if !store.restores_leases() {

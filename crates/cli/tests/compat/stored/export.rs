@@ -1,10 +1,9 @@
 //! A lease that waits for the receiver of its `lht1` ticket. Dumps have this since 0.1.2.
 
-use leasehold::Leasehold;
 use leasehold::bindings::export;
 use serde_json::Value;
 
-use super::{LATEST, Store, TIMEOUT, Target, report};
+use super::{LATEST, Store, Target, block_on, report};
 use crate::fixture::Kind;
 
 fn can_export(store: &Store) -> bool {
@@ -26,9 +25,8 @@ pub(super) fn check(store: &Store, text: &Value) {
         return;
     }
     assert_eq!(report(store, "exported", &[])["reason"], "busy");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let client = Leasehold::builder().timeout(TIMEOUT).connect(&store.url).await.unwrap();
+    block_on(async {
+        let client = store.async_client().await;
         let (name, lease) = export::take_over(&client, ticket).await.unwrap();
         assert_eq!(name, "exported");
         assert_eq!(lease.ttl().as_secs(), 120);

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{Store, json_lines, report};
+use super::{Store, json_lines, report, skips};
 use crate::service::Service;
+use crate::version::Version;
 use crate::webhook::Webhook;
 
 /// Without history, only the list knows of a run.
@@ -24,6 +25,7 @@ pub(super) fn record(store: &Store) {
 
     let webhook = Webhook::start();
     let service = serve(store, &webhook);
+    assert_eq!(webhook.next_of(skips::MISSED).body["event"], "missed");
     // The server stores one notification before it sends the next.
     for name in ["job:failed", "job:last"] {
         assert_eq!(webhook.next_of(name).body["event"], "failed");
@@ -32,7 +34,7 @@ pub(super) fn record(store: &Store) {
 }
 
 /// Returns a server that has read the list, and posts to the webhook.
-pub(super) fn check(store: &Store, webhook: &Webhook) -> Service {
+pub(super) fn check(store: &Store, release: Version, webhook: &Webhook) -> Service {
     let jobs = json_lines(store, &["jobs", "job:*"]);
     let summary = |job: &Value| {
         let keys = ["name", "state", "period", "tz", "overdue_limit_ms"];
@@ -47,9 +49,12 @@ pub(super) fn check(store: &Store, webhook: &Webhook) -> Service {
     ];
     assert_eq!(jobs.iter().map(summary).collect::<Vec<_>>(), expected);
 
-    // Only a job whose failure was reported can recover.
+    // Only a job whose problem was reported can recover.
     assert_eq!(report(store, "job:failed", &LISTED)["outcome"], "ok");
     let service = serve(store, webhook);
+    if release >= Version::V0_1_4 {
+        assert_eq!(webhook.next_of(skips::MISSED).body["event"], "recovered");
+    }
     assert_eq!(webhook.next_of("job:failed").body["event"], "recovered");
     service
 }

@@ -5,31 +5,21 @@ use leasehold::backend::MarkerKind;
 use leasehold_testbed::wait;
 use serde_json::Value;
 
-use super::{Store, json_lines, report};
-use crate::fixture::Process;
+use super::{Store, json_lines, report, start_scheduler, stop_scheduler};
 use crate::markers;
 
 /// How much older than the rest of the dump the data of [`record_earlier`] is.
 pub(super) const AGE: SignedDuration = SignedDuration::from_hours(48);
 /// No dump is loaded in the minute after this firing, in which it would run even as a new job.
-const CRONTAB: &str = "CRON_TZ=UTC\n59 3 * * * leasehold run scheduled -- touch caught-up\n";
+const CRONTAB: &str = "59 3 * * * leasehold run scheduled -- touch caught-up";
+const CATCH_UP: [&str; 2] = ["--catch-up", "2d"];
 const SCHEDULES: &str = "lh:schedules:a3e655bb9ba9a298";
-
-fn start_scheduler(store: &Store) -> Process {
-    std::fs::write(store.fixture.path("crontab"), CRONTAB).unwrap();
-    Process::spawn(&mut store.leasehold(&["cron", "--catch-up", "2d", "crontab"]))
-}
-
-fn stop(scheduler: Process) {
-    scheduler.signal("TERM");
-    assert_eq!(scheduler.wait().code, Some(0));
-}
 
 pub(super) fn record_earlier(store: &Store) {
     report(store, "excused", &["--overdue", "3d"]);
-    let scheduler = start_scheduler(store);
+    let scheduler = start_scheduler(store, CRONTAB, &CATCH_UP);
     wait::until("the job is listed", || !store.run(&["jobs", "scheduled", "--json"]).stdout.is_empty());
-    stop(scheduler);
+    stop_scheduler(scheduler);
     assert!(!store.fixture.path("caught-up").exists(), "the job has just fired");
 }
 
@@ -47,9 +37,9 @@ pub(super) fn check(store: &Store) {
         return;
     }
     // Only a schedule that is older than its latest firing is caught up.
-    let scheduler = start_scheduler(store);
+    let scheduler = start_scheduler(store, CRONTAB, &CATCH_UP);
     wait::until("the missed firing runs", || store.fixture.path("caught-up").exists());
-    stop(scheduler);
+    stop_scheduler(scheduler);
 
     // The limit of three days counts from the pause, which was two days after the success.
     let job = json_lines(store, &["jobs", "excused"]).remove(0);

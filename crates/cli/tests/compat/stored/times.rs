@@ -28,7 +28,7 @@ pub(super) fn now_within_one_hour() -> Timestamp {
 }
 
 /// Days since 1970, as the list of jobs counts them.
-pub(super) fn day(time: Timestamp) -> i64 {
+fn day(time: Timestamp) -> i64 {
     time.as_second() / DAY
 }
 
