@@ -31,7 +31,9 @@ pub(super) fn cases(store: Store, release: Version) -> Vec<Case> {
     add("forgotten failure, alone", |sandbox, release| forgotten(sandbox, release, "failed", false));
     add("each firing", each_firing);
     add("competing retries", competing_retries);
-    add("stored skip", stored_skip);
+    if release == Version::V0_1_3 {
+        add("stored skip", stored_skip);
+    }
     add("HTTP time limit", http_time_limit);
     add("upgrade in place", |sandbox, release| upgrade_in_place(sandbox, release, ""));
     add("upgrade in place, no standby", |sandbox, release| {
@@ -47,6 +49,10 @@ pub(super) fn cases(store: Store, release: Version) -> Vec<Case> {
         add("retries in turn", retries_in_turn);
         add("stopped run", stopped_run);
         add("killed run", killed_run);
+        if release >= Version::V0_1_4 {
+            add("skipped firing", skipped_firing);
+            add("trigger", trigger);
+        }
         if store != Store::Sqlite {
             add("run that is cut off", cut_off_run);
         }
@@ -255,6 +261,36 @@ fn competing_retries(sandbox: &Sandbox, release: Version) {
     stop(schedulers);
 }
 
+/// The second scheduler starts within a minute of the firing, so only the stored skip keeps it from running that.
+fn skipped_firing(sandbox: &Sandbox, first: Version, second: Version) {
+    first.spawn(sandbox, "pause NAME --for 1h").exits(0);
+    let job = Job::daily(sandbox, "true");
+    let skipping = job.schedule(first, "");
+    wait::until("the scheduler has skipped the firing", || {
+        job.report(second, "jobs").first().is_some_and(|job| job["last_skip"]["reason"] == "paused")
+    });
+    stop([skipping]);
+    first.spawn(sandbox, "resume NAME").exits(0);
+    let later = job.schedule(second, "");
+    job.assert_attempts_by(&[]);
+    stop([later]);
+}
+
+/// The second version asks for a rerun, and reads its result and its output.
+fn trigger(sandbox: &Sandbox, first: Version, second: Version) {
+    let job = Job::daily(sandbox, "[ ! -e fail ] || { echo kept; exit 3; }");
+    let scheduler = job.schedule(first, "--keep-output 1KiB");
+    job.wait_for_history(first, &["ok"]);
+    std::fs::write(sandbox.path("fail"), "").unwrap();
+    second.spawn(sandbox, "trigger NAME --again --wait 50s").exits(3);
+    wait::until("the output is kept", || {
+        second.spawn(sandbox, "history NAME --output").wait().stdout.contains("kept\n")
+    });
+    assert_eq!(job.starts().len(), 2);
+    stop([scheduler]);
+}
+
+/// Version 0.1.3 neither stores a skip nor reads one.
 fn stored_skip(sandbox: &Sandbox, release: Version) {
     release.spawn(sandbox, "pause NAME --for 1h").exits(0);
     let job = Job::daily(sandbox, "true");
