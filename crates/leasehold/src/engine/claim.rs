@@ -19,7 +19,7 @@ pub use self::grant::is_full;
 pub(crate) use self::grant::is_recent;
 pub use self::id::Record;
 pub use self::machine::Machine;
-pub(crate) use self::machine::REFRESH;
+pub(crate) use self::machine::{OVERSLEPT, REFRESH};
 pub use self::step::{Failure, Input, Step};
 
 #[cfg(test)]

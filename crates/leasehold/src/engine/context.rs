@@ -5,6 +5,7 @@ pub(crate) mod cleanup;
 mod latency;
 pub(crate) mod outbox;
 mod sleeps;
+mod stops;
 pub(crate) mod wake_batch;
 pub(crate) mod watchdog;
 
@@ -25,6 +26,7 @@ use self::cleanup::{CleanupTracker, PendingRelease};
 use self::latency::Latency;
 use self::outbox::Outbox;
 use self::sleeps::Sleeps;
+use self::stops::Stops;
 use self::wake_batch::WakeBatch;
 use self::watchdog::{Key, Watchdog};
 use crate::engine::claim::policy::Timing;
@@ -64,6 +66,7 @@ pub(crate) struct Engine {
     /// Locked for as long as the client may sweep.
     pub(super) sweeping: Mutex<()>,
     pub(super) latency: Latency,
+    pub(super) stops: Stops,
 }
 
 impl Engine {
@@ -86,6 +89,7 @@ impl Engine {
             ending: CancellationToken::new(),
             sweeping: Mutex::new(()),
             latency: Latency::new(shared.timeout),
+            stops: Stops::new(shared.clock.clone()),
             shared,
         }
     }
@@ -97,6 +101,7 @@ impl Engine {
             shortest: self.latency.lookup(),
             extra: self.store.extra_time(),
             last_response: self.latency.last_response(),
+            resumed_at: self.stops.resumed_at(),
         }
     }
 

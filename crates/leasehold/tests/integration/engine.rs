@@ -27,6 +27,7 @@ mod semaphore;
 mod short_waits;
 mod shutdown;
 mod slow_store;
+mod stopped;
 mod suspend;
 mod transfer;
 mod user_code;

@@ -17,6 +17,7 @@ pub(super) const TIMING: Timing = Timing {
     shortest: Duration::from_millis(250),
     extra: Duration::ZERO,
     last_response: None,
+    resumed_at: None,
 };
 const TIMED_WAIT: Duration = Duration::from_secs(3);
 

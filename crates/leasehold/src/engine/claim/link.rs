@@ -31,6 +31,8 @@ pub(super) struct Link {
     health: Health,
     renewals_fail: bool,
     has_restarted_timeout: bool,
+    /// Whether this process was stopped, and no request has failed since.
+    was_stopped: bool,
 }
 
 impl Link {
@@ -55,9 +57,17 @@ impl Link {
         self.renewals_fail
     }
 
-    /// Restarts the timeout after this process was stopped. Returns false, and does nothing, from the second time on.
-    pub(super) fn restart_timeout(&mut self) -> bool {
-        if self.has_restarted_timeout {
+    /// Returns, once, whether the connection may have died while this process was stopped.
+    pub(super) fn take_stop(&mut self) -> bool {
+        std::mem::take(&mut self.was_stopped)
+    }
+
+    /// Records that this process was stopped during a step, which may have failed. Restarts the timeout once per outage,
+    /// and returns whether it did.
+    pub(super) fn on_stopped(&mut self, has_failed: bool) -> bool {
+        self.was_stopped = true;
+        let has_outage = has_failed || self.silent_since().is_some();
+        if !has_outage || self.has_restarted_timeout {
             return false;
         }
         self.has_restarted_timeout = true;
@@ -101,6 +111,7 @@ impl Link {
         let error = outage.error.clone();
         self.health = Health::Failing(outage);
         self.renewals_fail |= is_renewal;
+        self.was_stopped = false;
         error
     }
 }

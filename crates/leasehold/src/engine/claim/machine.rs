@@ -22,7 +22,7 @@ const NO_WAIT: Duration = Duration::from_millis(1);
 /// Maximum consecutive immediate wake-ups before the machine backs off. A few are normal on a busy lock.
 const MAX_IMMEDIATE_WAKEUPS: u32 = 16;
 /// A step that ends this late means that the process was stopped or starved, which is not the store's fault.
-const OVERSLEPT: Duration = Duration::from_millis(500);
+pub(crate) const OVERSLEPT: Duration = Duration::from_millis(500);
 /// How often a job checks on a holder that seems to be dead.
 const STALE_DELAY: Duration = Duration::from_secs(1);
 
@@ -128,9 +128,11 @@ impl Machine {
     pub fn advance(&mut self, input: Input, now: BootTime, timing: &Timing) -> Step {
         let is_late =
             self.step.due.is_some_and(|due| now.since(due) > timing.extra.saturating_add(OVERSLEPT));
-        let has_overslept = is_late && self.link.restart_timeout();
+        let was_stopped = is_late || timing.resumed_at > Some(self.step.began);
+        let is_in_time = !was_stopped && self.step.due > Some(now);
+        let has_restarted = was_stopped && self.link.on_stopped(matches!(input, Input::Failed(_)));
         if self.phase == Phase::Claiming {
-            if matches!(input, Input::Time) && self.step.due.is_some() && !is_late {
+            if matches!(input, Input::Time) && self.step.due.is_some() && !was_stopped {
                 self.link.on_abandoned(self.step.began);
             }
             self.on_claim_result(&input, now);
@@ -147,7 +149,9 @@ impl Machine {
             Input::Renewed { ttl } => self.on_renewed(ttl, now, timing),
             Input::Lost => self.start_over(Failure::TooSlow, now, timing),
             Input::Inspected(blocker) => self.on_inspected(blocker, now),
-            Input::Failed(_) if has_overslept => self.request(now, timing),
+            Input::Failed(_) if has_restarted => self.request(now, timing),
+            // The first request after a stop often finds its connection closed or its session expired.
+            Input::Failed(_) if is_in_time && self.link.take_stop() => self.request(now, timing),
             Input::Failed(error) => self.on_failed(error, now, timing),
         };
         self.step.began = now;

@@ -125,11 +125,18 @@ pub struct Timing {
     pub extra: Duration,
     /// When the store last answered any request of the client.
     pub last_response: Option<BootTime>,
+    /// When this process last resumed after it was stopped.
+    pub resumed_at: Option<BootTime>,
 }
 
 impl Timing {
     /// Returns when a wait ends if the store responds to nothing that was sent from `sent` on.
     pub(crate) fn wait_ends(&self, deadline: BootTime, sent: BootTime) -> BootTime {
         deadline.max(sent.after(self.attempt))
+    }
+
+    /// Returns whether the store has had less time than one attempt takes since this process resumed.
+    pub(crate) fn has_just_resumed(&self, now: BootTime) -> bool {
+        self.resumed_at.is_some_and(|resumed_at| now < resumed_at.after(self.attempt))
     }
 }

@@ -19,6 +19,7 @@ const TIMING: Timing = Timing {
     shortest: ms(250),
     extra: Duration::ZERO,
     last_response: None,
+    resumed_at: None,
 };
 const START: BootTime = BootTime::from_nanos(1 << 40);
 

@@ -53,7 +53,7 @@ pub(crate) async fn serve_queues(engine: Rc<Engine>) {
         let now = engine.clock.now();
         let timing = engine.timing();
         let extended = now.after(timing.attempt).after(timing.extra);
-        let Due { admitted, timed_out, next } = queues.take_due(now, extended);
+        let Due { admitted, timed_out, next } = queues.take_due(now, extended, timing.has_just_resumed(now));
         admitted.into_iter().for_each(|waiter| start(&engine, waiter));
         refusal::report_timeouts(&engine, timed_out);
         let wake_at = next.map(|at| if engine.clock.runs() { at.min(now.after(MAX_SLEEP)) } else { at });
@@ -61,6 +61,9 @@ pub(crate) async fn serve_queues(engine: Rc<Engine>) {
             biased;
             () = queues.due.notified() => {}
             () = sleep_until(&engine, wake_at) => {}
+        }
+        if let Some(wake_at) = wake_at {
+            engine.stops.check(wake_at);
         }
     }
 }
@@ -148,10 +151,14 @@ async fn time_out(engine: &Rc<Engine>, members: &Members, sent: BootTime) {
     loop {
         let now = engine.clock.now();
         let timing = engine.timing();
+        let silent_since = timing.resumed_at.map_or(sent, |resumed_at| resumed_at.max(sent));
         let mut timed_out = Vec::new();
         let mut next = None::<BootTime>;
         for waiter in members.borrow().iter().flatten() {
-            match waiter.deadline().map(|deadline| timing.wait_ends(deadline, sent).after(timing.extra)) {
+            match waiter
+                .deadline()
+                .map(|deadline| timing.wait_ends(deadline, silent_since).after(timing.extra))
+            {
                 Some(end) if end > now => next = Some(next.map_or(end, |next| next.min(end))),
                 Some(_) if !reported.contains(&waiter.seq) => {
                     reported.push(waiter.seq);

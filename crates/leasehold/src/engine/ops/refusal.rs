@@ -88,6 +88,8 @@ async fn report_lock(engine: Rc<Engine>, name: LockName, waiters: Vec<TimedOut>)
     for TimedOut { waiter, ahead, status } in waiters {
         let silence = match status {
             Status::Held(_) => None,
+            // The store was asked nothing while this process was stopped.
+            Status::Blocked(_) if engine.timing().has_just_resumed(now) => None,
             Status::Blocked(_) => engine.latency.silence(now),
             Status::Unknown | Status::Failing(_) => Some(now.since(waiter.requested_at)),
         };

@@ -63,7 +63,7 @@ impl Engine {
                 if left.is_zero() {
                     return Err(self.no_response(Op::Ledger, None, timeout));
                 }
-                if self.clock.within(left, &mut admitted).await.is_some() {
+                if self.stops.within(left, &mut admitted).await.is_some() {
                     break;
                 }
             }
@@ -75,8 +75,8 @@ impl Engine {
         request.await.inspect(|_| turn.answered(sent, self.clock.now()))
     }
 
-    /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link. A request
-    /// that times out has an unknown outcome.
+    /// Awaits a store request for at most `deadline`, plus the store's extra time on a slow link and any time
+    /// for which this process is stopped. A request that times out has an unknown outcome.
     pub(crate) async fn call<T>(
         &self,
         op: Op,
@@ -102,11 +102,11 @@ impl Engine {
         request: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let mut request = pin!(self.guarded(op, name, request));
-        if let Some(response) = self.clock.within(deadline, request.as_mut()).await {
+        if let Some(response) = self.stops.within(deadline, request.as_mut()).await {
             return response;
         }
         let extra = self.store.extra_time();
-        let response = if extra.is_zero() { None } else { self.clock.within(extra, request).await };
+        let response = if extra.is_zero() { None } else { self.stops.within(extra, request).await };
         response.unwrap_or_else(|| Err(self.no_response(op, name, deadline.saturating_add(extra))))
     }
 
@@ -138,15 +138,22 @@ impl Engine {
     }
 
     /// Sends an idempotent request, and retries it until it succeeds, fails permanently or the client's timeout ends.
+    /// The timeout starts again, once, if this process is stopped.
     pub(crate) async fn call_with_retries<T, F: Future<Output = Result<T>>>(
         &self,
         op: Op,
         name: Option<&LockName>,
         send: impl Fn() -> F,
     ) -> Result<T> {
-        let deadline = self.clock.now().after(self.shared.timeout);
+        let started = self.clock.now();
+        let mut restarted = None;
+        let mut left = || {
+            if restarted.is_none() && self.stops.resumed_at() > Some(started) {
+                restarted = self.stops.resumed_at();
+            }
+            restarted.unwrap_or(started).after(self.shared.timeout).since(self.clock.now())
+        };
         let mut backoff = STORE_BACKOFF;
-        let left = || deadline.since(self.clock.now());
         let mut previous = None;
         loop {
             let error = match self.call(op, name, left(), send()).await {
@@ -155,7 +162,9 @@ impl Engine {
                 Err(error) if !is_permanent(&error) => error,
                 response => return response,
             };
-            self.clock.sleep_until(self.clock.now().after(backoff.next_delay()).min(deadline)).await;
+            let retry_at = self.clock.now().after(backoff.next_delay().min(left()));
+            self.clock.sleep_until(retry_at).await;
+            self.stops.check(retry_at);
             if left().is_zero() {
                 return Err(error);
             }

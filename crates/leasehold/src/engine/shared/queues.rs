@@ -196,14 +196,14 @@ impl LocalQueues {
     }
 
     /// Returns the waiters that have been admitted or have timed out. While a lock may be free, a wait is extended
-    /// to `extended`, and again for as long as the tasks ahead are being granted it.
-    pub(crate) fn take_due(&self, now: BootTime, extended: BootTime) -> Due {
+    /// to `extended`, and again for as long as the tasks ahead are being granted it or the process `has_just_resumed`.
+    pub(crate) fn take_due(&self, now: BootTime, extended: BootTime, has_just_resumed: bool) -> Due {
         let inner = &mut *self.lock();
         while let Some(timer) = inner.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             let ((_, seq), key) = timer.remove_entry();
             let queue = inner.queue(&key);
             if let (Status::Unknown, Some((_, timer))) = (&queue.status, queue.waiters.get_mut(&seq))
-                && queue.overdue.insert(seq, queue.grants) != Some(queue.grants)
+                && (queue.overdue.insert(seq, queue.grants) != Some(queue.grants) || has_just_resumed)
             {
                 *timer = Some(extended);
                 inner.timers.insert((extended, seq), key);
