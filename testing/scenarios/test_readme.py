@@ -52,9 +52,7 @@ def play_round(
                 programs[name].process.send_signal(signal.SIGCONT)
         for name, program in list(waiting.items()):
             event = program.poll()
-            if event == "timed out":
-                program.send("run")
-            elif event is not None:
+            if event is not None:
                 assert event.startswith(samples.MESSAGE), f"{name}: {event}\n{program.stderr()}"
                 assert inside is None, f"the block of {name} started inside that of {inside}"
                 tokens.append(int(event.removeprefix(samples.MESSAGE)))
@@ -87,9 +85,7 @@ def start_stall(program: Program, stall: signal.Signals, url: str) -> None:
         program.halt(stall, url)
     else:
         program.process.send_signal(stall)
-        while (event := program.receive()) == "timed out":
-            program.send("run")
-        assert event == "stalled", f"{event}\n{program.stderr()}"
+        program.expect("stalled")
 
 
 @pytest.fixture(scope="module")

@@ -3,7 +3,7 @@
 use std::io::stdin;
 use std::time::Duration;
 
-use leasehold::{Error, Leasehold};
+use leasehold::Leasehold;
 use leasehold_harness::BoxError;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -15,11 +15,8 @@ pub(super) async fn run() -> Result<(), BoxError> {
     tokio::spawn(block_executor_on(signal(SignalKind::user_defined1())?));
     println!("ready");
     while read_line() {
-        match sample(&client).await {
-            Ok(()) => println!("left"),
-            Err(Error::TimedOut { .. }) => println!("timed out"),
-            Err(error) => return Err(error.into()),
-        }
+        sample(&client).await?;
+        println!("left");
     }
     Ok(())
 }
@@ -46,7 +43,7 @@ async fn sample(client: &Leasehold) -> leasehold::Result<()> {
     }
     client
         .lock("order:10017")
-        .run_within(Duration::from_secs(5), async |lease| {
+        .run_within(Duration::from_secs(60), async |lease| {
             println!("shipping with fencing token {}", lease.token());
         })
         .await
