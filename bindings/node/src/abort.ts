@@ -35,3 +35,34 @@ export function onAbort(signal: AbortSignal, callback: () => void): (() => void)
     }
   };
 }
+
+/** Aborts `controller` when one of the signals aborts. Returns a function that ends this. */
+export function follow(controller: AbortController, signals: readonly (AbortSignal | undefined)[]): () => void {
+  const stops = signals.map((signal) => {
+    const abort = (): void => {
+      controller.abort(signal?.reason);
+    };
+    return signal && onAbort(signal, abort);
+  });
+  return () => {
+    stops.forEach((stop) => stop?.());
+  };
+}
+
+/** Settles as `promise` does, or rejects with a signal's reason if that aborts first. */
+export async function unlessAborted<T>(promise: Promise<T>, ...signals: (AbortSignal | undefined)[]): Promise<T> {
+  let stops: ((() => void) | undefined)[] = [];
+  try {
+    return await new Promise<T>((resolve, reject) => {
+      promise.then(resolve, reject);
+      stops = signals.map((signal) => {
+        const abort = (): void => {
+          reject(signal?.reason as Error);
+        };
+        return signal && onAbort(signal, abort);
+      });
+    });
+  } finally {
+    stops.forEach((stop) => stop?.());
+  }
+}

@@ -5,6 +5,8 @@ import {
   type Database,
   DATABASE_OPTIONS,
   type DatabaseOptions,
+  type JoinOptions,
+  type OpenTransaction,
   refuseDatabase,
   targetOf,
   type TransactionOf,
@@ -95,6 +97,11 @@ export class Client implements AsyncDisposable {
     name: string | readonly string[],
     options: LockOptions & DatabaseOptions<D>,
   ): DatabaseLock<TransactionOf<D>>;
+  /** Returns an exclusive lock whose work joins the transaction of `tx`. It is held until that has ended. */
+  lock<Tx extends OpenTransaction>(
+    name: string | readonly string[],
+    options: LockOptions & JoinOptions<Tx>,
+  ): DatabaseLock<Tx>;
   /**
    * Returns an exclusive lock. With several names, it takes all of them or none, and cannot deadlock with another such
    * call.
@@ -141,6 +148,8 @@ export class Client implements AsyncDisposable {
 
   /** Returns a job whose work runs in a transaction, which commits once per period or key. */
   job<D extends Database>(name: string, options: JobOptions & DatabaseOptions<D>): DatabaseJob<TransactionOf<D>>;
+  /** Returns a job whose work joins the transaction of `tx`, and is done exactly if that commits. */
+  job<Tx extends OpenTransaction>(name: string, options: JobOptions & JoinOptions<Tx>): DatabaseJob<Tx>;
   /** Returns a job, which one host runs and the others skip. */
   job(name: string, options?: JobOptions): Job;
   job(name: string, options?: JobOptions): Job | DatabaseJob<unknown> {
@@ -152,6 +161,8 @@ export class Client implements AsyncDisposable {
     key: string,
     options: IdempotentOptions & DatabaseOptions<D>,
   ): DatabaseCall<TransactionOf<D>>;
+  /** Returns a call whose work joins the transaction of `tx`, and is done exactly if that commits. */
+  idempotent<Tx extends OpenTransaction>(key: string, options: IdempotentOptions & JoinOptions<Tx>): DatabaseCall<Tx>;
   /** Returns a call whose work is done once for this key, and whose result every caller gets. */
   idempotent(key: string, options?: IdempotentOptions): IdempotentCall;
   idempotent(key: string, options?: IdempotentOptions): IdempotentCall | DatabaseCall<unknown> {

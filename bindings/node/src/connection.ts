@@ -115,8 +115,13 @@ export class Connection {
 
   async call(operation: Operation, request: Request, signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted();
+    return await this.callOn(operation, this.#opened?.handle ?? (await this.handle()), request, signal);
+  }
+
+  /** Like `call`, for another object of this client. */
+  async callOn(operation: Operation, handle: number, request?: Request, signal?: AbortSignal): Promise<Reply> {
     try {
-      return await call(operation, this.#opened?.handle ?? (await this.handle()), request, signal);
+      return await call(operation, handle, request, signal);
     } catch (error) {
       const namespace = this.#opened?.namespace;
       if (error instanceof BusyError && namespace) {

@@ -3,9 +3,12 @@
 import { databaseError } from "./errors";
 import * as input from "./input";
 import type { Duration } from "./input";
+import { scopeOf } from "./lend";
 import { Request } from "./message";
+import type { CallSite } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 import { type Dialect, type Pool, recognize } from "./pool";
+import type { Scope } from "./scope";
 
 /** A pool of `pg` or `mysql2`. The package depends on neither, so it knows them by their shape. */
 export type Database =
@@ -29,6 +32,17 @@ export interface DatabaseOptions<D extends Database = Database> {
   maxIdle?: Duration | undefined;
 }
 
+/** The `tx` that work with `db` has been given. */
+export interface OpenTransaction {
+  query(...args: never[]): unknown;
+  release(): void;
+}
+
+export interface JoinOptions<Tx extends OpenTransaction = OpenTransaction> {
+  /** Runs the work under a savepoint in this transaction. It commits exactly when that does. */
+  db: Tx;
+}
+
 /** Work in a transaction, which commits if the work returns, and rolls back if it throws. */
 export type DatabaseWork<L, Tx, T> = (lease: L, tx: Tx) => T | PromiseLike<T>;
 
@@ -38,18 +52,40 @@ export type DatabaseWork<L, Tx, T> = (lease: L, tx: Tx) => T | PromiseLike<T>;
  */
 export interface Target {
   readonly pool: Pool;
+  /** The work whose `tx` was given instead of a pool. */
+  readonly owner: Scope | undefined;
   readonly maxIdle: number | undefined;
 }
 
-/** @internal */
-export const DATABASE_OPTIONS = { db: recognize, maxIdle: input.duration };
+/**
+ * One call's use of its target.
+ * @internal
+ */
+export interface Use extends Target {
+  readonly site: CallSite;
+  /** The call's own wait, which also limits its waits for a connection and for its row. */
+  readonly wait: number | undefined;
+}
+
+type Source = Omit<Target, "maxIdle">;
+
+function source(value: unknown, label: string): Source {
+  const owner = scopeOf(value);
+  return { pool: owner?.outer.pool ?? recognize(value, label), owner };
+}
 
 /** @internal */
-export function targetOf(db: Pool | undefined, maxIdle: number | undefined): Target | undefined {
+export const DATABASE_OPTIONS = { db: source, maxIdle: input.duration };
+
+/** @internal */
+export function targetOf(db: Source | undefined, maxIdle: number | undefined): Target | undefined {
   if (db === undefined && maxIdle !== undefined) {
     throw databaseError("maxIdle limits the transaction of db, which is not set", "add db: pool, or remove maxIdle");
   }
-  return db && { pool: db, maxIdle };
+  if (db?.owner && maxIdle !== undefined) {
+    throw databaseError("maxIdle cannot change the open transaction of tx", "set it on the outermost work");
+  }
+  return db && { ...db, maxIdle };
 }
 
 /** @internal */

@@ -19,6 +19,10 @@ export const TERM: GrantKind = { check: "checkTerm", watch: "termEnding" };
 
 const termEnding = (): Error => new DOMException("the term is ending", "AbortError");
 
+/** The reason of a signal whose work has thrown, while a part of it may still be running, as after `Promise.all`. */
+export const workFailed = (): Error =>
+  new DOMException("the work has failed, and its lock is being released", "AbortError");
+
 /** A lease that its holder has released is not lost. */
 const isLoss = (error: unknown): error is LeaseLostError =>
   error instanceof LeaseLostError && error.reason !== "released";
@@ -34,6 +38,9 @@ export interface GrantOptions {
   /** Whether work that waits for the grant's signal keeps the event loop alive. */
   readonly keepsAlive: boolean;
 }
+
+/** What work holds: a grant, or its part of the grants that a transaction keeps. */
+export type Held = Pick<Grant, "locks" | "signal" | "check" | "interrupt">;
 
 export class Grant {
   readonly handle: number;
@@ -124,11 +131,16 @@ export class Grant {
     }
   }
 
+  /** Tells the holder to stop, although the grant may be valid. */
+  interrupt(reason: unknown): void {
+    this.#noticeLoss();
+    this.#abort(() => reason);
+  }
+
   /** Ends the grant after its work has thrown. Returns the error to report: a loss, or else the work's own. */
   async fail(error: unknown, operation: Operation, request?: Request): Promise<unknown> {
     this.#noticeLoss();
-    // A part of the work may still be running, as after `Promise.all`.
-    this.#abort(() => new DOMException("the work has failed, and its lock is being released", "AbortError"));
+    this.#abort(workFailed);
     try {
       await this.end(operation, request);
     } catch (endError) {

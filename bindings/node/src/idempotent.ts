@@ -1,16 +1,20 @@
 // Work that one caller does for a key, and whose result every caller gets.
 
+import { Block } from "./block";
 import type { Connection } from "./connection";
-import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf } from "./database";
-import { Grant } from "./grant";
+import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./database";
+import { Grant, type Held } from "./grant";
 import * as input from "./input";
 import type { AnyWork, Duration, Work } from "./input";
 import { RUN_OPTIONS, type RunOptions } from "./job";
 import { Lease } from "./lease";
-import { Request } from "./message";
-import { checkFingerprint, checkKey } from "./mistakes";
+import { type Reply, Request } from "./message";
+import { CallSite, checkFingerprint, checkKey } from "./mistakes";
+import { invoke } from "./native";
+import { describeDriver, runAlone, runJoined, type Step } from "./phases";
 import { EncodedResult } from "./result";
-import { type Outcome, transact } from "./transaction";
+import type { Caller } from "./scope";
+import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./transaction";
 
 export interface IdempotentOptions {
   /** Describes the request's content, so that a different request with the same key is refused. */
@@ -38,6 +42,23 @@ const OPTIONS = {
   ...DATABASE_OPTIONS,
 };
 
+/** What `beginIdempotentIn` replies with, if not with a lease. */
+const REPLAY = 0;
+const LOOKUP = 2;
+
+const withoutResult = (): Request => new Request().text(undefined);
+
+function planOf<T>(held: Held, work: AnyWork<Lease, T>): Plan<EncodedResult<T>> {
+  return {
+    work: async (tx) => new EncodedResult(await work(new Lease(held), tx)),
+    describeResult: (request, result) => result.describe(request),
+  };
+}
+
+function resultOf<T>(grant: Grant, outcome: Outcome<EncodedResult<T>>): T {
+  return outcome.ran ? outcome.value.forFirstCaller(grant.locks[0].name) : (JSON.parse(outcome.record) as T);
+}
+
 /** A call with an idempotency key. */
 export class IdempotentCall {
   readonly #connection: Connection;
@@ -45,7 +66,9 @@ export class IdempotentCall {
   /** It is not set if the option was left out. */
   readonly #fingerprint: { readonly value: string | undefined } | undefined;
   readonly #target: Target | undefined;
-  readonly #request: Request;
+  readonly #wait: number | undefined;
+  readonly #remember: number | undefined;
+  readonly #ttl: number | undefined;
 
   /** @internal */
   constructor(connection: Connection, key: unknown, options: unknown) {
@@ -54,9 +77,9 @@ export class IdempotentCall {
     this.#key = input.text(key, "the key");
     this.#fingerprint = "fingerprint" in Object(options) ? { value: fingerprint } : undefined;
     this.#target = targetOf(db, maxIdle);
-    this.#request = new Request().text(this.#key).text(fingerprint);
-    // A fingerprint is text, which has no other canonical form.
-    this.#request.duration(wait).duration(remember).duration(ttl).text(undefined);
+    this.#wait = wait;
+    this.#remember = remember;
+    this.#ttl = ttl;
   }
 
   /**
@@ -71,30 +94,41 @@ export class IdempotentCall {
     const [options, work] = input.optionsAndWork<Lease, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
     this.#warnOfMistakes(work);
-    const reply = await this.#connection.call("beginIdempotent", this.#request, signal);
-    if (!reply.flag()) {
-      return JSON.parse(reply.text()) as T;
+    if (!this.#target) {
+      return await this.#run(work, undefined, { signal, waiting: signal });
     }
-    const grant = Grant.read(reply, { signal, keepsAlive: true });
-    grant.deliver();
-    let outcome: Outcome<EncodedResult<T>>;
-    try {
-      outcome = await this.#perform(grant, work);
-    } catch (error) {
-      throw await grant.fail(error, "endIdempotent", new Request().text(undefined));
+    const use = { ...this.#target, site: new CallSite(work), wait: this.#wait };
+    const parent = use.owner?.sender();
+    if (!parent) {
+      return await this.#run(work, use, { signal, waiting: signal });
     }
-    if (!outcome.ran) {
-      await grant.end("endIdempotent", new Request().text("JSON").text(outcome.record));
-      return JSON.parse(outcome.record) as T;
-    }
-    await grant.end("endIdempotent", outcome.value.describe(new Request()));
-    return outcome.value.forFirstCaller(grant.locks[0].name);
+    return await parent.inTurn(signal, async (waiting) => {
+      const calls = parent.outer.callsOf(this.#connection);
+      const earlier = calls.get(this.#key);
+      if (!earlier) {
+        return await this.#run(work, use, { signal, waiting, parent });
+      }
+      // The transaction still has the key's lease.
+      const again = { fingerprint: this.#fingerprint?.value };
+      const block = new Block(earlier.locks, [earlier], signal);
+      const plan = { ...planOf(block, work), held: block, again };
+      // A call from inside the work with its own key must find that busy.
+      calls.delete(this.#key);
+      try {
+        return resultOf(earlier, await block.follow(() => join(parent, earlier, use, plan)));
+      } finally {
+        calls.set(this.#key, earlier);
+      }
+    });
   }
 
   /** Removes the result, so that the next caller does the work again. Returns whether the key was done. */
   async forget(): Promise<boolean> {
     this.#connection.recentKeys.forget(this.#key);
-    return (await this.#connection.call("forgetIdempotent", this.#request)).flag();
+    if (this.#target) {
+      return await this.#forgetIn(this.#target);
+    }
+    return (await this.#connection.call("forgetIdempotent", this.#describe())).flag();
   }
 
   #warnOfMistakes(work: AnyWork<Lease, unknown>): void {
@@ -105,14 +139,83 @@ export class IdempotentCall {
     }
   }
 
-  async #perform<T>(grant: Grant, work: AnyWork<Lease, T>): Promise<Outcome<EncodedResult<T>>> {
-    const lease = new Lease(grant);
-    if (!this.#target) {
-      return { ran: true, value: new EncodedResult(await work(lease)) };
+  /** Writes what `idempotent::read_description` reads. */
+  #describe(): Request {
+    const request = new Request().text(this.#key).text(this.#fingerprint?.value);
+    // A fingerprint is text, which has no other canonical form.
+    return request.duration(this.#wait).duration(this.#remember).duration(this.#ttl).text(undefined);
+  }
+
+  async #run<T>(work: AnyWork<Lease, T>, use: Use | undefined, caller: Caller): Promise<T> {
+    const { signal, parent } = caller;
+    const begun = await this.#begin(use, caller);
+    if (typeof begun === "string") {
+      return JSON.parse(begun) as T;
     }
-    return await transact(grant, this.#target, {
-      work: async (tx) => new EncodedResult(await work(lease, tx)),
-      describeResult: (request, result) => result.describe(request),
-    });
+    const grant = Grant.read(begun, { signal, keepsAlive: true });
+    grant.deliver();
+    let outcome: Outcome<EncodedResult<T>>;
+    try {
+      if (!use) {
+        outcome = { ran: true, value: new EncodedResult(await work(new Lease(grant))) };
+      } else if (parent) {
+        outcome = await join(parent, grant, use, planOf(grant, work));
+      } else {
+        outcome = await transact(grant, use, planOf(grant, work));
+      }
+    } catch (error) {
+      throw await grant.fail(error, "endIdempotent", withoutResult());
+    }
+    if (parent) {
+      parent.outer.callsOf(this.#connection).set(this.#key, grant);
+      // The engine knows whether the transaction has committed, and with which result.
+      await parent.outer.afterEnd(() => grant.end("endIdempotent", withoutResult()));
+    } else if (outcome.ran) {
+      await grant.end("endIdempotent", outcome.value.describe(new Request()));
+    } else {
+      await grant.end("endIdempotent", new Request().text("JSON").text(outcome.record));
+    }
+    return resultOf(grant, outcome);
+  }
+
+  /** Returns the stored JSON, or else the reply that has the lease. */
+  async #begin(use: Use | undefined, { waiting, parent }: Caller): Promise<string | Reply> {
+    if (!use) {
+      const reply = await this.#connection.call("beginIdempotent", this.#describe(), waiting);
+      return reply.flag() ? reply : reply.text();
+    }
+    let reply = await this.#connection.call("beginIdempotentIn", this.#describe().flag(parent !== undefined), waiting);
+    for (;;) {
+      const kind = reply.number();
+      if (kind !== LOOKUP) {
+        return kind === REPLAY ? reply.text() : reply;
+      }
+      const lookup = reply.number();
+      try {
+        const handle = invoke("newLookupTransaction", lookup, describeDriver(use.pool)).number();
+        if (parent) {
+          await runJoined(parent.outer.session, handle, "look");
+        } else {
+          const wait = { name: this.#key, millis: reply.duration() ?? 0, own: use.wait };
+          await runAlone(use.pool, handle, "look", isPoolWaitLimited(use) ? wait : undefined, waiting);
+        }
+        reply = await this.#connection.callOn("continueLookup", lookup, undefined, waiting);
+      } finally {
+        invoke("endLookup", lookup);
+      }
+    }
+  }
+
+  async #forgetIn({ pool, owner }: Target): Promise<boolean> {
+    const parent = owner?.sender();
+    const prepare = async (): Promise<number> => {
+      const request = describeDriver(pool, this.#describe()).flag(parent !== undefined);
+      return invoke("newForget", await this.#connection.handle(), request).number();
+    };
+    if (parent) {
+      const forget = async (): Promise<Step> => await runJoined(parent.outer.session, await prepare(), "forget");
+      return (await parent.inTurn(undefined, forget)).number > 0;
+    }
+    return (await runAlone(pool, await prepare(), "forget", waitInsideWork(pool, this.#key))).number > 0;
   }
 }

@@ -9,6 +9,8 @@ export {
   type DatabaseWork,
   doneTable,
   fenceTable,
+  type JoinOptions,
+  type OpenTransaction,
   type TransactionOf,
 } from "./database";
 export type { Election, ElectionOptions } from "./election";

@@ -1,14 +1,15 @@
 // One run of a job, from its grant to its record.
 
 import { onAbort } from "./abort";
-import type { Target } from "./database";
+import type { Use } from "./database";
 import { Grant } from "./grant";
 import * as input from "./input";
 import type { AnyWork } from "./input";
 import { Lease } from "./lease";
 import { type Reply, Request } from "./message";
-import { invoke } from "./native";
-import { type Outcome, transact } from "./transaction";
+import { invoke, NO_HANDLE } from "./native";
+import type { Scope } from "./scope";
+import { join, type Outcome, transact } from "./transaction";
 
 /** A run of a job, as its work receives it. */
 export class JobRun extends Lease {
@@ -57,14 +58,17 @@ export class BegunRun {
   readonly grant: Grant;
   readonly run: JobRun;
   readonly #signal: AbortSignal | undefined;
-  readonly #target: Target | undefined;
+  readonly #use: Use | undefined;
+  /** The work whose transaction the run joins. */
+  readonly #parent: Scope | undefined;
 
   /** Reads what `job::describe_run` writes after its flag. */
-  constructor(reply: Reply, signal: AbortSignal | undefined, target: Target | undefined) {
+  constructor(reply: Reply, signal: AbortSignal | undefined, use: Use | undefined, parent?: Scope) {
     this.grant = Grant.read(reply, { signal, keepsAlive: true });
     this.run = new JobRun(this.grant, reply);
     this.#signal = signal;
-    this.#target = target;
+    this.#use = use;
+    this.#parent = parent;
   }
 
   /** Does the work, and finishes the run. `abandoned` says that the work was given up while it still runs. */
@@ -78,9 +82,13 @@ export class BegunRun {
     };
     let outcome: Outcome<T>;
     try {
-      outcome = this.#target
-        ? await transact(this.grant, this.#target, { work: complete, abandoned })
-        : { ran: true, value: await complete() };
+      if (!this.#use) {
+        outcome = { ran: true, value: await complete() };
+      } else if (this.#parent) {
+        outcome = await join(this.#parent, this.grant, this.#use, { work: (tx) => complete(tx) });
+      } else {
+        outcome = await transact(this.grant, this.#use, { work: (tx) => complete(tx), abandoned });
+      }
     } catch (error) {
       const isStopped = this.#signal?.aborted ?? false;
       const name = nameOf(error);
@@ -88,8 +96,22 @@ export class BegunRun {
       const failure = isStopped && name === "AbortError" ? "stopped" : name;
       throw await this.grant.fail(error, "endJob", ending(failure, isStopped));
     }
-    await this.#succeed();
+    if (this.#parent) {
+      await this.#parent.outer.afterEnd(() => this.#endJoined());
+    } else {
+      await this.#succeed();
+    }
     return outcome;
+  }
+
+  /** The engine knows whether the transaction has committed, and records a failure if not. */
+  async #endJoined(): Promise<void> {
+    try {
+      await this.#succeed();
+    } finally {
+      // The caller has its outcome, so nobody stands by for another attempt. Without a client, this only frees the run.
+      invoke("beginJobAfter", NO_HANDLE, new Request().number(this.grant.handle));
+    }
   }
 
   /** While the store is down, this lasts for the job's standby time. An abort cuts that to one TTL. */

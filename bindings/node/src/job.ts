@@ -1,16 +1,18 @@
 // Jobs: work that one host does, and that the others skip.
 
 import type { Connection } from "./connection";
-import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf } from "./database";
+import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./database";
+import { databaseError } from "./errors";
 import { type Holder, readHolder } from "./info";
 import * as input from "./input";
-import type { Duration, Work } from "./input";
+import type { AnyWork, Duration, Work } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
-import { checkKey } from "./mistakes";
+import { CallSite, checkKey } from "./mistakes";
 import { call, invoke, settle } from "./native";
 import { Schedule } from "./schedule";
+import type { Caller } from "./scope";
 
 /** The options of a job. They mean the same as in the other languages and in the configuration. */
 export interface JobOptions {
@@ -187,17 +189,12 @@ export class Job {
     const [options, work] = input.optionsAndWork<JobRun, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
     checkKey(this.#settings.key ?? "", work);
-    let reply = await this.#connection.call("beginJob", this.#describe(), signal);
-    while (reply.flag()) {
-      const begun = new BegunRun(reply, signal, this.#target);
-      try {
-        const outcome = await begun.perform(work);
-        return outcome.ran ? outcome : doneBy(outcome.record);
-      } catch (error) {
-        reply = await this.#standByAfter(begun, error, signal);
-      }
+    const use = this.#use(work);
+    const parent = use?.owner?.sender();
+    if (!parent) {
+      return await this.#run(work, use, { signal, waiting: signal });
     }
-    return readSkip(reply);
+    return await parent.inTurn(signal, (waiting) => this.#run(work, use, { signal, waiting, parent }));
   }
 
   /**
@@ -213,15 +210,38 @@ export class Job {
       "schedule",
       SCHEDULE_OPTIONS,
     );
+    if (this.#target?.owner) {
+      throw databaseError("a schedule would outlast the transaction of tx", "pass the pool as db");
+    }
+    const use = this.#use(work);
     const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
     const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
     await call("checkSchedule", handle);
-    return new Schedule(this.#name, handle, stopGrace, this.#connection, work, this.#target);
+    return new Schedule(this.#name, handle, stopGrace, this.#connection, work, use);
   }
 
   /** Forgets the success of the current period or key, so that the job runs again. Returns whether there was one. */
   async forget(): Promise<boolean> {
     return (await this.#connection.call("forgetJob", this.#describe())).flag();
+  }
+
+  #use(work: AnyWork<JobRun, unknown>): Use | undefined {
+    return this.#target && { ...this.#target, site: new CallSite(work), wait: this.#settings.wait };
+  }
+
+  async #run<T>(work: AnyWork<JobRun, T>, use: Use | undefined, caller: Caller): Promise<JobOutcome<T>> {
+    const { signal, waiting, parent } = caller;
+    let reply = await this.#connection.call("beginJob", this.#describe(), waiting);
+    while (reply.flag()) {
+      const begun = new BegunRun(reply, signal, use, parent);
+      try {
+        const outcome = await begun.perform(work);
+        return outcome.ran ? outcome : doneBy(outcome.record);
+      } catch (error) {
+        reply = await this.#standByAfter(begun, error, waiting);
+      }
+    }
+    return readSkip(reply);
   }
 
   #describe(request = new Request()): Request {

@@ -1,6 +1,6 @@
 // What user code gets while it holds a lock.
 
-import type { Grant } from "./grant";
+import type { Grant, Held } from "./grant";
 import { Request } from "./message";
 import type { Operation } from "./native";
 
@@ -10,10 +10,10 @@ export class Lease {
   readonly name: string;
   /** The fencing token, which is higher than that of every earlier holder of this lock. */
   readonly token: number;
-  readonly #grant: Grant;
+  readonly #grant: Held;
 
   /** @internal */
-  constructor(grant: Grant) {
+  constructor(grant: Held) {
     this.name = grant.locks[0].name;
     this.token = grant.locks[0].token;
     this.#grant = grant;
@@ -25,8 +25,9 @@ export class Lease {
   }
 
   /**
-   * Aborts when the lease is lost, the work throws, a leader's term ends, or the signal that was passed to the call aborts.
-   * It cannot fire by itself while the event loop is blocked, so call `check()` after synchronous work.
+   * Aborts when the lease is lost, the work throws, a leader's term ends, the connection of `db` dies, or the signal
+   * that was passed to the call aborts. It cannot fire by itself while the event loop is blocked, so call `check()` after
+   * synchronous work.
    */
   get signal(): AbortSignal {
     return this.#grant.signal;

@@ -1,17 +1,23 @@
 // Locks of every kind: exclusive, read, write, a semaphore's permit, and several at once.
 
+import { onAbort } from "./abort";
+import type { Block } from "./block";
 import type { Connection } from "./connection";
-import type { DatabaseWork, Target } from "./database";
+import type { DatabaseWork, Target, Use } from "./database";
 import { BusyError, databaseError } from "./errors";
-import { Grant, type GrantOptions } from "./grant";
+import { Grant } from "./grant";
 import type { Holder } from "./info";
 import * as input from "./input";
 import type { AnyWork, Duration, Work } from "./input";
 import type { Ran } from "./job";
+import type { Acquire, User } from "./kept";
 import { AcquiredLease, Lease, withoutCooldown } from "./lease";
 import { log } from "./log";
-import { Request } from "./message";
-import { type Plan, transact } from "./transaction";
+import { type Reply, Request } from "./message";
+import { CallSite } from "./mistakes";
+import type { Outer } from "./outer";
+import { openScopes, type Scope, scopeOn } from "./scope";
+import { join, type Outcome, type Plan, transact } from "./transaction";
 
 export interface LockOptions {
   /** How long the lock stays held after this process dies. It is renewed until then. The default is 30 s. */
@@ -81,12 +87,28 @@ export const LOCK_OPTIONS = {
 };
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
 
-async function commit<T>(grant: Grant, target: Target, plan: Plan<T>): Promise<T> {
-  const outcome = await transact(grant, target, plan);
+interface Waiting {
+  readonly wait: number | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Two transactions that keep leases can wait for each other, and neither the store nor the database sees that. */
+function keepsLeases(scopes = openScopes()): boolean {
+  return scopes.some(({ outer }) => outer.keepsLeases);
+}
+
+function valueOf<T>(outcome: Outcome<T>): T {
   if (!outcome.ran) {
     throw new Error("a lock's work counts as done; this is a bug in Leasehold");
   }
   return outcome.value;
+}
+
+/** Passes the fences of each grant around the work. There are several if the transaction had some of the names before. */
+async function joinAll<T>(parent: Scope, block: Block, grants: Grant[], use: Use, work: Plan<T>["work"]): Promise<T> {
+  const [grant, ...others] = grants as [Grant, ...Grant[]];
+  const rest: Plan<T>["work"] = (_, scope) => joinAll(scope, block, others, use, work);
+  return valueOf(await join(parent, grant, use, { work: others.length === 0 ? work : rest, held: block }));
 }
 
 /** A lock and its options. It holds no state, so it can be kept and shared. It is not reentrant. */
@@ -109,7 +131,7 @@ export class Lock {
   async run<T>(...args: unknown[]): Promise<T> {
     const [options, work] = input.optionsAndWork<Lease, T>(args, "run");
     const { wait, signal } = input.parseOptions(options, "run", ACQUIRE_OPTIONS);
-    return await this.#run(wait, signal, work);
+    return await this.#run({ wait, signal }, work, work);
   }
 
   /** Like `run`, but skips the work if this lock is busy. A `BusyError` that the work throws is passed on. */
@@ -124,7 +146,7 @@ export class Lock {
       return work(...given);
     };
     try {
-      return { ran: true, value: await this.#run(wait, signal, start) };
+      return { ran: true, value: await this.#run({ wait, signal }, start, work) };
     } catch (error) {
       if (hasStarted || !(error instanceof BusyError)) {
         throw error;
@@ -139,9 +161,7 @@ export class Lock {
       throw databaseError("acquire() cannot tell when to commit the transaction of db", "use run(), or remove db");
     }
     const { wait, signal } = input.parseOptions(options, "acquire", ACQUIRE_OPTIONS);
-    const grant = await this.#request(wait, { signal, keepsAlive: false });
-    grant.deliver();
-    return new AcquiredLease(grant);
+    return new AcquiredLease(await this.#take({ wait, signal }, false));
   }
 
   /** Like `acquire`, but resolves to `undefined` if the lock is busy. */
@@ -157,31 +177,121 @@ export class Lock {
     }
   }
 
-  async #run<T>(wait: number | undefined, signal: AbortSignal | undefined, work: AnyWork<Lease, T>): Promise<T> {
-    const { target } = this.#description;
-    const grant = await this.#request(wait, { signal, keepsAlive: true });
-    grant.deliver();
+  /** `given` is the application's own function, which warnings name. */
+  async #run<T>(waiting: Waiting, work: AnyWork<Lease, T>, given: AnyWork<Lease, T>): Promise<T> {
+    const { kind, names, target } = this.#description;
+    if (target) {
+      return await this.#runInDatabase({ ...target, site: new CallSite(given), wait: waiting.wait }, waiting, work);
+    }
+    const outer = openScopes()[0]?.outer;
+    if (outer && kind !== "semaphore") {
+      const kept = outer.locksOf(this.#connection);
+      // A reader would wait for a write lock that the transaction keeps.
+      if (kind !== "read" || kept.concerns(names)) {
+        return await this.#runKept(outer, waiting, work);
+      }
+    }
+    const grant = await this.#take(waiting, true);
     let value: T;
     try {
-      const lease = new Lease(grant);
-      value = await (target ? commit(grant, target, { wait, work: (tx) => work(lease, tx) }) : work(lease));
+      value = await work(new Lease(grant));
+    } catch (error) {
+      throw await grant.fail(error, "release", withoutCooldown());
+    }
+    await grant.end("releaseAfterWork");
+    return value;
+  }
+
+  async #runInDatabase<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
+    const parent = use.owner ? use.owner.sender() : scopeOn(use.pool);
+    if (!parent) {
+      return await this.#commit(use, waiting, work);
+    }
+    let hasStarted = false as boolean;
+    try {
+      return await parent.inTurn(waiting.signal, async (signal) => {
+        const block = await this.#enter(parent.outer, "joined", { wait: waiting.wait, signal }, waiting.signal);
+        const start = (tx: unknown): T | PromiseLike<T> => {
+          hasStarted = true;
+          return work(new Lease(block), tx);
+        };
+        return await block.run(() => joinAll(parent, block, block.grants, use, start));
+      });
+    } catch (error) {
+      if (hasStarted || use.owner || !parent.hasLeftBehind(error)) {
+        throw error;
+      }
+      // The call has outlived the work that made it.
+      return await this.#runInDatabase(use, waiting, work);
+    }
+  }
+
+  async #commit<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
+    const grant = await this.#take(waiting, true);
+    const start = (tx: unknown, { outer }: Scope): T | PromiseLike<T> => {
+      outer.locksOf(this.#connection).addOwn(grant);
+      return work(new Lease(grant), tx);
+    };
+    let value: T;
+    try {
+      value = valueOf(await transact(grant, use, { work: start }));
     } catch (error) {
       throw await grant.fail(error, "release", withoutCooldown());
     }
     try {
       await grant.end("releaseAfterWork");
     } catch (error) {
-      if (!target) {
-        throw error;
-      }
       // The caller would take an error for a rollback, and repeat the work.
       log("warn", `${grant.locks[0].name} was not released cleanly after its commit`, error);
     }
     return value;
   }
 
-  async #request(wait: number | undefined, grantOptions: GrantOptions): Promise<Grant> {
-    const { kind, names, permits = 0, options } = this.#description;
+  /** Runs a block without `db` inside a transaction. The next holder must not read before that has committed. */
+  async #runKept<T>(outer: Outer, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
+    const user = this.#description.kind === "read" ? "reader" : "plain";
+    const block = await this.#enter(outer, user, waiting, waiting.signal);
+    const stopListening = onAbort(outer.session.lost, () => {
+      block.interrupt(outer.session.lost.reason);
+    });
+    return await block.run(async () => {
+      try {
+        return await work(new Lease(block));
+      } finally {
+        stopListening?.();
+        outer.keep(block.grants);
+      }
+    });
+  }
+
+  /** Takes the locks for a transaction, unless it has them. `signal` is the one that the block's own follows. */
+  async #enter(outer: Outer, user: User, waiting: Waiting, signal: AbortSignal | undefined): Promise<Block> {
+    const { kind, names } = this.#description;
+    const acquire: Acquire = async (missing, isLimited, waitSignal) => {
+      // Whatever the transaction keeps must be exclusive.
+      const locks = { kind: kind === "read" ? "write" : kind, names: missing } as const;
+      const reply = await this.#request(locks, isLimited, { wait: waiting.wait, signal: waitSignal });
+      return Grant.read(reply, { signal: undefined, keepsAlive: true });
+    };
+    const scopes = openScopes();
+    const isLimited = (): boolean => waiting.wait !== undefined || user === "joined" || keepsLeases(scopes);
+    return await outer.locksOf(this.#connection).enter({ names, user, acquire, isLimited, signal }, waiting.signal);
+  }
+
+  async #take(waiting: Waiting, keepsAlive: boolean): Promise<Grant> {
+    const reply = await this.#request(this.#description, keepsLeases(), waiting);
+    const grant = Grant.read(reply, { signal: waiting.signal, keepsAlive });
+    grant.deliver();
+    return grant;
+  }
+
+  /** With `isLimited`, a call without a wait waits for two TTLs. Returns the reply that has the lease. */
+  async #request(
+    { kind, names }: Pick<LockDescription, "kind" | "names">,
+    isLimited: boolean,
+    { wait, signal }: Waiting,
+  ): Promise<Reply> {
+    const { permits = 0, options } = this.#description;
     const request = new Request().number(names.length);
     for (const name of names) {
       request.text(name);
@@ -190,9 +300,10 @@ export class Lock {
     request.duration(options.ttl).duration(options.maxHold).duration(options.atLeast).text(options.note);
     // Every release is awaited.
     request.flag(options.fair ?? false).flag(false);
-    const reply = await this.#connection.call("acquire", request.text("WAIT").duration(wait), grantOptions.signal);
+    request.text(isLimited ? "JOINED" : "WAIT").duration(wait);
+    const reply = await this.#connection.call("acquire", request, signal);
     // Only a plain try can end without a lease.
     reply.flag();
-    return Grant.read(reply, grantOptions);
+    return reply;
   }
 }

@@ -1,4 +1,4 @@
-// Warns of keys and fingerprints that are valid, but probably make different requests count as one.
+// Warns of calls that are valid, but probably make different requests count as one, or repeat a write.
 
 import { log } from "./log";
 
@@ -26,10 +26,30 @@ function identify(work: AnyFunction): string {
 }
 
 /** Names the work, and the place of the call that is being made. */
-function locate(work: AnyFunction): string {
-  const frames = (new Error().stack ?? "").split("\n").slice(1);
+function locate(work: AnyFunction, call = new Error()): string {
+  const frames = (call.stack ?? "").split("\n").slice(1);
   const caller = frames.find((frame) => !frame.includes(__dirname))?.trim() ?? "";
   return `${work.name || "the work"} ${caller}`.trim();
+}
+
+/**
+ * The place in the application at which work with `db` was started.
+ * @internal
+ */
+export class CallSite {
+  readonly #work: AnyFunction;
+  readonly #call = new Error();
+
+  constructor(work: AnyFunction) {
+    this.#work = work;
+  }
+
+  warnOfOtherConnection(): void {
+    const place = locate(this.#work, this.#call);
+    const effect = "so that write is not part of its transaction: a rollback leaves it, and a retry repeats it";
+    const message = `${place} writes on another connection of db, ${effect}; send it on tx, the work's second argument`;
+    warnOnce(`connection ${place} ${identify(this.#work)}`, () => message);
+  }
 }
 
 /** @internal */

@@ -20,7 +20,9 @@ export interface Result {
  */
 export interface Borrowed {
   /** The driver's own object. */
-  readonly connection: EventEmitter;
+  readonly connection: EventEmitter & { query(sql: string): Promise<unknown> };
+  /** The same, without mysql2's wrapper for promises. */
+  readonly core: object;
   execute(sql: string, params: string[]): Promise<Result>;
   release(): void;
   destroy(): void;
@@ -30,15 +32,20 @@ export interface Borrowed {
 export interface Pool {
   readonly dialect: Dialect;
   readonly placeholders: "$" | "?";
+  /** The driver's own pool, which all of mysql2's wrappers for promises share. */
+  readonly core: object;
   borrow(): Promise<Borrowed>;
+  /** Returns whether callers are waiting for a connection to be given back. */
+  hasQueue(): boolean;
 }
 
 interface PgClient extends EventEmitter {
-  query(query: object): Promise<{ rows: (string | null)[][]; rowCount: number | null }>;
+  query(query: object | string): Promise<{ rows: (string | null)[][]; rowCount: number | null }>;
   release(shouldDestroy?: boolean): void;
 }
 
 interface PgPool {
+  readonly waitingCount: number;
   connect(): Promise<PgClient>;
 }
 
@@ -46,13 +53,16 @@ type MysqlCell = string | number | Buffer | null;
 type MysqlReply = Promise<[MysqlCell[][] | { affectedRows: number }]>;
 
 interface MysqlConnection extends EventEmitter {
-  query(query: object): MysqlReply;
+  readonly connection: object;
+  query(query: object | string): MysqlReply;
   execute(query: object, params: string[]): MysqlReply;
   release(): void;
   destroy(): void;
 }
 
 interface MysqlPool {
+  /** mysql2 has no public way to see its queue. Without this field, a short wait gets the engine's longer limit. */
+  readonly pool: { readonly _connectionQueue?: { readonly length: number } };
   getConnection(): Promise<MysqlConnection>;
 }
 
@@ -69,6 +79,7 @@ async function borrowPg(pool: PgPool): Promise<Borrowed> {
   const connection = await pool.connect();
   return {
     connection,
+    core: connection,
     async execute(text, values): Promise<Result> {
       const { rows, rowCount } = await connection.query({ text, values, ...PG_ROWS });
       return { rows: rows.map((row) => row.map((cell) => cell ?? undefined)), changed: rowCount ?? 0 };
@@ -86,6 +97,7 @@ async function borrowMysql(pool: MysqlPool): Promise<Borrowed> {
   const connection = await pool.getConnection();
   return {
     connection,
+    core: connection.connection,
     async execute(sql, params): Promise<Result> {
       const query = { sql, ...MYSQL_ROWS };
       // `query` escapes values itself, which is wrong under NO_BACKSLASH_ESCAPES. `execute` cannot run every statement.
@@ -103,8 +115,14 @@ async function borrowMysql(pool: MysqlPool): Promise<Borrowed> {
   };
 }
 
+function postgres(pool: PgPool): Pool {
+  const hasQueue = (): boolean => pool.waitingCount > 0;
+  return { dialect: "postgres", placeholders: "$", core: pool, borrow: () => borrowPg(pool), hasQueue };
+}
+
 function mysql(pool: MysqlPool): Pool {
-  return { dialect: "mysql", placeholders: "?", borrow: () => borrowMysql(pool) };
+  const hasQueue = (): boolean => (pool.pool._connectionQueue?.length ?? 0) > 0;
+  return { dialect: "mysql", placeholders: "?", core: pool.pool, borrow: () => borrowMysql(pool), hasQueue };
 }
 
 /** @internal */
@@ -112,7 +130,7 @@ export function recognize(value: unknown, label: string): Pool {
   const given = Object(value) as Record<string, unknown>;
   const has = (method: string): boolean => typeof given[method] === "function";
   if (has("connect") && typeof given.totalCount === "number") {
-    return { dialect: "postgres", placeholders: "$", borrow: () => borrowPg(value as PgPool) };
+    return postgres(value as PgPool);
   }
   if (has("getConnection") && has("promise")) {
     return mysql((value as { promise(): MysqlPool }).promise());

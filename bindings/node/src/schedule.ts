@@ -4,13 +4,14 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Connection } from "./connection";
 import { currentContext } from "./context";
-import type { Target } from "./database";
+import type { Use } from "./database";
 import type { Grant } from "./grant";
 import type { AnyWork } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { Request } from "./message";
 import { call, invoke, keepAlive, NO_HANDLE, watch } from "./native";
+import { outsideWork } from "./scope";
 
 /** How long a run may go on after its signal has aborted, before that is logged. */
 const INTERRUPT_WAIT_MILLIS = 3000;
@@ -67,12 +68,12 @@ export class Schedule implements AsyncDisposable {
     stopGrace: number,
     connection: Connection,
     work: AnyWork<JobRun, unknown>,
-    target: Target | undefined,
+    use: Use | undefined,
   ) {
     this.#name = name;
     this.#handle = handle;
     this.#graceCall = invoke("afterGrace", handle, new Request().duration(stopGrace)).number();
-    this.#ended = this.#loop(name, work, target)
+    this.#ended = outsideWork(() => this.#loop(name, work, use))
       .catch((error: unknown) => {
         log("error", `the schedule of ${name} has ended`, error);
       })
@@ -119,7 +120,7 @@ export class Schedule implements AsyncDisposable {
     clearTimeout(timer);
   }
 
-  async #loop(name: string, work: AnyWork<JobRun, unknown>, target: Target | undefined): Promise<void> {
+  async #loop(name: string, work: AnyWork<JobRun, unknown>, use: Use | undefined): Promise<void> {
     const { signal } = this.#interrupt;
     let previous = NO_HANDLE;
     for (;;) {
@@ -128,7 +129,7 @@ export class Schedule implements AsyncDisposable {
         invoke("stopSchedule", this.#handle);
         return;
       }
-      const begun = new BegunRun(reply, signal, target);
+      const begun = new BegunRun(reply, signal, use);
       previous = begun.grant.handle;
       const abandon = new AbortController();
       const watched: AnyWork<JobRun, void> = (...args) =>

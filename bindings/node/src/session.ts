@@ -1,102 +1,139 @@
 // A connection, from the time that it is borrowed until it is given back.
 
-import { onAbort } from "./abort";
-import { databaseError } from "./errors";
+import { unlessAborted } from "./abort";
+import { watchPool } from "./elsewhere";
+import { Request } from "./message";
+import { invoke, NO_HANDLE } from "./native";
 import type { Borrowed, Pool, Result } from "./pool";
+import { outsideWork } from "./scope";
 
-/** The drivers' methods that would end the transaction, or hand it to the pool's next user. */
-const ENDING = new Set<unknown>(["release", "beginTransaction", "commit", "rollback"]);
-const SENDING = new Set<unknown>(["query", "execute", "prepare"]);
+/**
+ * How long the work with this name waits for a connection.
+ * @internal
+ */
+export interface PoolWait {
+  readonly name: string;
+  /** The engine's limit, which leaves time to open a connection. */
+  readonly millis: number;
+  /** The call's own wait. If it is shorter, it applies to a pool that is full. Zero only declines to wait for a holder. */
+  readonly own?: number | undefined;
+}
 
-/** Settles as `promise` does, or rejects with the signal's reason if that aborts first. */
-async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  let stopListening: (() => void) | undefined;
-  try {
-    return await new Promise<T>((resolve, reject) => {
-      promise.then(resolve, reject);
-      const abort = (): void => {
-        reject(signal?.reason as Error);
+/** A longer timer would fire at once. */
+const MAX_TIMER_MILLIS = 2 ** 31 - 1;
+
+/** Rejects once the wait has run out. `timers` gets the timers for that. */
+async function refuse(pool: Pool, { name, millis, own }: PoolWait, timers: NodeJS.Timeout[]): Promise<never> {
+  const waited = await new Promise<number>((resolve) => {
+    timers.push(setTimeout(resolve, Math.min(millis, MAX_TIMER_MILLIS), millis));
+    if (own !== undefined && own > 0 && own < millis) {
+      const endIfFull = (): void => {
+        if (pool.hasQueue()) {
+          resolve(own);
+        }
       };
-      stopListening = signal && onAbort(signal, abort);
-    });
-  } finally {
-    stopListening?.();
-  }
+      timers.push(setTimeout(endIfFull, own));
+    }
+  });
+  // This operation always fails.
+  return invoke("refuseConnection", NO_HANDLE, new Request().text(name).duration(waited)) as never;
 }
 
 /** @internal */
 export class Session {
+  readonly pool: Pool;
   readonly #borrowed: Borrowed;
   /** Aborts when the connection is destroyed. Its reason says more than the driver's errors for later statements. */
   readonly #destroyed = new AbortController();
+  readonly #lost = new AbortController();
 
-  private constructor(borrowed: Borrowed) {
+  private constructor(pool: Pool, borrowed: Borrowed) {
+    this.pool = pool;
     this.#borrowed = borrowed;
     // pg's pool does not listen to a client that it has lent, so the server could end the process by ending that client.
     borrowed.connection.on("error", this.destroy);
+    borrowed.connection.on("end", this.#noticeEnd);
   }
 
-  static async borrow(pool: Pool, signal?: AbortSignal): Promise<Session> {
-    const borrowing = pool.borrow();
+  static async borrow(pool: Pool, wait: PoolWait | undefined, signal?: AbortSignal): Promise<Session> {
+    watchPool(pool);
+    const borrowing = outsideWork(() => pool.borrow());
+    const timers: NodeJS.Timeout[] = [];
     try {
-      return new Session(await unlessAborted(borrowing, signal));
+      const limited = wait ? Promise.race([borrowing, refuse(pool, wait, timers)]) : borrowing;
+      return new Session(pool, await unlessAborted(limited, signal));
     } catch (error) {
       const giveBack = (late: Borrowed): void => {
         late.release();
       };
       borrowing.then(giveBack).catch(() => undefined);
       throw error;
+    } finally {
+      timers.forEach(clearTimeout);
     }
+  }
+
+  /** The driver's object that the work gets. */
+  get connection(): Borrowed["connection"] {
+    return this.#borrowed.connection;
+  }
+
+  /** The driver's object that sends the statements. */
+  get core(): object {
+    return this.#borrowed.core;
+  }
+
+  /** Aborts if the connection ends before it is given back, and with it the transaction. */
+  get lost(): AbortSignal {
+    return this.#lost.signal;
   }
 
   async execute(sql: string, params: string[]): Promise<Result> {
-    const { signal } = this.#destroyed;
-    signal.throwIfAborted();
-    // mysql2 never settles the statement of a connection that is destroyed.
-    return await unlessAborted(this.#borrowed.execute(sql, params), signal);
+    return await this.#send(() => this.#borrowed.execute(sql, params));
   }
 
-  /**
-   * Gives the connection to the work until that settles. A statement that came later, as from the other half of a failed
-   * `Promise.all`, would commit by itself or join the transaction of the pool's next user.
-   */
-  async lend<T>(work: (tx: unknown) => T | PromiseLike<T>): Promise<T> {
-    let isLent = true;
-    const get = (connection: object, name: string | symbol): unknown => {
-      const member: unknown = Reflect.get(connection, name);
-      if (typeof member !== "function" || !(ENDING.has(name) || SENDING.has(name))) {
-        return member;
-      }
-      return (...args: unknown[]): unknown => {
-        if (ENDING.has(name)) {
-          const hint = "remove the call: the transaction commits if the work returns, and rolls back if it throws";
-          throw databaseError(`the work must not call ${String(name)}() on its connection`, hint);
-        }
-        if (!isLent) {
-          throw databaseError("the transaction has ended", "await every query before the work returns or throws");
-        }
-        return Reflect.apply(member, connection, args);
-      };
-    };
-    try {
-      return await work(new Proxy(this.#borrowed.connection, { get }));
-    } finally {
-      isLent = false;
-    }
+  /** Returns the result as the driver gives it to the application. */
+  async query(sql: string): Promise<unknown> {
+    return await this.#send(() => this.#borrowed.connection.query(sql));
   }
 
   /** Closes the connection, so that the server rolls back. Statements then fail with `reason`. */
   readonly destroy = (reason?: unknown): void => {
-    if (!this.#destroyed.signal.aborted) {
-      this.#destroyed.abort(reason);
-      this.#borrowed.destroy();
-    }
+    this.#close(reason);
+    this.#lost.abort(reason);
   };
 
-  release(): void {
-    if (!this.#destroyed.signal.aborted) {
+  /** Gives the connection back to the pool, or closes it if it is not as it was found. */
+  end(isClean: boolean): void {
+    this.#borrowed.connection.off("end", this.#noticeEnd);
+    if (!isClean) {
+      this.#close(undefined);
+    } else if (!this.#destroyed.signal.aborted) {
       this.#borrowed.connection.off("error", this.destroy);
-      this.#borrowed.release();
+      outsideWork(() => {
+        this.#borrowed.release();
+      });
     }
+  }
+
+  /** mysql2 gives its error only to the statement in progress, if there is one. Destroying would keep it from that. */
+  readonly #noticeEnd = (): void => {
+    this.#lost.abort(new Error("the database has closed the connection of the transaction"));
+  };
+
+  #close(reason: unknown): void {
+    if (!this.#destroyed.signal.aborted) {
+      this.#destroyed.abort(reason);
+      outsideWork(() => {
+        this.#borrowed.destroy();
+      });
+    }
+  }
+
+  async #send<T>(send: () => Promise<T>): Promise<T> {
+    const { signal } = this.#destroyed;
+    signal.throwIfAborted();
+    // mysql2 never settles the statement of a connection that is destroyed.
+    return await unlessAborted(outsideWork(send), signal);
   }
 }

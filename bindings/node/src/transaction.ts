@@ -1,132 +1,34 @@
-// Runs work in a database transaction. The engine has all the SQL and makes every decision; this executes its steps.
+// Runs work in a database transaction: one of its own, or that of the work around it.
 
 import { onAbort } from "./abort";
-import type { Database, Target } from "./database";
-import { BusyError, nameLock } from "./errors";
-import type { Grant, NamedToken } from "./grant";
-import { type Reply, Request } from "./message";
-import { call, invoke, NO_HANDLE } from "./native";
+import type { Database, Use } from "./database";
+import { BusyError, databaseError, nameLock } from "./errors";
+import type { Grant, Held, NamedToken } from "./grant";
+import { lend } from "./lend";
+import { Request } from "./message";
+import { invoke, NO_HANDLE } from "./native";
+import { Outer } from "./outer";
+import { describeDriver, runAlone, type Step, Transaction } from "./phases";
 import { type Pool, recognize } from "./pool";
-import { Session } from "./session";
+import { Scope, scopeOn } from "./scope";
+import type { PoolWait } from "./session";
 
-/** `db.rs` in `bindings/native` writes these. */
-interface Step {
-  readonly kind: string;
-  readonly text: string;
-  readonly params: string[];
-  readonly number: number;
-}
-
-const STATEMENTS = new Set(["query", "change", "begin", "commit", "rollback"]);
-
-function readStep(reply: Reply): Step {
-  return { kind: reply.text(), text: reply.text(), params: reply.list(() => reply.text()), number: reply.number() };
-}
-
-function describeDriver({ dialect, placeholders }: Pool): Request {
-  return new Request().text(dialect.toUpperCase()).text(placeholders);
-}
-
-function describeFailure(error: unknown, { dialect }: Pool): Request {
-  const { code, sqlState, errno, message } = Object(error) as Record<string, unknown>;
-  // An error of the socket has a `code` and an `errno` too.
-  const isOfSocket = typeof errno === "number" && errno < 0;
-  const state = dialect === "postgres" ? code : sqlState;
-  const request = new Request().text("failed");
-  request.text(typeof state === "string" && state.length === 5 && !isOfSocket ? state : undefined);
-  request.number(typeof errno === "number" && !isOfSocket ? errno : 0);
-  return request.text(typeof message === "string" ? message : "the connection has ended");
-}
-
-/** The engine's side of a transaction, and the connection that executes its statements. */
-class Transaction {
-  readonly session: Session;
-  readonly #pool: Pool;
-  readonly #handle: number;
-  /** What the driver has thrown. The engine refers to these by index. */
-  readonly #errors: unknown[] = [];
-
-  private constructor(pool: Pool, handle: number, session: Session) {
-    this.#pool = pool;
-    this.#handle = handle;
-    this.session = session;
-  }
-
-  /** Borrows a connection for the engine's transaction. Frees that if there is none. */
-  static async connect(pool: Pool, handle: number, signal?: AbortSignal): Promise<Transaction> {
-    try {
-      return new Transaction(pool, handle, await Session.borrow(pool, signal));
-    } catch (error) {
-      invoke("endTransaction", handle);
-      throw error;
-    }
-  }
-
-  /** Runs a phase, and returns its last step. If it throws, the transaction has been rolled back. */
-  async run(phase: Request): Promise<Step> {
-    let firstOfTry = this.#errors.length;
-    let step: Step;
-    try {
-      step = readStep(invoke("startPhase", this.#handle, phase));
-      while (step.kind === "wait" || STATEMENTS.has(step.kind)) {
-        if (step.kind === "begin") {
-          firstOfTry = this.#errors.length;
-        }
-        step = readStep(await this.#advance(step));
-      }
-    } catch (error) {
-      // The driver's later errors come from the rollback.
-      const cause = this.#errors[firstOfTry];
-      throw cause === undefined ? error : Object.assign(error as Error, { cause });
-    }
-    if (step.kind === "raise") {
-      throw this.#errors[step.number];
-    }
-    return step;
-  }
-
-  end(): void {
-    if (invoke("endTransaction", this.#handle).flag()) {
-      this.session.release();
-    } else {
-      this.session.destroy();
-    }
-  }
-
-  async #advance(step: Step): Promise<Reply> {
-    return step.kind === "wait"
-      ? await call("awaitPhase", this.#handle)
-      : invoke("resumePhase", this.#handle, await this.#execute(step));
-  }
-
-  async #execute({ kind, text, params }: Step): Promise<Request> {
-    try {
-      const { rows, changed } = await this.session.execute(text, params);
-      if (kind !== "query") {
-        return new Request().text("changed").number(changed);
-      }
-      const answer = new Request().text("rows").number(rows.length);
-      for (const row of rows) {
-        answer.number(row.length);
-        row.forEach((cell) => answer.text(cell));
-      }
-      return answer;
-    } catch (error) {
-      this.#errors.push(error);
-      return describeFailure(error, this.#pool);
-    }
-  }
-}
+/** How long a sweep or a `forget` inside work waits for a connection. They have no `wait` of their own. */
+const NESTED_WAIT_MILLIS = 10_000;
+/** The engine only ever lowers the idle limit of a connection, so this leaves it as it is. */
+const NO_IDLE_LIMIT_MILLIS = 24 * 86_400_000;
 
 /** @internal */
 export interface Plan<T> {
-  readonly work: (tx: unknown) => T | PromiseLike<T>;
-  /** A lock's own wait, which also limits the wait for its row. */
-  readonly wait?: number | undefined;
+  readonly work: (tx: unknown, scope: Scope) => T | PromiseLike<T>;
   /** Adds the work's result to the request that commits it. */
   readonly describeResult?: (request: Request, value: T) => Request;
   /** Aborts when nobody waits for the work any more. */
   readonly abandoned?: AbortSignal | undefined;
+  /** What the work's lease shows, if that is not the grant itself. */
+  readonly held?: Held;
+  /** Set for an idempotent call that uses the grant of an earlier one in its transaction. */
+  readonly again?: { readonly fingerprint: string | undefined };
 }
 
 /**
@@ -135,11 +37,40 @@ export interface Plan<T> {
  */
 export type Outcome<T> = { readonly ran: true; readonly value: T } | { readonly ran: false; readonly record: string };
 
-/** Begins the transaction. That may wait for another one, and only closing the connection ends such a wait. */
-async function open(transaction: Transaction, { signal, locks }: Grant): Promise<Step> {
-  const stopListening = onAbort(signal, () => {
-    transaction.session.destroy(signal.reason);
+/**
+ * Work that has a connection of the pool and waits for another may be one of many that hold them all.
+ * @internal
+ */
+export function isPoolWaitLimited({ pool, wait }: Use): boolean {
+  return wait !== undefined || scopeOn(pool) !== undefined;
+}
+
+/** @internal */
+export function waitInsideWork(pool: Pool, name: string): PoolWait | undefined {
+  return scopeOn(pool) && { name, millis: NESTED_WAIT_MILLIS };
+}
+
+function poolWait(grant: Grant, use: Use): PoolWait | undefined {
+  if (!isPoolWaitLimited(use)) {
+    return undefined;
+  }
+  const millis = invoke("connectionWait", grant.handle, new Request().duration(use.wait)).duration() ?? 0;
+  return { name: grant.locks[0].name, millis, own: use.wait };
+}
+
+function newTransaction<T>(grant: Grant, { pool, maxIdle, wait }: Use, isJoined: boolean, { again }: Plan<T>): number {
+  const request = describeDriver(pool).flag(isJoined).duration(maxIdle).duration(wait);
+  request.flag(again !== undefined).text(again?.fingerprint);
+  return invoke("newTransaction", grant.handle, request.text(undefined)).number();
+}
+
+function newScope(outer: Outer, parent: Scope | undefined, { site }: Use, held: Held): Scope {
+  return new Scope(outer, parent, site, (reason) => {
+    held.interrupt(reason);
   });
+}
+
+async function open(transaction: Transaction, { locks }: Grant): Promise<Step> {
   try {
     return await transaction.run(new Request().text("open"));
   } catch (error) {
@@ -148,57 +79,121 @@ async function open(transaction: Transaction, { signal, locks }: Grant): Promise
       nameLock(error, (locks.find(isBusy) ?? locks[0]).name);
     }
     throw error;
+  }
+}
+
+/** Opening may wait for another transaction, and only closing the connection ends such a wait. */
+async function openOwn(transaction: Transaction, grant: Grant): Promise<Step> {
+  const { signal } = grant;
+  const stopListening = onAbort(signal, () => {
+    transaction.session.destroy(signal.reason);
+  });
+  try {
+    return await open(transaction, grant);
   } finally {
     stopListening?.();
     signal.throwIfAborted();
   }
 }
 
-async function attempt<T>(transaction: Transaction, work: Plan<T>["work"]): Promise<T> {
+/** Does the work of an open transaction, and closes that. */
+async function complete<T>(transaction: Transaction, plan: Plan<T>, work: () => Promise<T>): Promise<T> {
+  let value: T;
   try {
-    return await transaction.session.lend(work);
+    value = await work();
   } catch (error) {
     const { text: note } = await transaction.run(new Request().text("abort"));
-    if (note !== "" && error instanceof Error) {
+    if (note !== "" && error instanceof Error && !error.message.includes(note)) {
       Reflect.set(error, "message", `${error.message} (${note})`);
     }
     throw error;
   }
+  const close = new Request().text("close");
+  await transaction.run(plan.describeResult?.(close, value) ?? close.text(undefined));
+  return value;
 }
 
 /**
  * Commits the work, unless the database says that it is done. The caller ends the grant afterwards.
  * @internal
  */
-export async function transact<T>(grant: Grant, { pool, maxIdle }: Target, plan: Plan<T>): Promise<Outcome<T>> {
-  // It is not joined to another transaction, and so does not repeat a key of that one.
-  const request = describeDriver(pool).flag(false).duration(maxIdle).duration(plan.wait);
-  request.flag(false).text(undefined).text(undefined);
-  const handle = invoke("newTransaction", grant.handle, request).number();
-  const transaction = await Transaction.connect(pool, handle, grant.signal);
-  const stopListening = plan.abandoned && onAbort(plan.abandoned, transaction.session.destroy);
+export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promise<Outcome<T>> {
+  const wait = poolWait(grant, use);
+  const transaction = await Transaction.connect(use.pool, newTransaction(grant, use, false, plan), wait, grant.signal);
+  const { session } = transaction;
+  const outer = new Outer(transaction);
+  const scope = newScope(outer, undefined, use, grant);
+  const stopAbandoning = plan.abandoned && onAbort(plan.abandoned, session.destroy);
+  const work = async (): Promise<T> => {
+    const stopListening = onAbort(session.lost, () => {
+      scope.interrupt(session.lost.reason);
+    });
+    const value = await scope.run(() => plan.work(lend(scope), scope)).finally(stopListening);
+    await outer.verify();
+    return value;
+  };
+  let isCommitted = false;
   try {
-    const opened = await open(transaction, grant);
+    const opened = await openOwn(transaction, grant);
     if (opened.kind === "done") {
       return { ran: false, record: opened.text };
     }
-    const value = await attempt(transaction, plan.work);
-    const close = new Request().text("close");
-    await transaction.run(plan.describeResult?.(close, value) ?? close.text(undefined));
+    const value = await complete(transaction, plan, work);
+    isCommitted = true;
     return { ran: true, value };
   } finally {
-    stopListening?.();
-    transaction.end();
+    stopAbandoning?.();
+    await outer.end(isCommitted);
+  }
+}
+
+/**
+ * Does the work under a savepoint in the transaction of `parent`, unless the database says that it is done. The caller has
+ * its turn there, and keeps the grant until that transaction has ended.
+ * @internal
+ */
+export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<T>): Promise<Outcome<T>> {
+  parent.checkOpen();
+  const { outer } = parent;
+  const held = plan.held ?? grant;
+  // The idle limit is that of the outermost work, which joined work must not shorten.
+  const joinedUse = { ...use, maxIdle: NO_IDLE_LIMIT_MILLIS };
+  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan), outer.session);
+  const scope = newScope(outer, parent, use, held);
+  const undoJoined = outer.mark();
+  const work = async (): Promise<T> => {
+    // Closing the connection would have ended the outer work too, so an abort during the opening takes effect only now.
+    held.signal.throwIfAborted();
+    return await scope.run(() => plan.work(lend(scope), scope));
+  };
+  parent.child = scope;
+  try {
+    const opened = await open(transaction, grant);
+    const outcome: Outcome<T> =
+      opened.kind === "done"
+        ? { ran: false, record: opened.text }
+        : { ran: true, value: await complete(transaction, plan, work) };
+    outer.add(transaction);
+    return outcome;
+  } catch (error) {
+    undoJoined();
+    if (!transaction.free()) {
+      // The savepoint is gone, as after a deadlock on MySQL.
+      outer.spoil(error);
+    } else if (scope.hasForeignStatements) {
+      const problem = "nested work has failed, and its rollback has undone statements that were sent beside it";
+      const spoiled = databaseError(problem, "await a nested lock, call or job before you send other queries on tx");
+      outer.spoil(Object.assign(spoiled, { cause: error }));
+    }
+    throw error;
+  } finally {
+    parent.child = undefined;
   }
 }
 
 /** Deletes the expired rows of `leasehold_done`, and returns their number. Schedule it as a job. */
 export async function sweep(db: Database): Promise<number> {
   const pool = recognize(db, "the argument of sweep()");
-  const transaction = await Transaction.connect(pool, invoke("newSweep", NO_HANDLE, describeDriver(pool)).number());
-  try {
-    return (await transaction.run(new Request().text("sweep"))).number;
-  } finally {
-    transaction.end();
-  }
+  const handle = invoke("newSweep", NO_HANDLE, describeDriver(pool)).number();
+  return (await runAlone(pool, handle, "sweep", waitInsideWork(pool, "the sweep"))).number;
 }

@@ -1,5 +1,6 @@
 // Pools of each driver on each database, with empty tables for one test.
 
+import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 
 import { doneTable, fenceTable } from "leasehold";
@@ -11,6 +12,10 @@ import { STORES } from "./support.mjs";
 
 const TABLES = "leasehold_done, leasehold_fence, effects";
 const EFFECTS = "CREATE TABLE effects (step integer)";
+/** These show which connection a pool lends, and the settings that Leasehold changes. */
+const POSTGRES_STATE =
+  "SELECT pg_backend_pid(), current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout')";
+const MYSQL_STATE = "SELECT CONNECTION_ID(), @@innodb_lock_wait_timeout, @@wait_timeout, @@autocommit";
 
 /** Each test has a schema of its own. */
 export async function postgres(t, options = {}) {
@@ -28,6 +33,8 @@ export async function postgres(t, options = {}) {
   return {
     db,
     sql: (text) => rows(admin, text),
+    rowsOf: rows,
+    stateOf: (pool) => rows(pool, POSTGRES_STATE),
     sessionOf: async (tx) => (await rows(tx, "SELECT pg_backend_pid()"))[0][0],
     terminate: (session) => admin.query(`SELECT pg_terminate_backend(${session})`),
   };
@@ -50,6 +57,8 @@ async function onMysql(t, url, driver, options = {}) {
   return {
     db,
     sql: (sql) => rows(admin, sql),
+    rowsOf: rows,
+    stateOf: (pool) => rows(pool.promise?.() ?? pool, MYSQL_STATE),
     sessionOf: async (tx) => (await rows(tx, "SELECT CONNECTION_ID()"))[0][0],
     terminate: (session) => admin.query(`KILL ${session}`),
   };
@@ -61,5 +70,14 @@ export const DATABASES = {
   "mysql2 on MariaDB": (t, options) => onMysql(t, STORES.mariadb, mysql, options),
 };
 
+export const borrow = (db) => (db.getConnection ? (db.promise?.() ?? db).getConnection() : db.connect());
 export const addEffect = (tx, step = 0) => tx.query(`INSERT INTO effects VALUES (${step})`);
 export const countEffects = async ({ sql }) => (await sql("SELECT step FROM effects")).length;
+export const stepsOf = async ({ sql }) => (await sql("SELECT step FROM effects ORDER BY step")).flat();
+
+export const MISUSE = { name: "ConfigError", code: "LH0062" };
+export const unexpected = () => assert.fail("the work has run");
+
+export function fail() {
+  throw new RangeError();
+}

@@ -25,6 +25,21 @@ await locks.job("report", { db: mysql.createPool({}), period: "daily" }).schedul
   return [hasPromises, tx, run.periodStart];
 });
 
+await locks.lock("stock", { db: new pg.Pool() }).run(async (_, outer) => {
+  await locks.idempotent("pay", { db: outer }).run((_, tx) => {
+    const isClient: Same<typeof tx, pg.PoolClient> = true;
+    return [isClient, tx];
+  });
+});
+
+await locks.lock("stock", { db: mysql.createPool({}) }).run(async (_, outer) => {
+  await locks.lock("account", { db: outer }).run((_, tx) => tx.execute("SELECT 1"));
+  await locks.job("report", { db: outer, key: "k" }).run((_, tx) => {
+    const isConnection: Same<typeof tx, mysqlPromise.PoolConnection> = true;
+    return [isConnection, tx];
+  });
+});
+
 // @ts-expect-error A single connection is no pool.
 await sweep(new pg.Client());
 // @ts-expect-error Without `db`, there is no transaction.

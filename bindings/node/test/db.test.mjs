@@ -1,7 +1,6 @@
 // The option `db`: the scenarios of every binding, and what only Node.js and its drivers can get wrong.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
@@ -15,12 +14,15 @@ import {
   LeaseLostError,
   ResultUnavailableError,
   StaleTokenError,
+  StoreError,
   sweep,
 } from "leasehold";
 import mysql from "mysql2";
 import pg from "pg";
 
-import { addEffect, countEffects, DATABASES, postgres } from "./databases.mjs";
+import { addEffect, countEffects, DATABASES, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
+import { testNesting, testNestingOnce } from "./db-nesting.mjs";
+import { testStatements, testStatementsOnce } from "./db-statements.mjs";
 import {
   breakLease,
   clientOf,
@@ -32,10 +34,10 @@ import {
   temporaryDirectory,
   uniqueName,
   until,
+  untilAborted,
 } from "./support.mjs";
 
 const SCENARIOS = JSON.parse(readFileSync(join(PACKAGE, "../../testing/scenarios/db.json"), "utf8"));
-const MISUSE = { name: "ConfigError", code: "LH0062" };
 const ERRORS = {
   thrown: RangeError,
   lost: LeaseLostError,
@@ -43,9 +45,6 @@ const ERRORS = {
   config: (error) => error instanceof ConfigError && error.code === "LH0062",
   mismatch: FingerprintMismatchError,
 };
-
-const unexpected = () => assert.fail("the work has run");
-const untilAborted = (signal) => signal.aborted || once(signal, "abort");
 
 /** Plays the steps of one scenario. */
 class Scene {
@@ -164,7 +163,12 @@ function testDriver(open) {
       open === postgres ? { types: { getTypeParser: () => garble } } : { typeCast: garble, nestTables: true };
     const { db } = await open(t, options);
     const value = { text: "é💶 \\ ' \" ? $1 \0".repeat(1000) };
-    assert.deepEqual(await clientOf(t).idempotent("zahlung:é", { db }).run(() => value), value);
+    assert.deepEqual(
+      await clientOf(t)
+        .idempotent("zahlung:é", { db })
+        .run(() => value),
+      value,
+    );
     assert.deepEqual(await clientOf(t).idempotent("zahlung:é", { db }).run(unexpected), value);
   });
 
@@ -238,19 +242,62 @@ function testDriver(open) {
   });
 
   test("the pool gets its connection back as it was", async (t) => {
-    const { db, sessionOf } = await open(t);
-    const limits =
-      open === postgres
-        ? "SELECT current_setting('lock_timeout') a, current_setting('idle_in_transaction_session_timeout') b"
-        : "SELECT @@innodb_lock_wait_timeout, @@wait_timeout, @@autocommit";
-    const pool = db.promise?.() ?? db;
-    const state = async () => [await sessionOf(pool), await pool.query(limits).then((it) => it.rows ?? it[0])];
-    const before = await state();
+    const { db, stateOf } = await open(t);
+    const before = await stateOf(db);
     const lock = clientOf(t).lock("stock", { db });
     await lock.run(() => {});
     await assert.rejects(lock.run(unexpected), assert.AssertionError);
-    assert.deepEqual(await state(), before);
+    const call = clientOf(t).idempotent("pay", { db });
+    await call.run(() => 1);
+    await call.run(unexpected);
+    await call.forget();
+    assert.deepEqual(await stateOf(db), before);
   });
+
+  test("a payment that a restore has removed from the database is booked again, once", async (t) => {
+    const database = await open(t);
+    const call = clientOf(t).idempotent("pay", { db: database.db });
+    const pay = (step) => call.run((_, tx) => addEffect(tx, step).then(() => step));
+    await pay(1);
+    await database.sql("DELETE FROM effects");
+    await database.sql("DELETE FROM leasehold_done");
+    const receipts = await Promise.all([2, 3, 4, 5].map(pay));
+    assert.deepEqual([...new Set(receipts)], await stepsOf(database));
+  });
+
+  test("forget needs no marker, and with tx it commits only with that transaction", async (t) => {
+    const { db } = await open(t);
+    const call = (db) => clientOf(t).idempotent("pay", { db });
+    const forgetIn = (then) =>
+      clientOf(t)
+        .lock("batch", { db })
+        .run((_, tx) => call(tx).forget().then(then));
+    await call(db).run(() => 1);
+    assert.deepEqual([await call(db).forget(), await call(db).forget()], [true, false]);
+    assert.equal(await call(db).run(() => 2), 2);
+    await assert.rejects(forgetIn(fail), RangeError);
+    assert.equal(await call(db).run(unexpected), 2);
+    assert.equal(await forgetIn(), true);
+    assert.equal(await call(db).run(() => 3), 3);
+  });
+
+  test("the signals of the work and of the locks inside it abort when the connection dies", async (t) => {
+    const database = await open(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const paying = client.idempotent("pay", { db }).run((call, tx) => {
+      const cutOff = async (...leases) => {
+        await database.terminate(await database.sessionOf(tx));
+        await Promise.all(leases.map(({ signal }) => untilAborted(signal)));
+      };
+      return client.lock("a", { db }).run((joined) => client.lock("b").run((plain) => cutOff(call, joined, plain)));
+    });
+    await assert.rejects(paying);
+    await until(async () => (await isFree(client, "a")) && (await isFree(client, "b")));
+  });
+
+  testNesting(open);
+  testStatements(open);
 }
 
 function testPackage() {
@@ -279,12 +326,57 @@ function testPackage() {
     assert.equal(await countEffects(database), 1);
   });
 
-  test("a replay from the store needs no connection, and a signal ends the wait for one", async (t) => {
+  test("tenants with a table each and the same key have their own results, and forget only their own", async (t) => {
+    const client = clientOf(t);
+    const tenants = [await postgres(t), await postgres(t)];
+    const [first, second] = tenants.map(({ db }) => client.idempotent("pay:17", { db }));
+    assert.deepEqual([await first.run(() => "first"), await second.run(() => "second")], ["first", "second"]);
+    assert.deepEqual([await first.run(unexpected), await second.run(unexpected)], ["first", "second"]);
+    assert.equal(await first.forget(), true);
+    assert.deepEqual([await second.run(unexpected), await first.run(() => "again")], ["second", "again"]);
+  });
+
+  test("while the lock store is down, a finished call is replayed from its row, and another fails", async (t) => {
+    const { db } = await postgres(t);
+    const { url, cut } = await relayTo(t, REDIS);
+    const client = clientOf(t, url, { timeout: "3s", namespace: uniqueName() });
+    const pay = (key, db, work) => client.idempotent(key, { db }).run(work);
+    await pay("paid", db, () => 1);
+    cut();
+    const joined = clientOf(t)
+      .lock("batch", { db })
+      .run((_, tx) => pay("paid", tx, unexpected));
+    const refused = assert.rejects(pay("new", db, unexpected), StoreError);
+    assert.deepEqual(await Promise.all([pay("paid", db, unexpected), joined, refused]), [1, 1, undefined]);
+  });
+
+  test("a job whose lock store dies just before the commit does not wait for its standby to end", async (t) => {
+    const database = await postgres(t);
+    const { url, cut } = await relayTo(t, REDIS);
+    const options = { db: database.db, key: "k", ttl: "10m", standby: "1h" };
+    const job = clientOf(t, url, { timeout: "3s" }).job(uniqueName(), options);
+    const outcome = job.run((_, tx) => addEffect(tx).then(cut));
+    let hasReturned = false;
+    await Promise.all([outcome.then(() => (hasReturned = true)), until(() => hasReturned)]);
+    assert.equal(await countEffects(database), 1);
+  });
+
+  test("calls with different keys do not conflict at SERIALIZABLE", async (t) => {
+    const onConnect = (connection) => connection.query("SET default_transaction_isolation = serializable");
+    const database = await postgres(t, { max: 8, onConnect });
+    const client = clientOf(t);
+    let inside = 0;
+    const work = (_, tx) => addEffect(tx, inside++).then(() => until(() => inside === 8));
+    await Promise.all(
+      Array.from({ length: 8 }, (_, key) => client.idempotent(`pay:${key}`, { db: database.db }).run(work)),
+    );
+    assert.equal(await countEffects(database), 8);
+  });
+
+  test("a signal ends the wait for a connection", async (t) => {
     const { db } = await postgres(t, { max: 1 });
     const client = clientOf(t);
-    await client.idempotent("paid", { db }).run(() => 1);
     const finish = await holdOpen(client.lock("stock", { db }));
-    assert.equal(await client.idempotent("paid", { db }).run(unexpected), 1);
     const caller = new AbortController();
     const waiting = client.lock("other", { db }).run({ signal: caller.signal }, unexpected);
     await until(() => db.waitingCount === 1);
@@ -357,4 +449,6 @@ describe("db", { concurrency: true }, () => {
     describe(name, { concurrency: 1 }, () => testDriver(open));
   }
   describe("on any database", { concurrency: 1 }, testPackage);
+  describe("nested work on any database", { concurrency: 1 }, testNestingOnce);
+  describe("statements on any database", { concurrency: 1 }, testStatementsOnce);
 });

@@ -1,6 +1,7 @@
 // What the guide's samples take from earlier samples and from the reader's application. `guide.test.mjs` supplies it.
 
 declare const client: import("leasehold").Client;
+declare const pool: import("pg").Pool;
 declare const schedule: import("leasehold").Schedule;
 declare const shutdown: AbortController;
 declare const server: import("node:http").Server;

@@ -205,6 +205,16 @@ test("a booking is committed once, also after the lock store has lost it", async
   assert.deepEqual(await sql("SELECT cents FROM booking"), [[995]]);
 });
 
+test("withdrawals from one account lose no update, and never overdraw it", async (t) => {
+  const { db, sql } = await postgres(t);
+  await sql("CREATE TABLE account AS SELECT 1 AS id, 100 AS cents");
+  provide(t, { pool: db, client: clientOf(t) });
+  const { withdraw } = await runSample("withdrawal:");
+  const outcomes = await Promise.allSettled(["a", "b", "c", "d", "e"].map((key) => withdraw(key, 1, 30)));
+  assert.equal(outcomes.filter(({ status }) => status === "fulfilled").length, 3);
+  assert.deepEqual(await sql("SELECT cents FROM account"), [[10]]);
+});
+
 test("the logger hears of a loss", async (t) => {
   const log = t.mock.fn();
   const client = provide(t, { logger: { warn: log, error: log } });

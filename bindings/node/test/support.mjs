@@ -89,6 +89,15 @@ export async function until(condition) {
   }
 }
 
+export const untilAborted = (signal) => signal.aborted || once(signal, "abort");
+
+/** Returns a promise, `passed`, and the function that resolves it, `open`. */
+export function gate() {
+  let open;
+  const passed = new Promise((resolve) => (open = resolve));
+  return { passed, open };
+}
+
 export async function isFree(client, name) {
   const { holders, waiters } = await client.inspect(name);
   return holders.length + waiters.length === 0;

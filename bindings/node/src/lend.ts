@@ -1,0 +1,118 @@
+// Makes `tx`: the driver's connection, on which the work can neither end its transaction nor outlast it.
+
+import { databaseError } from "./errors";
+import type { Outer } from "./outer";
+import { bindCallbacks, type Scope } from "./scope";
+import { type Control, controlOf, sqlOf } from "./statement";
+
+type Callback = (error: unknown, ...results: unknown[]) => unknown;
+
+/** The drivers' methods that would end the transaction, or hand it to the pool's next user. */
+const ENDING = new Set<unknown>([
+  "release",
+  "end",
+  "beginTransaction",
+  "commit",
+  "rollback",
+  "reset",
+  "changeUser",
+  Symbol.dispose,
+  Symbol.asyncDispose,
+]);
+const SENDING = new Set<unknown>(["query", "execute", "prepare"]);
+/** MySQL's deadlock and MariaDB's serialization failure. After them, each statement would commit by itself. */
+const ROLLING_BACK = new Set<unknown>([1213, 1020]);
+
+const scopes = new WeakMap<object, Scope>();
+
+/**
+ * Returns the work that was given this value as `tx`.
+ * @internal
+ */
+export function scopeOf(value: unknown): Scope | undefined {
+  return scopes.get(value as object);
+}
+
+const isCallback = (value: unknown): value is Callback => typeof value === "function";
+
+/** Answers in the form that the caller has chosen: by its callback, or else with a promise. */
+function runControl(sender: Scope, control: Control, args: readonly unknown[]): unknown {
+  const result = sender.savepoints.run(control);
+  const { callback: option } = Object(args[0]) as { callback?: unknown };
+  const callback = [...args, option].find(isCallback);
+  if (callback === undefined) {
+    return result;
+  }
+  // mysql2's promise has the callback's arguments as an array.
+  const isMysql = sender.outer.pool.dialect === "mysql";
+  void result.then((value) => callback(null, ...(isMysql ? (value as unknown[]) : [value])), callback);
+  return undefined;
+}
+
+function sendToMysql(outer: Outer, args: readonly unknown[], send: (args: unknown[]) => unknown): unknown {
+  const notice = (error: unknown): void => {
+    if (ROLLING_BACK.has((Object(error) as { errno?: unknown }).errno)) {
+      outer.spoil(error);
+    }
+  };
+  const noticing = (callback: Callback): Callback => {
+    return (error, ...results) => {
+      notice(error);
+      return callback(error, ...results);
+    };
+  };
+  const sent = send(args.map((arg) => (isCallback(arg) ? noticing(arg) : arg)));
+  if (!(sent instanceof Promise)) {
+    return sent;
+  }
+  return sent.catch((error: unknown) => {
+    notice(error);
+    throw error;
+  });
+}
+
+/**
+ * A statement that came after the work, as from the other half of a failed `Promise.all`, would commit by itself or join
+ * the transaction of the pool's next user.
+ */
+function send(scope: Scope, method: unknown, args: unknown[], original: (args: unknown[]) => unknown): unknown {
+  const sender = scope.sender();
+  const { dialect } = scope.outer.pool;
+  const control = controlOf(sqlOf(args[0]), dialect);
+  if (control !== undefined) {
+    return runControl(sender, method === "prepare" ? "other" : control, args);
+  }
+  for (let joined = sender.child; joined !== undefined; joined = joined.child) {
+    joined.hasForeignStatements = true;
+  }
+  const bound = bindCallbacks(args);
+  return dialect === "mysql" ? sendToMysql(scope.outer, bound, original) : original(bound);
+}
+
+function guard(scope: Scope, connection: object): object {
+  const get = (_: object, name: string | symbol): unknown => {
+    const member: unknown = Reflect.get(connection, name);
+    if (name === "connection" && member === scope.outer.session.core) {
+      // Knex and TypeORM need this connection of mysql2, which has the callback API.
+      return guard(scope, scope.outer.session.core);
+    }
+    if (typeof member !== "function" || !(ENDING.has(name) || SENDING.has(name))) {
+      return member;
+    }
+    return (...args: unknown[]): unknown => {
+      if (ENDING.has(name)) {
+        const hint = "remove the call: the transaction commits if the work returns, and rolls back if it throws";
+        throw databaseError(`the work must not call ${String(name)}() on its connection`, hint);
+      }
+      return send(scope, name, args, (given) => Reflect.apply(member, connection, given));
+    };
+  };
+  return new Proxy(connection, { get });
+}
+
+/** @internal */
+export function lend(scope: Scope): object {
+  const tx = guard(scope, scope.outer.session.connection);
+  scopes.set(tx, scope);
+  return tx;
+}

@@ -1,0 +1,135 @@
+// A database transaction, with the work that has joined it and the leases that last until it has ended.
+
+import type { Connection } from "./connection";
+import type { Grant } from "./grant";
+import { KeptLocks } from "./kept";
+import { log } from "./log";
+import { Request } from "./message";
+import type { Transaction } from "./phases";
+import type { Pool } from "./pool";
+import type { Session } from "./session";
+
+/** Joined work that has succeeded. */
+interface Joined {
+  readonly transaction: Transaction;
+  /** Whether a savepoint around it has been rolled back. */
+  isUndone: boolean;
+}
+
+/** After the transaction, the caller would take an error for a rollback. */
+async function onlyLogged(step: () => Promise<unknown>): Promise<void> {
+  try {
+    await step();
+  } catch (error) {
+    log("warn", "the transaction has ended, but cleaning up has failed", error);
+  }
+}
+
+/** @internal */
+export class Outer {
+  readonly session: Session;
+  readonly pool: Pool;
+  /** That of the outermost work. */
+  readonly #transaction: Transaction;
+  readonly #joined: Joined[] = [];
+  readonly #locks = new Map<Connection, KeptLocks>();
+  readonly #calls = new Map<Connection, Map<string, Grant>>();
+  readonly #leaseEnds: (() => Promise<void>)[] = [];
+  #spoiled: { readonly reason: unknown } | undefined;
+  #hasEnded = false;
+
+  constructor(transaction: Transaction) {
+    this.#transaction = transaction;
+    this.session = transaction.session;
+    this.pool = transaction.session.pool;
+  }
+
+  /** Whether it has a lease besides that of its outermost work. */
+  get keepsLeases(): boolean {
+    return this.#leaseEnds.length > 0 || Array.from(this.#locks.values()).some((locks) => !locks.isEmpty);
+  }
+
+  locksOf(client: Connection): KeptLocks {
+    const locks = this.#locks.get(client) ?? new KeptLocks();
+    this.#locks.set(client, locks);
+    return locks;
+  }
+
+  /** Returns the leases of the idempotent calls that have joined, by key. */
+  callsOf(client: Connection): Map<string, Grant> {
+    const calls = this.#calls.get(client) ?? new Map<string, Grant>();
+    this.#calls.set(client, calls);
+    return calls;
+  }
+
+  /** Makes the commit depend on leases that have no fence. */
+  keep(grants: readonly Grant[]): void {
+    if (!this.#hasEnded) {
+      for (const grant of grants) {
+        this.#transaction.keep(grant.handle);
+      }
+    }
+  }
+
+  /** Adds joined work that has succeeded. */
+  add(transaction: Transaction): void {
+    if (this.#hasEnded) {
+      transaction.free();
+    } else {
+      this.#joined.push({ transaction, isUndone: false });
+    }
+  }
+
+  /** For a savepoint. Returns a function that notes that the work that joins from now on is undone. */
+  mark(): () => void {
+    const first = this.#joined.length;
+    return () => {
+      for (const joined of this.#joined.slice(first)) {
+        joined.isUndone = true;
+      }
+    };
+  }
+
+  /** Ends a lease after the transaction. */
+  async afterEnd(endLease: () => Promise<void>): Promise<void> {
+    if (this.#hasEnded) {
+      await onlyLogged(endLease);
+    } else {
+      this.#leaseEnds.push(endLease);
+    }
+  }
+
+  /** Makes all further statements and the work fail, even if the work catches this error. */
+  spoil(reason: unknown): void {
+    this.#spoiled ??= { reason };
+  }
+
+  throwIfSpoiled(): void {
+    if (this.#spoiled) {
+      throw this.#spoiled.reason;
+    }
+  }
+
+  /** Fails unless all joined work may commit. */
+  async verify(): Promise<void> {
+    for (const { transaction, isUndone } of this.#joined) {
+      if (!isUndone) {
+        await transaction.run(new Request().text("verify"));
+      }
+    }
+  }
+
+  /** Gives the connection back, and ends all leases but that of the outermost work. It never rejects. */
+  async end(isCommitted: boolean): Promise<void> {
+    this.#hasEnded = true;
+    let isClean = this.#transaction.free();
+    for (const { transaction, isUndone } of this.#joined.splice(0)) {
+      const phase = isCommitted && !isUndone ? "committed" : "rolled_back";
+      await onlyLogged(() => transaction.run(new Request().text(phase)));
+      isClean = transaction.free() && isClean;
+    }
+    this.session.end(isClean);
+    const releases = Array.from(this.#locks.values(), (locks) => locks.end());
+    await Promise.all([...releases, ...this.#leaseEnds.splice(0).map(onlyLogged)]);
+  }
+}

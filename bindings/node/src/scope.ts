@@ -1,0 +1,211 @@
+// One piece of work in a transaction, and how the code that it calls finds it.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { follow, unlessAborted } from "./abort";
+import { databaseError } from "./errors";
+import { workFailed } from "./grant";
+import type { CallSite } from "./mistakes";
+import type { Outer } from "./outer";
+import type { Pool } from "./pool";
+import { Savepoints } from "./savepoints";
+
+const storage = new AsyncLocalStorage<Scope | undefined>();
+/** The number of scopes whose work is running. */
+let running = 0;
+
+/**
+ * Returns the open scopes that the caller is in, from the innermost. A task that outlives its work is not in that one.
+ * @internal
+ */
+export function openScopes(): Scope[] {
+  const scopes = [];
+  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+    if (scope.isOpen) {
+      scopes.push(scope);
+    }
+  }
+  return scopes;
+}
+
+/**
+ * Returns the caller's innermost work on this pool.
+ * @internal
+ */
+export function scopeOn(pool: Pool): Scope | undefined {
+  return openScopes().find((scope) => scope.outer.pool.core === pool.core);
+}
+
+function inScope<T>(scope: Scope | undefined, callback: () => T): T {
+  return running === 0 || storage.getStore() === scope ? callback() : storage.run(scope, callback);
+}
+
+/**
+ * Runs code that belongs to no work, whoever has called it.
+ * @internal
+ */
+export function outsideWork<T>(callback: () => T): T {
+  return inScope(undefined, callback);
+}
+
+/**
+ * Makes the callbacks among a driver's arguments run in their caller's scope. A driver calls them in the context of
+ * whoever has opened or released the connection, so one request's code could join another's transaction.
+ * @internal
+ */
+export function bindCallbacks(args: readonly unknown[]): unknown[] {
+  const scope = storage.getStore();
+  return args.map((arg) => {
+    if (typeof arg !== "function") {
+      return arg;
+    }
+    return function (this: unknown, ...results: unknown[]): unknown {
+      return inScope(scope, (): unknown => Reflect.apply(arg, this, results));
+    };
+  });
+}
+
+function ended(): Error {
+  const hint = "await every query and nested call before the work returns or throws";
+  return databaseError("the transaction has ended", hint);
+}
+
+/**
+ * Who has called a job or an idempotent call.
+ * @internal
+ */
+export interface Caller {
+  /** The option `signal`. */
+  readonly signal: AbortSignal | undefined;
+  /** Ends the waits before the work. */
+  readonly waiting: AbortSignal | undefined;
+  /** The work whose transaction the call joins. */
+  readonly parent?: Scope;
+}
+
+/** @internal */
+export class Scope {
+  readonly outer: Outer;
+  /** The work whose transaction this has joined. */
+  readonly parent: Scope | undefined;
+  /** The work that has called this one, in any transaction. */
+  readonly enclosing = storage.getStore();
+  readonly site: CallSite;
+  readonly savepoints: Savepoints = new Savepoints(this);
+  /** Whether outer work has sent a statement beside this one, which a rollback to its savepoint would undo too. */
+  hasForeignStatements = false;
+  /** The joined work that is between its savepoint and its end. */
+  child: Scope | undefined;
+  readonly #interrupt: (reason: unknown) => void;
+  #state: "open" | "returned" | "failed" = "open";
+  #settled: AbortController | undefined;
+  #lastTurn: Promise<unknown> | undefined;
+
+  /** `interrupt` aborts the signal of the work's lease. */
+  constructor(outer: Outer, parent: Scope | undefined, site: CallSite, interrupt: (reason: unknown) => void) {
+    this.outer = outer;
+    this.parent = parent;
+    this.site = site;
+    this.#interrupt = interrupt;
+  }
+
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
+  /** Returns whether `error` has ended a wait only because the work has returned without awaiting it. */
+  hasLeftBehind(error: unknown): boolean {
+    return this.#state === "returned" && error === this.#settled?.signal.reason;
+  }
+
+  /** Runs the work, and waits for joined work that it has left running. Throws if the result must not commit. */
+  async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    let value: T;
+    running++;
+    try {
+      value = await storage.run(this, work);
+      this.#state = "returned";
+    } catch (error) {
+      this.#state = "failed";
+      if (this.child) {
+        this.interrupt(workFailed());
+      }
+      throw error;
+    } finally {
+      this.#settled?.abort(ended());
+      if (this.#lastTurn) {
+        // Without a connection, the joined work can do no harm, and the rollback reports the cause.
+        await unlessAborted(this.#lastTurn, this.outer.session.lost).catch(() => undefined);
+      }
+      if (--running === 0) {
+        // While it is enabled, it slows down every promise of the process.
+        storage.disable();
+      }
+    }
+    this.#checkUsable();
+    this.savepoints.checkEnded();
+    return value;
+  }
+
+  /** Tells this work, and the work that has joined it, to stop. */
+  interrupt(reason: unknown): void {
+    this.#interrupt(reason);
+    this.child?.interrupt(reason);
+  }
+
+  /**
+   * Runs `join` once earlier joined work has ended, because savepoints cannot overlap. Its argument ends its own waits, and
+   * also aborts when this work has settled.
+   */
+  async inTurn<T>(signal: AbortSignal | undefined, join: (waiting: AbortSignal) => Promise<T>): Promise<T> {
+    this.#settled ??= new AbortController();
+    const waiting = new AbortController();
+    const stopFollowing = follow(waiting, [signal, this.#settled.signal, this.outer.session.lost]);
+    const previous = this.#lastTurn ?? Promise.resolve();
+    const turn = unlessAborted(previous, waiting.signal).then(() => join(waiting.signal));
+    this.#lastTurn = Promise.allSettled([previous, turn]).then(() => undefined);
+    try {
+      return await turn;
+    } finally {
+      stopFollowing();
+    }
+  }
+
+  /** Throws unless work may still join this one. */
+  checkOpen(): void {
+    this.#settled?.signal.throwIfAborted();
+    if (!this.isOpen) {
+      throw ended();
+    }
+    this.#checkUsable();
+  }
+
+  /**
+   * Returns the work for which the caller uses this scope's `tx`, or throws if it may not. Joined work often uses the `tx`
+   * of the work around it.
+   */
+  sender(): Scope {
+    let caller = storage.getStore();
+    while (caller !== undefined && (caller.outer !== this.outer || caller.#state === "returned")) {
+      caller = caller.enclosing;
+    }
+    const sender = caller !== undefined && caller.#isWithin(this) ? caller : this;
+    sender.checkOpen();
+    return sender;
+  }
+
+  #isWithin(other: Scope): boolean {
+    return this === other || (this.parent !== undefined && this.parent.#isWithin(other));
+  }
+
+  #checkUsable(): void {
+    if (this.#state === "failed") {
+      throw ended();
+    }
+    if (this.parent) {
+      this.parent.#checkUsable();
+    } else {
+      this.outer.throwIfSpoiled();
+    }
+  }
+}

@@ -1,0 +1,335 @@
+// Locks, calls and jobs inside work with `db`. `db.test.mjs` runs these, because MySQL's tests must take turns.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { BusyError, FingerprintMismatchError, LeaseLostError } from "leasehold";
+
+import { addEffect, borrow, countEffects, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
+import {
+  breakLease,
+  clientOf,
+  gate,
+  isFree,
+  logged,
+  SHORT,
+  temporaryDirectory,
+  until,
+  untilAborted,
+} from "./support.mjs";
+
+/** Reads the only row of `effects` and writes it back, so that two unprotected callers lose an update. */
+async function debit({ rowsOf }, tx) {
+  const [[debits]] = await rowsOf(tx, "SELECT step FROM effects");
+  await tx.query(`UPDATE effects SET step = ${debits + 1}`);
+}
+
+const times = (count, start) => Promise.all(Array.from({ length: count }, (_, index) => start(index)));
+
+/** The ways to give a lock the transaction around it. */
+const LOCKS = {
+  "without db": () => ({}),
+  "with the same pool": (db) => ({ db: db.promise?.() ?? db }),
+  "with tx": (_, tx) => ({ db: tx }),
+};
+
+export function testNesting(open) {
+  for (const [kind, optionsOf] of Object.entries(LOCKS)) {
+    test(`a lock ${kind} loses no debit of calls that outnumber the pool, and each is undone with its call`, async (t) => {
+      const database = await open(t);
+      const { db } = database;
+      await addEffect(db.promise?.() ?? db);
+      const client = clientOf(t);
+      const pay = (key, then) =>
+        client.idempotent(`pay:${key}`, { db }).run(async (_, tx) => {
+          await client.lock("account", optionsOf(db, tx)).run(() => debit(database, tx));
+          assert.ok(!(await isFree(client, "account")));
+          return then?.();
+        });
+      await assert.rejects(pay(0, fail), RangeError);
+      assert.deepEqual(await stepsOf(database), [0]);
+      await times(10, pay);
+      assert.deepEqual(await stepsOf(database), [10]);
+      assert.ok(await isFree(client, "account"));
+    });
+
+    test(`blocks of a lock ${kind} take turns in one transaction, also with other sets of names`, async (t) => {
+      const database = await open(t);
+      const { db } = database;
+      const client = clientOf(t);
+      const sets = ["a", ["b", "a"], "a", ["a", "c"], ["a", "b", "c"]];
+      await client.idempotent("pay", { db }).run(async (_, tx) => {
+        await addEffect(tx);
+        const take = (index) =>
+          client.lock(sets[index], optionsOf(db, tx)).run((lease) => {
+            assert.deepEqual([...lease.tokens.keys()], [sets[index]].flat().sort());
+            return debit(database, tx);
+          });
+        await times(sets.length, take);
+        await take(0);
+      });
+      assert.deepEqual(await stepsOf(database), [6]);
+      for (const name of ["a", "b", "c"]) {
+        assert.ok(await isFree(client, name));
+      }
+    });
+  }
+
+  test("joined work that fails undoes only itself and what has joined it", async (t) => {
+    const database = await open(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const call = (key, tx, step) =>
+      client.idempotent(key, { db: tx }).run((_, tx) => addEffect(tx, step).then(() => step));
+    await client.lock("batch", { db }).run(async (_, tx) => {
+      const failing = client.lock("account", { db }).run(() => call("undone", tx, 1).then(fail));
+      const outcomes = await Promise.allSettled([call("first", tx, 2), failing, call("last", tx, 3)]);
+      assert.deepEqual(
+        outcomes.map(({ value }) => value),
+        [2, undefined, 3],
+      );
+    });
+    assert.deepEqual(await stepsOf(database), [2, 3]);
+    assert.deepEqual([await call("first", db, 4), await call("undone", db, 5)], [2, 5]);
+  });
+
+  test("a call and a job that are given tx are done exactly if its transaction commits", async (t) => {
+    const database = await open(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const call = (db, fingerprint = "10") => client.idempotent("pay", { db, fingerprint });
+    const job = (db) => client.job("report", { db, key: "k" });
+    const batch = (then) =>
+      client.lock("batch", { db }).run(async (_, tx) => {
+        assert.equal(await call(tx).run((_, tx) => addEffect(tx, 1).then(() => "paid")), "paid");
+        assert.equal(await call(tx).run(unexpected), "paid");
+        await assert.rejects(call(tx, "20").run(unexpected), FingerprintMismatchError);
+        assert.equal((await job(tx).run((_, tx) => addEffect(tx, 2))).ran, true);
+        then?.();
+      });
+    await assert.rejects(batch(fail), RangeError);
+    assert.deepEqual(await stepsOf(database), []);
+    await batch();
+    assert.deepEqual(await stepsOf(database), [1, 2]);
+    assert.equal(await client.idempotent("pay").run(unexpected), "paid");
+    assert.equal((await job(undefined).run(unexpected)).reason, "done");
+    assert.equal(await client.lock("batch", { db }).run((_, tx) => call(tx).run(unexpected)), "paid");
+  });
+
+  test("a nested call that is given the pool commits by itself", async (t) => {
+    const database = await open(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const charge = (work) => client.idempotent("charge", { db }).run(work);
+    const billing = client.job("billing", { db }).run(async (_, tx) => {
+      await addEffect(tx, 1);
+      await charge((_, tx) => addEffect(tx, 2).then(() => "receipt"));
+      fail();
+    });
+    await assert.rejects(billing, RangeError);
+    assert.deepEqual(await stepsOf(database), [2]);
+    assert.equal(await charge(unexpected), "receipt");
+  });
+
+  test("wait limits the wait for a connection", async (t) => {
+    const { db } = await open(t, open === postgres ? { max: 1 } : { connectionLimit: 1 });
+    const client = clientOf(t);
+    await client.idempotent("paid", { db }).run(() => 1);
+    const taken = await borrow(db);
+    const calls = [
+      client.lock("stock", { db }).run({ wait: "1s" }, unexpected),
+      client.idempotent("pay", { db, wait: "1s" }).run(unexpected),
+      client.idempotent("paid", { db, wait: "1s" }).run(unexpected),
+      client.job("report", { db, wait: "1s" }).run(unexpected),
+    ];
+    await Promise.all(
+      calls.map((call) => assert.rejects(call, { ...MISUSE, message: /no free connection for \w+ within 1\.0s/ })),
+    ).finally(() => taken.release());
+    assert.ok(await isFree(client, "stock"));
+    assert.equal(await client.idempotent("paid", { db }).run(unexpected), 1);
+  });
+
+  test("joined work leaves the pool's connection as it was", async (t) => {
+    const { db, stateOf } = await open(t);
+    const client = clientOf(t);
+    const before = await stateOf(db);
+    await client.lock("outer", { db }).run(async () => {
+      await client.lock("first", { db }).run(() => {});
+      await assert.rejects(client.lock("second", { db }).run(fail), RangeError);
+    });
+    assert.deepEqual(await stateOf(db), before);
+  });
+}
+
+export function testNestingOnce() {
+  for (const [kind, optionsOf] of Object.entries(LOCKS)) {
+    test(`the loss of a lock ${kind} after its block rolls the transaction back`, async (t) => {
+      const database = await postgres(t);
+      const store = `sqlite:${join(temporaryDirectory(t), "locks.db")}`;
+      const client = clientOf(t, store);
+      const paying = client.idempotent("pay", { db: database.db }).run(async (_, tx) => {
+        const lock = client.lock("account", { ttl: SHORT, ...optionsOf(database.db, tx) });
+        const lease = await lock.run((lease) => addEffect(tx).then(() => lease));
+        await breakLease(store, lease);
+        await until(() =>
+          Promise.resolve()
+            .then(() => !lease.check())
+            .catch(() => true),
+        );
+      });
+      await assert.rejects(paying, LeaseLostError);
+      assert.equal(await countEffects(database), 0);
+    });
+  }
+
+  test("a lock without db is kept after its block has thrown, and a warning names db", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    await client.idempotent("pay", { db }).run(async () => {
+      await assert.rejects(client.lock("kept-account").run(fail), RangeError);
+      assert.ok(!(await isFree(client, "kept-account")));
+      assert.equal(await client.lock("kept-account").run((lease) => lease.signal.aborted), false);
+    });
+    await until(() => logged.some((message) => message.includes("kept-account") && /\bdb\b/.test(message)));
+  });
+
+  test("a lock without db is not reentrant, and one with db may be taken inside itself", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    await client.lock("stock", { db }).run(async (outer) => {
+      assert.equal(await client.lock("stock", { db }).run((inner) => inner.token), outer.token);
+      assert.equal((await client.lock("stock").tryRun(unexpected)).ran, false);
+      assert.equal((await client.lock("a").run(() => client.lock("a").tryRun(unexpected))).ran, false);
+    });
+  });
+
+  test("permits, read locks and handles are released as usual, and a kept write lock lets readers in", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const { read, write } = client.readWriteLock("a");
+    await client.idempotent("pay", { db }).run(async () => {
+      await client.semaphore("b", 2).run(() => {});
+      await read.run(() => {});
+      await (await client.lock("c").acquire()).release();
+      assert.deepEqual(await Promise.all(["a", "b", "c"].map((name) => isFree(client, name))), [true, true, true]);
+      await write.run(() => {});
+      assert.equal(await read.run(() => read.run(() => "read")), "read");
+    });
+    assert.ok(await isFree(client, "a"));
+  });
+
+  test("transactions that keep each other's locks stop waiting, even if the wait began first", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const held = await client.lock("b").acquire();
+    const transfer = client.idempotent("transfer", { db }).run(async () => {
+      await Promise.all([client.lock("b", { ttl: "500ms" }).run(unexpected), client.lock("a").run(() => {})]);
+    });
+    await assert.rejects(transfer, BusyError);
+    await held.release();
+    assert.ok(await isFree(client, "a"));
+  });
+
+  test("a task that outlives the work joins nothing", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const held = await client.lock("busy").acquire();
+    const ended = gate();
+    const tasks = [];
+    let kept;
+    await client.idempotent("pay", { db }).run((_, tx) => {
+      kept = tx;
+      tasks.push(
+        client.lock("busy", { db }).run((_, tx) => addEffect(tx, 1)),
+        ended.passed.then(() => client.lock("later", { db }).run((_, tx) => addEffect(tx, 2))),
+        ended.passed.then(() => client.lock("plain").run(() => {})),
+        client.lock("long").run(() => ended.passed),
+      );
+    });
+    ended.open();
+    await held.release();
+    await Promise.all(tasks);
+    assert.deepEqual(await stepsOf(database), [1, 2]);
+    assert.ok((await isFree(client, "plain")) && (await isFree(client, "long")));
+    for (const method of ["lock", "job", "idempotent"]) {
+      await assert.rejects(client[method]("late", { db: kept }).run(unexpected), { ...MISUSE, message: /has ended/ });
+    }
+  });
+
+  test("work that throws stops the joined work that is running, and starts none that is waiting", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const started = gate();
+    let joined;
+    const paying = client.idempotent("pay", { db }).run(async () => {
+      const running = client.lock("a", { db }).run(async (lease, tx) => {
+        await addEffect(tx);
+        started.open();
+        await untilAborted(lease.signal);
+      });
+      joined = Promise.allSettled([running, client.lock("b", { db }).run(unexpected)]);
+      await started.passed.then(fail);
+    });
+    await assert.rejects(paying, RangeError);
+    assert.deepEqual(
+      (await joined).map(({ reason }) => reason.code),
+      [MISUSE.code, MISUSE.code],
+    );
+    assert.equal(await countEffects(database), 0);
+  });
+
+  test("a statement that nested work has undone by accident fails the transaction", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const [started, sent] = [gate(), gate()];
+    const paying = client.idempotent("pay", { db }).run(async (_, tx) => {
+      const nested = client.lock("a", { db }).run(() => (started.open(), sent.passed.then(fail)));
+      await Promise.allSettled([nested, started.passed.then(() => addEffect(tx)).then(sent.open)]);
+    });
+    await assert.rejects(paying, { ...MISUSE, message: /sent beside it/ });
+    assert.deepEqual(await database.sql("SELECT name FROM leasehold_done"), []);
+  });
+
+  test("another request's callback does not join the work that has freed its connection", async (t) => {
+    const database = await postgres(t, { max: 2 });
+    const { db } = database;
+    const client = clientOf(t);
+    const [borrowed, asked, called] = [gate(), gate(), gate()];
+    const paying = client.idempotent("pay", { db }).run(async () => {
+      const other = await db.connect();
+      borrowed.open();
+      await asked.passed;
+      other.release();
+      await called.passed.then((request) => request).then(fail);
+    });
+    await borrowed.passed;
+    db.connect((_, __, release) => {
+      release();
+      called.open(client.lock("other", { db }).run((_, tx) => addEffect(tx)));
+    });
+    asked.open();
+    await assert.rejects(paying, RangeError);
+    assert.equal(await countEffects(database), 1);
+  });
+
+  test("what tx cannot do as db is refused, with the fix", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    await client.lock("stock", { db }).run(async (_, tx) => {
+      assert.throws(() => client.lock("a", { db: tx, maxIdle: "1m" }), { ...MISUSE, hint: /outermost/ });
+      const schedule = client.job("a", { db: tx, period: "daily" }).schedule(unexpected);
+      await assert.rejects(schedule, { ...MISUSE, hint: /pass the pool/ });
+    });
+  });
+
+  test("a nested call does not wait for ever for the connection of its caller", async (t) => {
+    const { db } = await postgres(t, { max: 1 });
+    const client = clientOf(t);
+    const nested = client.lock("batch", { db }).run(() => client.idempotent("pay", { db, ttl: SHORT }).run(unexpected));
+    await assert.rejects(nested, { ...MISUSE, message: /connection/ });
+  });
+}
