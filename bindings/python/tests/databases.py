@@ -2,8 +2,11 @@
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import sqlite3
+import time
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import unquote, urlsplit
 
 import django.conf
@@ -18,6 +21,7 @@ import sqlalchemy
 import sqlalchemy.orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from stores import urls_by_name
+from support import TIMEOUT
 
 import leasehold
 
@@ -77,6 +81,18 @@ class Server:
         self._connection.close()
 
 
+@contextlib.contextmanager
+def tenants(server, *names):
+    """Gives each name a schema of PostgreSQL with all the tables."""
+    tables = ["leasehold_done", "leasehold_fence", "effects"]
+    with contextlib.ExitStack() as stack:
+        for name in names:
+            server.sql(f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}")
+            stack.callback(server.sql, f"DROP SCHEMA {name} CASCADE")
+            server.sql("; ".join(f"CREATE TABLE {name}.{table} (LIKE {table} INCLUDING ALL)" for table in tables))
+        yield lambda: [server.sql(f"SELECT count(*) FROM {name}.effects")[0][0] for name in names]
+
+
 def drive(coroutine):
     """Runs a coroutine that never waits."""
     try:
@@ -100,6 +116,28 @@ class Blocking:
         with self.cleanup:
             self.db = self.open()
             drive(test())
+
+    async def together(self, count, caller):
+        """Runs `caller(way, number)` in several threads, each with its own connection. An exception is a result."""
+
+        def run(number):
+            way = type(self)(self.server, self.driver)
+            with way.cleanup:
+                way.db = way.open()
+                return drive(caller(way, number))
+
+        with ThreadPoolExecutor(count) as pool:
+            futures = [pool.submit(run, number) for number in range(count)]
+        return [future.exception() or future.result() for future in futures]
+
+    async def sleep(self, seconds):
+        time.sleep(seconds)
+
+    async def until(self, condition):
+        deadline = time.monotonic() + TIMEOUT
+        while not condition():
+            assert time.monotonic() < deadline, "the condition never became true"
+            await self.sleep(0.005)
 
     def client(self, source, host="a"):
         """Returns a client of a `Sim` or a URL."""
@@ -188,15 +226,23 @@ class AsyncOrm(Session):
         super().__init__(server, driver or usual[server.dialect])
 
     def run(self, test):
-        async def main():
-            self.engine = create_async_engine(self.server.url(self.driver), pool_size=1, max_overflow=0)
-            try:
-                async with self.connect() as self.db:
-                    await test()
-            finally:
-                await self.engine.dispose()
+        asyncio.run(self._run(test))
 
-        asyncio.run(main())
+    async def _run(self, test):
+        self.engine = create_async_engine(self.server.url(self.driver), pool_size=1, max_overflow=0)
+        try:
+            async with self.connect() as self.db:
+                return await test()
+        finally:
+            await self.engine.dispose()
+
+    async def together(self, count, caller):
+        ways = [type(self)(self.server, self.driver) for _ in range(count)]
+        runs = (way._run(functools.partial(caller, way, number)) for number, way in enumerate(ways))
+        return await asyncio.gather(*runs, return_exceptions=True)
+
+    async def sleep(self, seconds):
+        await asyncio.sleep(seconds)
 
     def connect(self):
         return AsyncSession(self.engine)

@@ -124,12 +124,13 @@ async def test_work_in_a_savepoint_that_is_rolled_back_is_not_done(way):
 
 
 @on(*each(*FRAMEWORKS, servers=["postgres"]))
-async def test_a_commit_that_postgres_turns_into_a_rollback_marks_nothing(way):
+async def test_a_commit_that_postgres_would_turn_into_a_rollback_raises(way):
     shop = Shop(way)
-    async with way.transaction():
-        await shop.do_all()
-        with pytest.raises(Exception, match="division by zero"):
-            await way.execute("SELECT 1 / 0")
+    with pytest.raises(leasehold.ConfigError, match=r"let .*through"):
+        async with way.transaction():
+            await shop.do_all()
+            with pytest.raises(Exception, match="division by zero"):
+                await way.execute("SELECT 1 / 0")
     assert (shop.held, way.server.effects, shop.take_markers()) == ([], 0, (False, False))
 
 
@@ -174,11 +175,10 @@ async def test_the_same_lock_twice_shares_its_lease(way):
             assert first.token == nested.token == later.check()
         async with shop.lock("a", "b") as both, shop.lock("b", "a") as again:
             assert both.tokens == again.tokens
-        with pytest.raises(leasehold.ConfigError, match="would wait for itself"):
-            async with shop.lock("b", "c"):
-                pass
+        async with shop.lock("b", "c") as overlapping:
+            assert overlapping.tokens["b"] == both.tokens["b"]
     assert (shop.sim.client().list(), way.server.effects) == ([], 1)
-    assert len(way.server.sql("SELECT token FROM leasehold_fence")) == 3
+    assert len(way.server.sql("SELECT token FROM leasehold_fence")) == 4
 
 
 @on(*USUAL, *each("driver"), "core-sqlite", "async_core-postgres", full=each("core", "async_core", *FRAMEWORKS))
@@ -203,13 +203,15 @@ async def test_nested_work_joins_the_transaction_that_leasehold_has_opened(way):
 
 
 @joining
-async def test_a_loss_after_the_work_does_not_make_the_commit_raise(way):
+async def test_a_loss_after_the_work_stops_the_commit(way):
     shop = Shop(way)
-    async with way.transaction():
-        async with shop.lock() as lease:
-            await shop.book()
-        shop.sim.break_lease(lease)
-        shop.sim.advance("30s")
+    with pytest.raises(leasehold.LeaseLost):
+        async with way.transaction():
+            async with shop.lock() as lease:
+                await shop.book()
+            shop.sim.break_lease(lease)
+            shop.sim.advance("30s")
+    await shop.pay()
     assert way.server.effects == 1
 
 

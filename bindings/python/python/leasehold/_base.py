@@ -23,6 +23,8 @@ from leasehold.errors import LeaseholdError, LeaseLost
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+    from leasehold._db.kept import Block
+
 Duration: TypeAlias = str | float | timedelta
 """Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds."""
 
@@ -112,13 +114,29 @@ def start_close(client: _native.Client) -> _native.Call[None]:
     return client.close()
 
 
-def check_release(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
-    """Checks the end of a block, before it releases its leases."""
-    if body_error is not None:
-        if any(leases):
-            check_abandoned_thread(body_error)
-        return
-    frees = (lease._native.release_would_free for lease in leases if lease is not None)
+def end_blocks(leases: list[Held], body_error: BaseException | None) -> list[_native.Lease]:
+    """Checks the end of a block, and returns the leases to release. A transaction of `db` may keep the others."""
+    due = [each for lease in leases for each in ([lease._native] if lease._block is None else lease._block.leave())]
+    if body_error is None:
+        _check_release(due)
+    elif leases:
+        check_abandoned_thread(body_error)
+    return due
+
+
+def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
+    """Reports the loss of a lease that outlasts its block, as a release would."""
+    for lease in leases:
+        if lease._block is not None and lease._block.is_kept:
+            try:
+                _grants.check(lease._native)
+            except LeaseLost as lost:
+                if lost.reason != "released":
+                    report_end(lost, body_error)
+
+
+def _check_release(leases: list[_native.Lease]) -> None:
+    frees = (lease.release_would_free for lease in leases)
     if _transactions.are_possible() and any(frees):
         _transactions.check_committed(
             "a lock is released before its transaction commits, so the next holder can read old data"
@@ -137,10 +155,11 @@ def semaphore_size(permits: int) -> int:
 class Held:
     """The state of one lease or of several."""
 
-    __slots__ = ("_native",)
+    __slots__ = ("_block", "_native")
 
     def __init__(self, native: _native.Lease) -> None:
         self._native = native
+        self._block: Block | None = None
         _grants.register(native)
         _transactions.watch_sessions()
 

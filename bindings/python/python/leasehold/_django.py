@@ -19,12 +19,17 @@ def _handler() -> Any:
     return connections if connections is not None and "settings" in vars(connections) else None
 
 
+def connections_in_use() -> list[Any]:
+    """Returns this thread's connections, open or not."""
+    if (handler := _handler()) is None:
+        return []
+    options = {"initialized_only": True} if sys.modules["django"].VERSION >= (4, 1) else {}
+    return list(handler.all(**options))
+
+
 def _for_each_open(action: Callable[[Any], None]) -> None:
     """Leaves out a connection in an `atomic` block, such as that of a test case."""
-    if (handler := _handler()) is None:
-        return
-    options = {"initialized_only": True} if sys.modules["django"].VERSION >= (4, 1) else {}
-    for connection in handler.all(**options):
+    for connection in connections_in_use():
         if connection.connection is not None and not connection.in_atomic_block:
             # Django forgets a connection even if closing it fails.
             with contextlib.suppress(sys.modules["django.db"].Error):

@@ -62,9 +62,10 @@ class Result:
         self.json: str | None = None
         self._codec = codec
 
-    def encode(self) -> None:
-        """Sets the JSON, if the value has any. Plain data is replaced with what a replay would give."""
+    def encode(self) -> str | None:
+        """Sets and returns the JSON, if the value has any. Plain data is replaced with what a replay would give."""
         self.value, self.json = self._codec.encode(self.value)
+        return self.json
 
 
 def check_committed() -> None:
@@ -92,12 +93,12 @@ class Request:
         return self.source._client, self.name, _grants.caller()
 
     @contextlib.contextmanager
-    def beginning(self) -> Iterator[_native.Call[_native.IdempotentRun | str]]:
-        """Gives the call that begins the work or finds its result. One from inside that same work does not wait."""
+    def beginning(self) -> Iterator[_native.Idempotent]:
+        """Surrounds the wait for the key, and gives the key to begin with. Inside its own work, that does not wait."""
         is_nested = self._identity() in _working.get()
         key = self.source._describe(self.name, wait=0) if is_nested else self.key
         try:
-            yield key.begin(self.fingerprint, self.canonical)
+            yield key
         except Busy as busy:
             if not is_nested:
                 raise
@@ -150,6 +151,10 @@ class BaseIdempotent:
 
     def __repr__(self) -> str:
         return f"<Idempotent {self._named}>"
+
+    @property
+    def _db_for_forget(self) -> Database | None:
+        return None if self._db is None or self._db.needs_arguments else self._db
 
     def _describe(self, key: str, **changes: object) -> _native.Idempotent:
         return _options.build(partial(_native.Idempotent, self._client, key), self._options | changes)

@@ -68,6 +68,10 @@ class Named(Generic[_T]):
             )
         return self._fixed
 
+    def only(self, names: Sequence[str]) -> _T:
+        """Returns the same lock for some of its names."""
+        return self._build(*names)
+
     @property
     def is_computed(self) -> bool:
         """Whether a name depends on the arguments."""

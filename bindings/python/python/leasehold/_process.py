@@ -7,6 +7,8 @@ import logging
 import sys
 import threading
 import traceback
+from collections.abc import Iterator
+from types import FrameType
 
 from leasehold import _native, _sys
 
@@ -53,10 +55,19 @@ def warn_once(message: str) -> None:
     logger.warning("%s", message)
 
 
-def warn_at_caller(message: str) -> None:
-    """Logs a mistake once for each place in the program, with that place."""
-    for frame, line in traceback.walk_stack(sys._getframe()):
-        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib"):
+def _frames() -> Iterator[tuple[FrameType, int]]:
+    """Walks the stack outwards. For asyncio, SQLAlchemy runs in a greenlet, whose parent has the caller."""
+    yield from traceback.walk_stack(sys._getframe())
+    greenlet = sys.modules.get("greenlet")
+    parent = None if greenlet is None else greenlet.getcurrent().parent
+    if parent is not None and parent.gr_frame is not None:
+        yield from traceback.walk_stack(parent.gr_frame)
+
+
+def warn_at_caller(message: str, libraries: tuple[str, ...] = ()) -> None:
+    """Logs a mistake once for each place in the program, with that place. It is not in any of the `libraries`."""
+    for frame, line in _frames():
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib", *libraries):
             return warn_once(f"{frame.f_code.co_filename}:{line}: {message}")
 
 

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import functools
-import re
 import sys
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from leasehold._db import writes
+from leasehold._db import owners, writes
 from leasehold._event_loops import current_task
 from leasehold._process import warn_at_caller
 
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and SQLAlchemy's transactions that it has begun or written in. A new task inherits both."""
-
-_WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE)
 
 
 def are_possible() -> bool:
@@ -53,9 +50,12 @@ def _on_attach(session: Any, instance: object) -> None:
 def _on_statement(
     connection: Any, cursor: object, statement: str, parameters: object, context: Any, *_: object
 ) -> None:
+    writes.on_statement(connection, statement)
+    if not getattr(context, "is_crud", False) and not writes.is_write(statement):
+        return
+    owners.check_write(connection.connection.dbapi_connection)
     # In autocommit mode, SQLAlchemy's transaction is only an object.
-    is_write = getattr(context, "is_crud", False) or _WRITE.match(statement)
-    if is_write and not getattr(connection, "_is_autocommit_isolation", bool)():
+    if not getattr(connection, "_is_autocommit_isolation", bool)():
         _follow(connection.get_transaction())
 
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import sys
-import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from leasehold._db.failures import describe
-from leasehold._db.link import Link, refusal, shared_connection
+from leasehold._db.link import Link, Outer, refusal
 from leasehold._process import warn_at_caller
 from leasehold.errors import ConfigError
 
@@ -24,9 +23,6 @@ DIALECTS = {
 """By package."""
 
 _MYSQL_IN_TRANSACTION = 1568
-
-_threads: dict[int, int] = {}
-"""The thread that has borrowed each connection, by its id."""
 
 
 def driver_of(connection: object) -> str | None:
@@ -57,11 +53,13 @@ class DbApi(Link):
         self._has_begun = False
         self.dialect = DIALECTS[driver]
         self.placeholders = "?" if driver == "sqlite3" else "%"
-        if _threads.get(self._id, threading.get_ident()) != threading.get_ident():
-            raise shared_connection()
-        if driver == "sqlite3" and getattr(connection, "autocommit", None) is False:
+
+    def inspect(self, outer: Outer | None) -> None:
+        super().inspect(outer)
+        connection = self._connection
+        if self._driver == "sqlite3" and getattr(connection, "autocommit", None) is False:
             raise refusal("with `autocommit=False`, sqlite3 always has an open transaction", "connect without it")
-        if driver == "psycopg" and not connection.closed and connection.pgconn.pipeline_status:
+        if self._driver == "psycopg" and not connection.closed and connection.pgconn.pipeline_status:
             raise refusal("`db` does not work in psycopg's pipeline mode", "open the pipeline inside the work")
         if not self.is_joined and self._is_in_transaction():
             raise open_transaction()
@@ -78,14 +76,29 @@ class DbApi(Link):
                 return bool(self._connection._in_transaction)
         return None
 
-    def _borrow(self) -> None:
+    @property
+    def driver_connection(self) -> object:
+        return self._connection
+
+    @contextlib.contextmanager
+    def reading(self, is_clean: Callable[[], bool]) -> Iterator[None]:
+        if self.is_joined:
+            yield
+            return
+        if self.dialect == "mysql":
+            self._check_mysql_is_idle()
+        try:
+            yield
+        finally:
+            self._give_back(is_clean())
+
+    def _borrow(self, outer: Outer) -> None:
         if self.dialect == "mysql":
             self._check_mysql_is_idle()
         elif self.dialect == "postgres":
             # The driver then begins by itself, with the isolation level that the user has set on the connection.
             self._had_autocommit = self._connection.autocommit
             self._connection.autocommit = False
-        _threads[self._id] = threading.get_ident()
 
     def _check_mysql_is_idle(self) -> None:
         """START TRANSACTION would commit an open transaction. This statement fails in one, and harms nothing."""
@@ -99,7 +112,6 @@ class DbApi(Link):
         self._connection.rollback()
 
     def _give_back(self, is_clean: bool) -> None:
-        _threads.pop(self._id, None)
         is_restored = False
         try:
             if is_clean:

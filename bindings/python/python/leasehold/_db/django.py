@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from typing import Any
 
+from leasehold._db.django_watch import Watch
 from leasehold._db.link import Link, Outer, despite_callbacks, lost_connection, refusal
+from leasehold.errors import Busy
 
 _DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
 
@@ -49,6 +51,10 @@ class Django(Link):
         if connection.vendor not in _DIALECTS:
             raise refusal(f"`db` does not support {connection.vendor}", "use PostgreSQL, MySQL, MariaDB or SQLite")
         self.dialect = _DIALECTS[connection.vendor]
+
+    def inspect(self, outer: Outer | None) -> None:
+        super().inspect(outer)
+        connection = self._connection
         if connection.in_atomic_block:
             self.is_joined = True
             self.outer = self.outer or _joined_before(connection)
@@ -65,6 +71,7 @@ class Django(Link):
     def _join(self) -> Outer:
         connection = self._connection
         outer = Outer(self._give_back)
+        self._watch(outer)
         connection.on_commit(_Hook(connection, outer))
         # Only the outermost transaction may drop it. In a test case, that is the savepoint of the test.
         of_tests = sum(getattr(block, "_from_testcase", False) for block in getattr(connection, "atomic_blocks", ()))
@@ -74,10 +81,35 @@ class Django(Link):
             connection.run_on_commit.insert(0, connection.run_on_commit.pop())
         return outer
 
-    def _borrow(self) -> None:
+    def _watch(self, outer: Outer) -> None:
+        watch = Watch.of(self._connection)
+        watch.outer = outer
+        watch.is_joined = self.is_joined
+
+    @property
+    def driver_connection(self) -> object:
+        return self._connection.connection
+
+    @contextlib.contextmanager
+    def reading(self, is_clean: Callable[[], bool]) -> Iterator[None]:
+        if not self.is_joined:
+            self._require_autocommit(self._connection.get_autocommit())
+        try:
+            yield
+        finally:
+            if not self.is_joined:
+                self._close_if_unusable(is_clean())
+
+    def _borrow(self, outer: Outer) -> None:
         self._require_autocommit(self._connection.get_autocommit())
+        self._watch(outer)
 
     def _give_back(self, is_clean: bool) -> None:
+        if (watch := Watch.of(self._connection)).outer is self.outer:
+            watch.outer = None
+        self._close_if_unusable(is_clean)
+
+    def _close_if_unusable(self, is_clean: bool) -> None:
         connection = self._connection
         # Outside a request, nothing else would replace a dead connection.
         is_dead = connection.errors_occurred and connection.connection is not None and not connection.is_usable()
@@ -115,8 +147,13 @@ class Django(Link):
 
     def commit(self, sql: str) -> None:
         commits: list[bool] = []
+
+        def note_commit() -> None:
+            commits.append(True)
+            self._note_commit()
+
         if not self.is_joined:
-            self._connection.on_commit(lambda: commits.append(True))
+            self._connection.on_commit(note_commit)
             self._connection.run_on_commit.insert(0, self._connection.run_on_commit.pop())
         atomic = self._atomic
         self._atomic = None
@@ -137,6 +174,14 @@ class Django(Link):
     def discard(self) -> None:
         self._connection.close()
         self._undo()
+
+    def explain(self, busy: Busy) -> Busy:
+        mode = getattr(self._connection, "transaction_mode", None)
+        if self.dialect != "sqlite" or not self.is_joined or mode not in (None, "DEFERRED"):
+            return busy
+        # SQLite does not let a transaction that has read wait for the write lock.
+        hint = 'set "transaction_mode": "IMMEDIATE" in the OPTIONS of the database, which needs Django 5.1'
+        return type(busy)(f"{busy.args[0]}; {hint}", code=busy.code, busy=busy.busy, hint=hint)
 
     def after_work(self) -> None:
         # Otherwise `atomic` would roll back in silence.

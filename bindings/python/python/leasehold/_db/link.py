@@ -3,21 +3,64 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+import re
+import sys
+import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 
 from leasehold import _native
+from leasehold._db.pause import Pause
 from leasehold._process import logger
 from leasehold._sync.wait import wait
-from leasehold.errors import ConfigError, LeaseholdError
+from leasehold.errors import Busy, ConfigError, LeaseholdError
+
+if TYPE_CHECKING:
+    from leasehold._db.work import Work
 
 _T = TypeVar("_T")
+
+Purpose: TypeAlias = Literal["call", "fences", "sweep"]
+"""What a connection is needed for. Work behind fences must see the last holder's changes, and a sweep commits often."""
+
+_CONTROL = re.compile(
+    r"\s*(?:(?P<commit>COMMIT|END)\b"
+    r"|(?:SAVEPOINT|(?P<rollback>ROLLBACK)(?:\s+WORK|\s+TRANSACTION)?\s+TO(?:\s+SAVEPOINT)?)\s+[\"`]?(?P<name>\w+))",
+    re.IGNORECASE,
+)
 
 
 def refusal(problem: str, fix: str) -> ConfigError:
     """Returns the error for a wrong use of `db`."""
     return ConfigError(problem, code=_native.DATABASE_CODE, hint=fix)
+
+
+def commit_in_work() -> ConfigError:
+    """Returns the error for work that tries to commit."""
+    return refusal(
+        "work with `db` must not commit its transaction",
+        "remove the commit, or replace it with `flush()`: the transaction commits after the work",
+    )
+
+
+def silent_rollback() -> ConfigError:
+    """Returns the error for a block of a framework that has rolled back work with `db`, and would raise nothing."""
+    return refusal(
+        "work with `db` was rolled back, because a later statement has failed and its error was caught",
+        "let that error through, or put a savepoint around the statement",
+    )
+
+
+def is_silent_exit(module: str) -> bool:
+    """Returns whether the caller was called by an `__exit__` method in this module, whose block has raised nothing."""
+    if sys.exc_info()[1] is not None:
+        return False
+    for frame, _ in itertools.islice(traceback.walk_stack(sys._getframe()), 12):
+        if frame.f_code.co_name == "__exit__" and frame.f_globals.get("__name__") == module:
+            return frame.f_locals[frame.f_code.co_varnames[1]] is None
+    return False
 
 
 class Outer:
@@ -27,21 +70,50 @@ class Outer:
         self._give_back = give_back
         self._is_committed: bool | None = None
         self._users = 0
+        self._savepoints: dict[str, int] = {}
+        """How much work had finished before each savepoint."""
         self.is_clean = True
+        self.works: list[Work] = []
+        """All work that has begun in it. It is empty once the leases have ended."""
+        self.finished: list[Work] = []
+        """The joined work that has succeeded, without what the caller has rolled back to a savepoint since."""
         self.leases: dict[Hashable, Any] = {}
-        """What a later lock or call with the same name reuses."""
+        """What a later call with the same key reuses."""
         self.last_statements: list[Callable[[bool], None]] = []
         self.lease_ends: list[Callable[[bool], None]] = []
         """These and the last statements are told whether the transaction has committed."""
 
-    def enter(self) -> None:
+    def enter(self, work: Work) -> None:
         """Postpones the end, for work that still needs the connection."""
+        self.works.append(work)
         self._users += 1
 
     def leave(self) -> None:
         """Undoes `enter`."""
         self._users -= 1
         self._finish()
+
+    def before_statement(self, sql: object) -> None:
+        """Follows the savepoints, and refuses a commit by the work. Only a framework shows the statements."""
+        if not isinstance(sql, str) or (control := _CONTROL.match(sql)) is None:
+            return
+        if control["commit"]:
+            self.refuse_commit_in_work()
+        elif control["rollback"]:
+            # An unknown savepoint is older than all the work.
+            del self.finished[self._savepoints.get(control["name"].lower(), 0) :]
+        else:
+            self._savepoints[control["name"].lower()] = len(self.finished)
+
+    def refuse_commit_in_work(self) -> None:
+        """Raises if work is running."""
+        if any(work.is_running for work in self.works):
+            raise commit_in_work()
+
+    def verify(self) -> None:
+        """Raises unless a commit would now commit all the joined work."""
+        for work in self.finished:
+            work.verify()
 
     def end(self, is_committed: bool) -> None:
         """Records the end of the transaction. Only an interrupt is raised, and only after all leases have ended."""
@@ -53,6 +125,8 @@ class Outer:
         if self._users or (is_committed := self._is_committed) is None:
             return
         self.leases.clear()
+        self.works.clear()
+        self.finished.clear()
         # The stack runs them last to first.
         with contextlib.ExitStack() as stack:
             for step in [*self.lease_ends, lambda _: self._give_back(self.is_clean), *self.last_statements]:
@@ -71,54 +145,71 @@ def only_logged(step: Callable[[bool], None], is_committed: bool) -> None:
         logger.warning("the transaction has %s, but cleaning up has failed: %s", ending, error, exc_info=trace)
 
 
-_own: dict[int, Outer] = {}
-"""The transactions that Leasehold has opened, by the id of the connection. Nested work joins them."""
-
-
 class Link(ABC):
-    """One use of a connection. Making it checks what it can without a statement."""
+    """One use of a connection. Only the connection's owner may call its methods."""
 
     dialect: str
     placeholders: str
-    is_joined: bool
-    outer: Outer | None
-    """The record of the transaction that it joins, if earlier work has made one."""
+    is_async = False
 
     def __init__(self, connection: object) -> None:
-        self._id = id(connection)
-        self.outer = _own.get(self._id)
-        self.is_joined = self.outer is not None
+        self.id = id(connection)
+        self.outer: Outer | None = None
+        """The record of the transaction that it joins, if earlier work has made one."""
+        self.is_joined = False
+        """Whether the work runs under a savepoint, in a transaction that was open before."""
+        self.is_automatic = False
+        """Whether a session has begun a transaction by itself, which must be committed before the call returns."""
+        self.after_commit: Callable[[], None] | None = None
+        """What a framework's link calls as soon as it has committed, before the user's callbacks."""
 
-    def attach(self) -> Outer:
+    def inspect(self, outer: Outer | None) -> None:
+        """Checks what it can without a statement. `outer` is the transaction of the work around this one."""
+        self.outer = outer
+        self.is_joined = outer is not None
+
+    def attach(self, purpose: Purpose) -> Outer:
         """Makes the connection ready, once the lease is held."""
         if self.outer is None and self.is_joined:
             self.outer = self._join()
         if self.outer is None:
-            self.outer = Outer(self._give_back)
-            if _own.setdefault(self._id, self.outer) is not self.outer:
-                raise shared_connection()
-            try:
-                self._borrow()
-            except BaseException:
-                self.stop_sharing()
-                raise
+            outer = Outer(self._give_back)
+            self._borrow(outer)
+            self.outer = outer
         return self.outer
-
-    def stop_sharing(self) -> None:
-        """Keeps further work from joining a transaction of our own."""
-        if not self.is_joined and _own.get(self._id) is self.outer:
-            _own.pop(self._id, None)
 
     def wait(self, call: _native.Call[_T]) -> _T:
         """Returns the result of a call."""
         return wait(call)
 
+    def pause(self, pause: Pause) -> None:
+        """Waits for another thread or task."""
+        pause.wait()
+
     def _join(self) -> Outer:
         """Returns a record that the framework ends with its transaction."""
         raise NotImplementedError
 
+    def commit_automatic(self) -> None:
+        """Commits the transaction that a session has begun by itself, after work that has joined it."""
+        raise NotImplementedError
+
+    def _note_commit(self) -> None:
+        if (after_commit := self.after_commit) is not None:
+            self.after_commit = None
+            after_commit()
+
+    @property
     @abstractmethod
-    def _borrow(self) -> None:
+    def driver_connection(self) -> object:
+        """The DB-API connection, once it is attached."""
+
+    @abstractmethod
+    def reading(self, is_clean: Callable[[], bool]) -> contextlib.AbstractContextManager[None]:
+        """Allows queries without `attach`. It ends only a transaction that they have begun."""
+
+    @abstractmethod
+    def _borrow(self, outer: Outer) -> None:
         """Prepares the connection for a transaction of our own."""
 
     @abstractmethod
@@ -149,19 +240,15 @@ class Link(ABC):
     def discard(self) -> None:
         """Closes the connection, which rolls back. A session or Django then opens another."""
 
+    def explain(self, busy: Busy) -> Busy:
+        """Returns the error for work that another transaction has kept from beginning."""
+        return busy
+
     def after_fence(self) -> None:  # noqa: B027
         """Drops what was read before the lock was held."""
 
     def after_work(self) -> None:  # noqa: B027
         """Sends pending changes, and checks that the work has left its transaction open."""
-
-
-def shared_connection() -> ConfigError:
-    """Returns the error for a connection that other work is using."""
-    return refusal(
-        "another thread or task is using the connection of `db`",
-        "give each its own connection, with a function of the parameters such as `db=lambda connection: connection`",
-    )
 
 
 def lost_connection() -> ConnectionError:

@@ -12,7 +12,8 @@ from leasehold._base import Duration
 from leasehold._db.dbapi import DbApi, driver_of
 from leasehold._db.django import Django
 from leasehold._db.link import Link, refusal
-from leasehold._db.sqlalchemy import Alchemy, Core, Orm
+from leasehold._db.session import Orm
+from leasehold._db.sqlalchemy import Alchemy, Core
 from leasehold._fence import is_instance
 from leasehold._names import adapt
 
@@ -89,16 +90,25 @@ class Database:
         _transactions.watch_sessions()
         return cls(source, max_idle)
 
+    @property
+    def needs_arguments(self) -> bool:
+        """Whether it is a function of the work's parameters."""
+        if not _is_function(self.source):
+            return False
+        try:
+            inspect.signature(self.source).bind()
+        except TypeError:
+            return True
+        return False
+
     def resolved(self) -> Database:
         """Returns it with the result of its function, if that takes no arguments."""
         if not _is_function(self.source):
             return self
-        try:
-            inspect.signature(self.source).bind()
-        except TypeError:
+        if self.needs_arguments:
             raise refusal(
                 "`db` is a function with parameters, but there are no arguments here", "pass the connection itself"
-            ) from None
+            )
         return replace(self, source=self.source())
 
     def link(self) -> Link:

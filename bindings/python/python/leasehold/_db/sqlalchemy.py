@@ -1,31 +1,27 @@
-"""SQLAlchemy's sessions and connections, blocking or behind an async one."""
+"""SQLAlchemy's connections, blocking or behind an async one, and what sessions share with them."""
 
 from __future__ import annotations
 
-import functools
+import contextlib
 from abc import abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from typing import Any, TypeVar
 
 from leasehold import _native
-from leasehold._db import writes
 from leasehold._db.dbapi import open_transaction
-from leasehold._db.link import Link, Outer, despite_callbacks, lost_connection, refusal
-from leasehold._reload import reload_clean
-from leasehold.errors import ConfigError
+from leasehold._db.link import (
+    Link,
+    Outer,
+    lost_connection,
+    refusal,
+)
+from leasehold._db.pause import Pause
 
 _T = TypeVar("_T")
 
 _DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 _INFO = "leasehold"
-
-
-def _commit_in_work() -> ConfigError:
-    return refusal(
-        "work with `db` must not commit its transaction",
-        "remove `commit()`, or replace it with `flush()`: the transaction commits after the work",
-    )
 
 
 class Alchemy(Link):
@@ -35,7 +31,9 @@ class Alchemy(Link):
 
     def __init__(self, subject: Any, bind: Any, facade: Any) -> None:
         super().__init__(subject)
+        self.is_async = facade is not None
         self._facade = facade
+        self._listeners: dict[str, Callable[..., None]] = {}
         self._connection = bind
         self._transaction: Any = None
         if bind.dialect.name not in _DIALECTS:
@@ -55,7 +53,45 @@ class Alchemy(Link):
         result: _T = import_module("sqlalchemy.util").await_only(wait(call))
         return result
 
+    def pause(self, pause: Pause) -> None:
+        if self._facade is None:
+            pause.wait()
+        else:
+            import_module("sqlalchemy.util").await_only(pause.wait_async())
+
+    @property
+    def driver_connection(self) -> object:
+        return self._connection.connection.dbapi_connection
+
+    def _watch(self, outer: Outer) -> None:
+        """Shows the connection's statements to `outer`, and checks its commit."""
+
+        def before_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
+            outer.before_statement(statement)
+
+        def before_commit(connection: Any) -> None:
+            try:
+                outer.refuse_commit_in_work()
+                if self.is_joined:
+                    outer.verify()
+            except BaseException:
+                # After a failed commit SQLAlchemy sends no rollback, and would give the open transaction to its pool.
+                if not connection.invalidated:
+                    connection.dialect.do_rollback(connection.connection)
+                raise
+
+        self._listeners = {"before_cursor_execute": before_statement, "commit": before_commit}
+        for event, listener in self._listeners.items():
+            import_module("sqlalchemy.event").listen(self._connection, event, listener)
+
+    def _stop_watching(self) -> None:
+        while self._listeners:
+            import_module("sqlalchemy.event").remove(self._connection, *self._listeners.popitem())
+
     def _execute(self, sql: str, parameters: Sequence[str]) -> Any:
+        if self._transaction is not None and not self._transaction.is_active:
+            # SQLAlchemy has rolled the work back by itself, so the statement would run in the caller's transaction.
+            raise RuntimeError("the transaction of the work has ended")
         named = {f"p{number}": value for number, value in enumerate(parameters, 1)}
         return self._connection.execute(import_module("sqlalchemy").text(sql), named)
 
@@ -131,6 +167,7 @@ class Alchemy(Link):
             )
 
     def _give_back(self, is_clean: bool) -> None:
+        self._stop_watching()
         if not is_clean:
             self._connection.invalidate()
         self._connection.rollback()
@@ -141,20 +178,23 @@ class Core(Alchemy):
 
     def __init__(self, connection: Any, facade: Any) -> None:
         super().__init__(connection, connection, facade)
-        if not self.is_joined and connection.in_transaction():
+
+    def inspect(self, outer: Outer | None) -> None:
+        super().inspect(outer)
+        if not self.is_joined and self._connection.in_transaction():
             raise open_transaction()
 
-    def _borrow(self) -> None:
+    @contextlib.contextmanager
+    def reading(self, is_clean: Callable[[], bool]) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            if not self.is_joined:
+                self._give_back(is_clean())
+
+    def _borrow(self, outer: Outer) -> None:
         self._check_autocommit()
-        import_module("sqlalchemy.event").listen(self._connection, "commit", self._on_commit)
-
-    def _on_commit(self, connection: Any) -> None:
-        if self._transaction is not None:
-            raise _commit_in_work()
-
-    def _give_back(self, is_clean: bool) -> None:
-        import_module("sqlalchemy.event").remove(self._connection, "commit", self._on_commit)
-        super()._give_back(is_clean)
+        self._watch(outer)
 
     def _begin(self) -> None:
         if self.is_joined:
@@ -164,151 +204,3 @@ class Core(Alchemy):
         self._connection.rollback()
         self._enter(self._connection.begin())
         self._begin_sqlite()
-
-
-class _State:
-    """What the listeners know about a session."""
-
-    def __init__(self) -> None:
-        self.outer: Outer | None = None
-        self.working: list[Any] = []
-        """The transactions and savepoints in which work is running."""
-        self.has_committed = False
-
-
-def _before_commit(session: Any) -> None:
-    state = session.info.get(_INFO)
-    if state is not None and (session.get_nested_transaction() or session.get_transaction()) in state.working:
-        raise _commit_in_work()
-
-
-def _after_commit(session: Any) -> None:
-    if (state := session.info.get(_INFO)) is not None and not session.in_nested_transaction():
-        state.has_committed = True
-
-
-def _after_end(session: Any, transaction: Any) -> None:
-    if transaction.parent is None and (state := session.info.pop(_INFO, None)) is not None and state.outer is not None:
-        state.outer.end(state.has_committed)
-
-
-@functools.cache
-def _listen() -> None:
-    listen = functools.partial(import_module("sqlalchemy.event").listen, import_module("sqlalchemy.orm").Session)
-    listen("before_commit", _before_commit, insert=True)
-    listen("after_commit", _after_commit, insert=True)
-    listen("after_transaction_end", _after_end, insert=True)
-
-
-class Orm(Alchemy):
-    """A `Session`. We keep its connection beyond the end of the transaction, for the last statements."""
-
-    def __init__(self, session: Any, facade: Any) -> None:
-        try:
-            self._bind = session.get_bind()
-        except import_module("sqlalchemy.exc").UnboundExecutionError:
-            raise refusal("the session of `db` has no default engine", "give it one with `bind`") from None
-        super().__init__(session, self._bind, facade)
-        self._session = session
-        self._state = _State()
-        self._must_close = False
-        root = session.get_transaction()
-        if root is not None and root.origin.name != "AUTOBEGIN":
-            self.is_joined = True
-            self.outer = self.outer or session.info.get(_INFO, self._state).outer
-        elif session.new or session.dirty or session.deleted or session.in_nested_transaction():
-            raise self._automatic_transaction()
-        if self._bind is not self._bind.engine and self._bind.in_transaction():
-            _, transaction, commits, _ = getattr(root, "_connections", {}).get(self._bind, (None,) * 4)
-            if not commits or transaction is not self._bind.get_transaction():
-                raise refusal(
-                    "the session of `db` is inside a transaction of its connection, whose end Leasehold cannot see",
-                    "bind the session to an engine, and begin with `session.begin()`",
-                )
-        _listen()
-
-    @staticmethod
-    def _automatic_transaction() -> ConfigError:
-        return refusal(
-            "the session of `db` may have uncommitted changes in a transaction that it began by itself",
-            "commit first, or put those changes and the work in one `with session.begin():` block",
-        )
-
-    def attach(self) -> Outer:
-        if self.is_joined:
-            self._session.flush()
-            self._connection = self._session.connection()
-            self._check_autocommit()
-        return super().attach()
-
-    def _join(self) -> Outer:
-        connections = self._session.get_transaction()._connections
-        *entry, self._must_close = connections[self._connection]
-        connections[self._connection] = connections[self._connection.engine] = (*entry, False)
-        outer = self._session.info.setdefault(_INFO, self._state).outer = Outer(self._give_back)
-        return outer
-
-    def _borrow(self) -> None:
-        if self._session.in_transaction():
-            self._end_automatic_transaction()
-        self._must_close = self._bind is self._bind.engine
-        self._connection = self._bind.connect() if self._must_close else self._bind
-        try:
-            self._check_autocommit()
-        except BaseException:
-            self._give_back(True)
-            raise
-
-    def _end_automatic_transaction(self) -> None:
-        """A new transaction sees what the last holder has committed, at any isolation level."""
-        session = self._session
-        connections = {entry[0] for entry in session.get_transaction()._connections.values()}
-        if any(map(writes.may_have_written, connections)):
-            raise self._automatic_transaction()
-        expires = session.expire_on_commit
-        session.expire_on_commit = False
-        try:
-            session.commit()
-        finally:
-            session.expire_on_commit = expires
-
-    def _give_back(self, is_clean: bool) -> None:
-        try:
-            super()._give_back(is_clean)
-        finally:
-            if self._must_close:
-                self._connection.close()
-
-    def _begin(self) -> None:
-        if self.is_joined:
-            self._begin_sqlite()
-            self._enter(self._session.begin_nested())
-            self._session.connection()
-        else:
-            # Restoring the limits after an earlier attempt has begun a transaction.
-            self._connection.rollback()
-            self._enter(self._session.begin())
-            self._session.connection(bind_arguments={"bind": self._connection})
-            self._begin_sqlite()
-        self._state = self._session.info.setdefault(_INFO, _State())
-        self._state.working.append(self._transaction)
-
-    def _take_transaction(self) -> Any:
-        if self._transaction in self._state.working:
-            self._state.working.remove(self._transaction)
-        return super()._take_transaction()
-
-    def commit(self, sql: str) -> None:
-        transaction = self._transaction
-        with despite_callbacks(lambda: self._state.has_committed):
-            super().commit(sql)
-        if self._session.get_transaction() is transaction:
-            # A listener that raises leaves it open.
-            transaction.close()
-
-    def after_fence(self) -> None:
-        reload_clean(self._session, None)
-
-    def after_work(self) -> None:
-        super().after_work()
-        self._session.flush()

@@ -6,8 +6,7 @@ from typing import Any
 
 from leasehold import _native
 from leasehold._db.option import Database
-from leasehold._db.uses import check_not_joined
-from leasehold._db.work import Work
+from leasehold._db.uses import sweep_with
 from leasehold._fence import Dialect
 
 
@@ -27,9 +26,7 @@ def sweep(db: Any) -> int:
     Args:
         db: What the option `db` takes, outside any transaction.
     """
-    link = Database(db).link()
-    check_not_joined(link, "sweep")
-    return Work(link).sweep()
+    return sweep_with(Database(db).link())
 
 
 async def sweep_async(db: Any) -> int:
@@ -39,5 +36,4 @@ async def sweep_async(db: Any) -> int:
         db: SQLAlchemy's `AsyncSession` or `AsyncConnection`, outside any transaction.
     """
     link = Database(db).async_link()
-    check_not_joined(link, "sweep")
-    return await link.run(Work(link).sweep)
+    return await link.run(lambda: sweep_with(link))

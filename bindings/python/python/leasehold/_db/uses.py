@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from leasehold import _grants, _native
-from leasehold._base import Duration
-from leasehold._db.link import Link, refusal
+from leasehold._db import owners
+from leasehold._db.kept import Block, Traits, release
+from leasehold._db.link import Link, only_logged, refusal
 from leasehold._db.option import Database
 from leasehold._db.work import Work
 from leasehold._names import Named
-from leasehold.errors import ConfigError, LeaseLost
+from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped
 
 if TYPE_CHECKING:
@@ -46,50 +47,41 @@ class LockUse:
 
     named: Named[_native.Lock]
     db: Database
-    wait: Duration | None
+    traits: Traits
     is_optional: bool = False
 
     def open(self, work: Work) -> _native.Lease | None:
         """Acquires the lock and begins the work. Returns `None` if it is optional and busy."""
         link = work.link
-        keys = {("lock", id(self.named.fixed.client), name) for name in self.named.names}
-        held = link.outer.leases if link.outer else {}
-        earlier = self._held(held[key] for key in keys if key in held)
-        if (lease := earlier or self._acquire(link)) is None:
-            return None
-
-        def release(is_committed: bool) -> None:
+        with work.claiming():
+            block = Block.fenced(self.named, self.traits, "try" if self.is_optional else "wait", work)
+            if (lease := block.acquire(link.pause, link.wait, is_joined=link.is_joined)) is None:
+                return None
             try:
-                with _grants.ending(lease):
-                    link.wait(lease.release())
-            except LeaseLost:
-                if is_committed:
-                    raise
+                self._begin(work, block, lease)
+            except BaseException:
+                for unused in block.leave():
+                    only_logged(partial(release, link, unused), False)
+                raise
+            block.keep_until(work.outer)
+            work.block = block
+            return lease
 
-        wait = 0 if self.is_optional else self.wait
-        work.open(
-            lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, self.db.max_idle, wait),
-            None if earlier else release,
-            fences=True,
-        )
-        work.outer.leases.update(dict.fromkeys(keys, lease))
-        return lease
-
-    def _held(self, leases: Iterator[_native.Lease]) -> _native.Lease | None:
-        """Returns the lease to reuse, given those of the transaction that have any of the names."""
-        lease = next(leases, None)
-        if lease is not None and {name for name, _ in lease.tokens} != set(self.named.names):
-            raise refusal(
-                f"this transaction holds a part of {self.named} with other names, and would wait for itself",
-                "take all names in one `lock_all`, and give the same names each time",
+    def _begin(self, work: Work, block: Block, lease: _native.Lease) -> None:
+        link = work.link
+        # Only the database knows whether the other connection has the same fence.
+        may_wait_for_itself = block.is_behind_own_fence
+        wait = 0 if self.is_optional or may_wait_for_itself else self.traits.wait
+        try:
+            work.open(
+                lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, self.db.max_idle, wait),
+                None,
+                "fences",
             )
-        return lease
-
-    def _acquire(self, link: Link) -> _native.Lease | None:
-        lock = self.named.fixed
-        if self.is_optional:
-            return link.wait(lock.try_acquire())
-        return link.wait(lock.acquire_joined() if link.is_joined else lock.acquire())
+        except Busy as busy:
+            if may_wait_for_itself:
+                raise block.other_connection() from busy
+            raise
 
 
 class OpenBlocks(Generic[_T]):
@@ -121,39 +113,74 @@ def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
             with _grants.ending(run):
                 link.wait(run.end(None, False))
 
-    by = work.open(
-        lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle), end, fences=True
-    )
+    with work.claiming():
+        by = work.open(
+            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle), end, "fences"
+        )
     return None if by is None else Skipped("done", by=by, age=0.0)
 
 
+def check_usable(link: Link) -> None:
+    """Raises what work on this link would, as far as that needs no statement."""
+    parent = owners.enclosing(link)
+    link.inspect(None if parent is None else parent.outer)
+
+
 def check_not_joined(link: Link, what: str) -> None:
-    """Refuses an open transaction for something that commits many times."""
+    """Refuses an open transaction for something that commits many times. The link must have been inspected."""
     if link.is_joined:
         raise refusal(f"`{what}` needs transactions of its own", "call it outside any transaction")
+
+
+def sweep_with(link: Link) -> int:
+    """Deletes the expired rows, and returns their number."""
+    work = Work(link)
+    with work.claiming():
+        check_not_joined(link, "sweep")
+        return work.run_alone("sweep", lambda: _native.Transaction.sweep(link.dialect, link.placeholders), "sweep")
+
+
+def forget_call(link: Link, key: _native.Idempotent) -> bool:
+    """Expires the key's row in the link's database, and removes its marker. Returns whether the key was done."""
+    work = Work(link)
+
+    def native() -> _native.Transaction:
+        return link.wait(key.forget_in(link.dialect, link.placeholders, link.is_joined))
+
+    with work.claiming():
+        return work.run_alone("forget", native, "call") > 0
 
 
 def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentRun | str:
     """Takes the key and begins the work. Returns the stored JSON if that is done."""
     link = work.link
     key = ("call", id(request.source._client), request.name)
-    held = link.outer.leases if link.outer else {}
-    # A call from inside the work for its own key gets the same error as without `db`.
-    is_again = key in held and not held[key][1].is_running
-    if is_again:
-        run: _native.IdempotentRun = held[key][0]
-    else:
-        with request.beginning() as begin:
-            if isinstance(begun := link.wait(begin), str):
-                return begun
+    with work.claiming():
+        held = link.outer.leases if link.outer else {}
+        # A call from inside the work for its own key gets the same error as without `db`.
+        is_again = key in held and not held[key][1].is_running
+        begun: _native.IdempotentRun | str = held[key][0] if is_again else _begin_call(work, request)
+        if isinstance(begun, str):
+            return begun
         run = begun
-    again = (request.fingerprint, request.canonical) if is_again else None
-    stored = work.open(
-        lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle, again),
-        # This marks the key if its work has committed.
-        None if is_again else lambda _: link.wait(run.fail()),
-        fences=False,
-    )
-    if stored is None or link.is_joined:
-        work.outer.leases[key] = (run, work)
-    return run if stored is None else stored
+        again = (request.fingerprint, request.canonical) if is_again else None
+        stored = work.open(
+            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle, again),
+            # This marks the key if its work has committed.
+            None if is_again else lambda _: link.wait(run.fail()),
+            "call",
+        )
+        if stored is None or work.awaits_commit:
+            work.outer.leases[key] = (run, work)
+        return run if stored is None else stored
+
+
+def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:
+    """A marker is only a hint, so the native module may ask for the row before it decides."""
+    link = work.link
+    with request.beginning() as key:
+        begun = link.wait(key.begin_in(request.fingerprint, request.canonical, link.is_joined or link.is_automatic))
+        while isinstance(begun, _native.Lookup):
+            work.look(begun)
+            begun = link.wait(begun.go_on())
+    return begun

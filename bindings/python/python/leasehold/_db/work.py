@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from typing import NamedTuple
 
-from leasehold import _native
+from leasehold import _grants, _native
+from leasehold._db import django_watch, owners
 from leasehold._db.failures import describe
-from leasehold._db.link import Link, Outer, only_logged
-from leasehold.errors import LeaseholdError
+from leasehold._db.kept import Block, KeptLocks
+from leasehold._db.link import Link, Outer, Purpose, only_logged
+from leasehold.errors import Busy, LeaseholdError
 
 
 class _End(NamedTuple):
@@ -27,34 +31,138 @@ def _text(cell: object) -> str | None:
     return None if cell is None else str(cell)
 
 
+class _Phases:
+    """Sends the statements of one native transaction."""
+
+    def __init__(self, link: Link, transaction: _native.Transaction) -> None:
+        self._link = link
+        self._errors: list[Exception] = []
+        self.transaction = transaction
+        self.is_under_way = False
+        """After a phase, whether an interrupt has cut it short."""
+
+    @property
+    def is_clean(self) -> bool:
+        return not self.is_under_way and self.transaction.is_clean
+
+    def run(self, phase: str, json: str | None = None) -> _End:
+        return self._run_from(lambda: self.transaction.start(phase, json))
+
+    def finish_after_commit(self) -> None:
+        """Runs the rest of a phase from inside its commit, which has succeeded."""
+        self._run_from(lambda: self.transaction.changed(0))
+
+    def _run_from(self, first: Callable[[], _native._Step]) -> _End:
+        earlier = len(self._errors)
+        self.is_under_way = True
+        try:
+            step = first()
+            while step[0] in ("query", "change", "begin", "commit", "rollback", "wait"):
+                step = self._perform(*step[:3])
+        except LeaseholdError as error:
+            self.is_under_way = False
+            raise error from next(iter(self._errors[earlier:]), None)
+        self.is_under_way = False
+        kind, text, _, number = step
+        if kind == "raise":
+            raise self._errors[number]
+        return _End(kind, text, number)
+
+    def _perform(self, kind: str, sql: str, parameters: list[str]) -> _native._Step:
+        if kind == "wait":
+            return self._link.wait(self.transaction.wait())
+        rows = None
+        count = 0
+        try:
+            if kind == "query":
+                rows = [list(map(_text, row)) for row in self._link.query(sql, parameters)]
+            elif kind == "change":
+                count = max(self._link.change(sql, parameters), 0)
+            else:
+                getattr(self._link, kind)(sql)
+        except Exception as error:
+            self._errors.append(error)
+            failure = describe(error)
+        else:
+            if not self.is_under_way:
+                # `finish_after_commit` has ended the phase.
+                return "ok", "", [], 0
+            return self.transaction.changed(count) if rows is None else self.transaction.rows(rows)
+        return self.transaction.failed(*failure)
+
+
 class Work:
-    """One piece of work in a transaction. After `open` has returned `None`, call either `close` or `abort`."""
+    """One piece of work in a transaction. Begin it inside `claiming`.
 
-    _transaction: _native.Transaction
+    After `open` has returned `None`, call `close`, `abort` or `abandon`.
+    """
+
     outer: Outer
+    locks: KeptLocks
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Link, *, is_handed_on: bool = False) -> None:
         self.link = link
+        self.caller = _grants.caller()
+        self.process = os.getpid()
+        self.is_handed_on = is_handed_on
+        """Whether its body runs in other contexts, so that any caller with its connection acts for it."""
+        self.parent: Work | None = None
+        """The work around it on the same connection."""
+        self.connection: object = None
+        self.block: Block | None = None
+        """The block of its lock, which ends with the work."""
+        self.released: Future[None] = Future()
+        self.is_claimed = False
+        self.is_attached = False
         self.is_running = False
         self.has_succeeded = False
-        self._errors: list[Exception] = []
-        self._is_in_phase = False
+        self._phases: _Phases
+        self._is_verified = False
+        self._will_report = False
+        self._has_left = False
+
+    @property
+    def awaits_commit(self) -> bool:
+        """Whether it has ended, inside a transaction that has not."""
+        return self._has_left and bool(self.outer.works)
+
+    @contextlib.contextmanager
+    def claiming(self) -> Iterator[None]:
+        """Takes the connection for the block, and beyond that if the work is then running."""
+        try:
+            around = owners.around()
+            owners.claim(self)
+            self.link.inspect(None if self.parent is None else self.parent.outer)
+            if self.link.outer is not None and self.link.outer.works:
+                self.locks = self.link.outer.works[0].locks
+            else:
+                self.locks = around[-1].locks if around else KeptLocks()
+            yield
+        finally:
+            if not self.is_running:
+                owners.release(self)
+
+    def look(self, lookup: _native.Lookup) -> None:
+        """Reads the row of a call that has no lease."""
+        phases = _Phases(self.link, lookup.transaction(self.link.dialect, self.link.placeholders))
+        with self.link.reading(lambda: phases.is_clean):
+            phases.run("look")
 
     def open(
-        self, native: Callable[[], _native.Transaction], end_lease: Callable[[bool], None] | None, *, fences: bool
+        self, native: Callable[[], _native.Transaction], end_lease: Callable[[bool], None] | None, purpose: Purpose
     ) -> str | None:
         """Begins. Returns the stored text if the work was committed earlier.
 
         Args:
-            native: Makes the transaction.
+            native: Makes the transaction, once the link knows whether it joins.
             end_lease: Is told whether the outermost transaction has committed, or at once that this has failed.
-            fences: Whether the lease protects data that the session may have loaded.
+            purpose: With fences, the lease protects data that a session may have loaded.
         """
         try:
-            self._attach(native())
+            self._attach(native, purpose)
             with self._leaving_on_error():
-                end = self._run("open")
-                if end.kind == "work" and fences:
+                end = self._begin()
+                if end.kind == "work" and purpose == "fences":
                     with self._aborting_on_error():
                         self.link.after_fence()
         except BaseException:
@@ -66,18 +174,30 @@ class Work:
         if end.kind == "work":
             self.is_running = True
             return None
-        self._succeed()
+        with self._leaving_on_error():
+            self._finish()
         return end.text
 
-    def close(self, json: str | None = None) -> None:
-        """Commits work that has returned, or leaves that to the joined transaction."""
+    def _begin(self) -> _End:
+        try:
+            return self._phases.run("open")
+        except Busy as busy:
+            raise self.link.explain(busy) from busy.__cause__
+
+    def close(self, encode: Callable[[], str | None] | None = None) -> None:
+        """Commits work that has returned, or leaves that to the joined transaction. `encode` gives a call's result."""
         with self._leaving_on_error():
             with self._aborting_on_error():
+                owners.wait_for_nested(self)
+                # The flush gives new objects their ids and defaults, which the result may show.
                 self.link.after_work()
-            # The user's callbacks run inside the commit.
-            self.link.stop_sharing()
-            self._run("close", json)
-        self._succeed()
+                json = None if encode is None else encode()
+            self.is_running = False
+            if not self.link.is_joined:
+                # The user's callbacks run inside the commit, and may need the lease or the connection.
+                self.link.after_commit = self._finish_inside_commit
+            self._phases.run("close", json)
+            self._finish()
 
     def abort(self, error: BaseException) -> None:
         """Rolls back work that has raised."""
@@ -86,22 +206,52 @@ class Work:
         finally:
             self._leave()
 
-    def sweep(self) -> int:
-        """Deletes the expired rows, and returns their number."""
-        self._attach(_native.Transaction.sweep(self.link.dialect, self.link.placeholders))
+    def abandon(self) -> None:
+        """Gives up work whose coroutine is being closed, and so cannot wait. Its session now refuses to commit."""
+        self.is_running = False
+        owners.release(self)
+
+    def keep(self, lease: _native.Lease) -> None:
+        """Makes the commit fail if the lease of a lock without `db` is lost by then."""
+        if self.parent is not None:
+            self.parent.keep(lease)
+        else:
+            lease.keep_in(self._phases.transaction)
+
+    def verify(self) -> None:
+        """Raises unless the joined transaction, which is about to commit, still has this work."""
+        self._phases.run("verify")
+        self._is_verified = True
+
+    def run_alone(self, phase: str, native: Callable[[], _native.Transaction], purpose: Purpose) -> int:
+        """Runs a transaction that has one phase and no work, and returns the number that it ends with."""
+        self._attach(native, purpose)
         with self._leaving_on_error():
-            end = self._run("sweep")
-        self._succeed()
+            end = self._phases.run(phase)
+            self._commit_automatic()
+            self._succeed()
         return end.number
 
-    def _attach(self, native: _native.Transaction) -> None:
-        self._transaction = native
-        self.outer = self.link.attach()
-        self.outer.enter()
+    def _attach(self, native: Callable[[], _native.Transaction], purpose: Purpose) -> None:
+        django_watch.watch_writes()
+        self.outer = self.link.attach(purpose)
+        self.outer.enter(self)
+        self.is_attached = True
+        try:
+            self.locks.follow(self.outer, self.link)
+            self.connection = self.link.driver_connection
+            self._phases = _Phases(self.link, native())
+        except BaseException:
+            self._leave_outer()
+            raise
 
     def _abort(self, error: BaseException) -> None:
-        if (note := self._run("abort").text) and sys.version_info >= (3, 11):
-            error.add_note(f"leasehold: {note}")
+        try:
+            owners.wait_for_nested(self)
+        finally:
+            self.is_running = False
+            if (note := self._phases.run("abort").text) and sys.version_info >= (3, 11):
+                error.add_note(f"leasehold: {note}")
 
     @contextlib.contextmanager
     def _aborting_on_error(self) -> Iterator[None]:
@@ -119,65 +269,57 @@ class Work:
             self._leave()
             raise
 
+    def _finish_inside_commit(self) -> None:
+        self._phases.finish_after_commit()
+        self._succeed()
+
+    def _finish(self) -> None:
+        if self.link.is_joined:
+            self._will_report = True
+            self.outer.finished.append(self)
+            self.outer.last_statements.append(self._report)
+        self._commit_automatic()
+        self._succeed()
+
+    def _commit_automatic(self) -> None:
+        if self.link.is_joined and self.link.is_automatic:
+            self.link.after_commit = self._succeed
+            self.link.commit_automatic()
+
     def _succeed(self) -> None:
         self.has_succeeded = True
-        if self.link.is_joined:
-            self.outer.last_statements.append(self._report)
         self._leave()
 
     def _leave(self) -> None:
+        if self._has_left:
+            return
         self.is_running = False
+        self.link.after_commit = None
         try:
-            if self._is_in_phase:
+            if self._phases.is_under_way:
                 # An interrupt may have cut a statement in two.
                 self.link.discard()
-            elif not (self.link.is_joined and self.has_succeeded):
-                self.outer.is_clean &= self._transaction.is_clean
+            elif not self._will_report:
+                self.outer.is_clean &= self._phases.is_clean
         finally:
-            if not self.link.is_joined:
-                self.link.stop_sharing()
+            self._leave_outer()
+
+    def _leave_outer(self) -> None:
+        self._has_left = True
+        try:
+            if self.block is not None:
+                # The transaction still keeps the leases.
+                self.block.leave()
+            if not self.link.is_joined or self.link.is_automatic:
                 self.outer.end(self.has_succeeded)
             self.outer.leave()
+        finally:
+            owners.release(self)
 
     def _report(self, is_committed: bool) -> None:
         try:
-            if is_committed:
-                self._run("confirm")
-            self._run("committed" if is_committed else "rolled_back")
+            if is_committed and not self._is_verified:
+                self._phases.run("confirm")
+            self._phases.run("committed" if is_committed else "rolled_back")
         finally:
-            self.outer.is_clean &= not self._is_in_phase and self._transaction.is_clean
-
-    def _run(self, phase: str, json: str | None = None) -> _End:
-        earlier = len(self._errors)
-        self._is_in_phase = True
-        try:
-            step = self._transaction.start(phase, json)
-            while step[0] in ("query", "change", "begin", "commit", "rollback", "wait"):
-                step = self._perform(*step[:3])
-        except LeaseholdError as error:
-            self._is_in_phase = False
-            raise error from next(iter(self._errors[earlier:]), None)
-        self._is_in_phase = False
-        kind, text, _, number = step
-        if kind == "raise":
-            raise self._errors[number]
-        return _End(kind, text, number)
-
-    def _perform(self, kind: str, sql: str, parameters: list[str]) -> _native._Step:
-        if kind == "wait":
-            return self.link.wait(self._transaction.wait())
-        rows = None
-        count = 0
-        try:
-            if kind == "query":
-                rows = [list(map(_text, row)) for row in self.link.query(sql, parameters)]
-            elif kind == "change":
-                count = max(self.link.change(sql, parameters), 0)
-            else:
-                getattr(self.link, kind)(sql)
-        except Exception as error:
-            self._errors.append(error)
-            failure = describe(error)
-        else:
-            return self._transaction.changed(count) if rows is None else self._transaction.rows(rows)
-        return self._transaction.failed(*failure)
+            self.outer.is_clean &= self._phases.is_clean

@@ -1,37 +1,72 @@
-"""Tells whether the transaction that a session of SQLAlchemy began by itself has written or locked anything."""
+"""Tells from its statements whether a transaction has written or locked anything."""
 
 from __future__ import annotations
 
 import re
-import sys
 import weakref
+from dataclasses import dataclass
 from typing import Any
 
-_READ = re.compile(r"[\s(]*(SELECT|WITH|SHOW|SET)\b", re.IGNORECASE)
-_WRITE_OR_LOCK = re.compile(r"\b(UPDATE|DELETE|FOR\s+SHARE|SHARE\s+MODE)\b", re.IGNORECASE)
+_WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE)
+_READ = re.compile(r"[\s(]*(SELECT|WITH|SHOW|SET|USE)\b", re.IGNORECASE)
+_WRITE_OR_LOCK = re.compile(r"\b(INSERT\s+INTO|UPDATE|DELETE|FOR\s+SHARE|SHARE\s+MODE)\b", re.IGNORECASE)
+_SET_TRANSACTION = re.compile(r"\s*SET\s+TRANSACTION\b", re.IGNORECASE)
 
-_has_written: weakref.WeakKeyDictionary[Any, bool] = weakref.WeakKeyDictionary()
-"""By MySQL connection. That server does not tell an ordinary user, so we watch the statements."""
+
+@dataclass
+class _Seen:
+    has_written: bool = False
+    has_own_settings: bool = False
+
+
+_seen: weakref.WeakKeyDictionary[Any, _Seen] = weakref.WeakKeyDictionary()
+"""By the transaction of a SQLAlchemy `Connection` whose server cannot tell. MySQL does not tell an ordinary user."""
+
+
+def is_write(statement: str) -> bool:
+    """Returns whether a statement certainly writes."""
+    return _WRITE.match(statement) is not None
 
 
 def on_begin(session: Any, transaction: Any, connection: Any) -> None:
     """Listens to the sessions' event `after_begin`."""
     if connection.dialect.name in ("mysql", "mariadb") and transaction.parent is None:
-        if connection not in _has_written:
-            sys.modules["sqlalchemy.event"].listen(connection, "before_cursor_execute", _on_statement)
-        _has_written[connection] = False
+        _seen.setdefault(connection.get_transaction(), _Seen())
 
 
-def _on_statement(connection: Any, cursor: Any, statement: str, *_: object) -> None:
-    if not _has_written[connection] and (not _READ.match(statement) or _WRITE_OR_LOCK.search(statement)):
-        _has_written[connection] = True
+def _seen_on(connection: Any) -> _Seen | None:
+    transaction = connection.get_transaction()
+    return None if transaction is None else _seen.get(transaction)
+
+
+def on_statement(connection: Any, statement: str) -> None:
+    """Notes a statement of any `Connection`."""
+    if (seen := _seen_on(connection)) is None or seen.has_written:
+        return
+    if not _READ.match(statement) or _WRITE_OR_LOCK.search(statement):
+        seen.has_written = True
+    elif _SET_TRANSACTION.match(statement):
+        seen.has_own_settings = True
+
+
+def note_undone(connection: Any) -> None:
+    """Notes that all writes were rolled back to a savepoint. PostgreSQL would go on reporting them."""
+    if (transaction := connection.get_transaction()) is not None:
+        _seen.setdefault(transaction, _Seen()).has_written = False
+
+
+def has_own_settings(connection: Any) -> bool:
+    """Returns whether a transaction of MySQL has another isolation level or access mode than the next would."""
+    return (seen := _seen_on(connection)) is not None and seen.has_own_settings
 
 
 def may_have_written(connection: Any) -> bool:
     """Returns whether committing the connection's transaction could have an effect."""
+    if (seen := _seen_on(connection)) is not None:
+        return seen.has_written
     match connection.dialect.name:
         case "postgresql":
             return connection.exec_driver_sql("SELECT txid_current_if_assigned()").scalar() is not None
         case "sqlite":
             return bool(connection.connection.driver_connection.in_transaction)
-    return _has_written.get(connection, True)
+    return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import replace
 from types import TracebackType
@@ -9,6 +10,8 @@ from typing import Any, NoReturn, ParamSpec, TypeVar
 
 from leasehold import _native
 from leasehold._base import Duration
+from leasehold._db import owners
+from leasehold._db.kept import Traits
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
 from leasehold._db.work import Work
@@ -23,10 +26,10 @@ _L = TypeVar("_L", bound=_Held)
 
 
 def describe(
-    named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], db: Database | None, wait: Duration | None
+    named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], db: Database | None, traits: Traits
 ) -> Lock[_L]:
     """Returns a lock, with or without `db`."""
-    return Lock(named, wrap) if db is None else DbLock(LockUse(named, db, wait), wrap)
+    return Lock(named, traits, wrap) if db is None else DbLock(LockUse(named, db, traits), wrap)
 
 
 class _InTransaction:
@@ -38,7 +41,7 @@ class _InTransaction:
 
     def __enter__(self) -> Any:
         check_blocking()
-        work = Work(self._use.db.link())
+        work = Work(self._use.db.link(), is_handed_on=owners.is_entered_by_pool(sys._getframe(1)))
         lease = self._use.open(work)
         self._open.enter(None if lease is None else work)
         return None if lease is None else self._wrap(lease)
@@ -58,7 +61,7 @@ class DbLock(_InTransaction, Lock[_L]):
     """A lock with `db`."""
 
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__(use.named, wrap)
+        super().__init__(use.named, use.traits, wrap)
         self._use = use
         self._open = OpenBlocks()
 
@@ -81,7 +84,7 @@ class DbLock(_InTransaction, Lock[_L]):
 
         @self._named.wraps(function)
         def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            with describe(lock_for(args, kwargs), self._wrap, db_for(args, kwargs), self._use.wait):
+            with describe(lock_for(args, kwargs), self._wrap, db_for(args, kwargs), self._use.traits):
                 return check_result(function(*args, **kwargs))
 
         return locked
@@ -89,6 +92,6 @@ class DbLock(_InTransaction, Lock[_L]):
 
 class _OptionalDbLock(_InTransaction, OptionalLock[_L]):
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__(use.named.fixed.try_acquire, wrap)
+        super().__init__(use.named, use.traits, "try", wrap)
         self._use = use
         self._open = OpenBlocks()

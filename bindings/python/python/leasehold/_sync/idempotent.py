@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypeVar, cast
 
 from leasehold._db.option import Database
-from leasehold._db.uses import open_call
+from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
@@ -45,7 +45,12 @@ class Idempotent(BaseIdempotent):
         return _call(self._fixed_request(work), work)
 
     def forget(self) -> bool:
-        """Removes the stored result, so that the next caller does the work. Returns whether the key was done."""
+        """Removes the stored result, so that the next caller does the work. Returns whether the key was done.
+
+        If `db` is a connection, or a function without parameters, it also expires the key's row in that database.
+        """
+        if (db := self._db_for_forget) is not None:
+            return forget_call(db.link(), self._named.fixed)
         return wait(self._named.fixed.forget())
 
     def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
@@ -67,11 +72,10 @@ def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], _
     try:
         with request.working(run) as lease:
             result = request.result(complete(check_result(work(lease))))
-        result.encode()
     except BaseException as error:
         transaction.abort(error)
         raise
-    transaction.close(result.json)
+    transaction.close(result.encode)
     return cast(_R, result.value)
 
 
@@ -79,8 +83,8 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     check_blocking()
     if request.db is not None:
         return _call_in(request.db, request, work)
-    with request.beginning() as begin:
-        run = wait(begin)
+    with request.beginning() as key:
+        run = wait(key.begin(request.fingerprint, request.canonical))
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:

@@ -12,7 +12,7 @@ from typing import Generic, ParamSpec, TypeVar, cast
 from leasehold import _base, _django, _jobs, _native
 from leasehold._base import Duration
 from leasehold._db.option import Database, for_calls_of
-from leasehold._db.uses import check_not_joined, open_job
+from leasehold._db.uses import check_not_joined, check_usable, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
@@ -126,7 +126,7 @@ class Runner(Generic[_S]):
         check_blocking()
         if db is not None:
             # A wrong connection must not count as a failed run.
-            db.link()
+            check_usable(db.link())
         begun = wait(native.begin())
         while isinstance(begun, _native.JobRun):
             try:
@@ -222,7 +222,8 @@ class Job(Runner[Skipped]):
             raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
         check_blocking()
         if self._db is not None:
-            check_not_joined(self._db.link(), "schedule")
+            check_usable(link := self._db.link())
+            check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
             schedule = wait(_native.Schedule.of(self._named.fixed, catch_up, stop_grace))
             with _stopped_by(schedule, stop):

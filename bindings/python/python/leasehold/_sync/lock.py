@@ -5,11 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from types import TracebackType
-from typing import Generic, NoReturn, ParamSpec, TypeVar
+from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _grants, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
+from leasehold._db import kept
+from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
@@ -93,6 +95,20 @@ _L = TypeVar("_L", bound=_Held)
 _E = TypeVar("_E", bound=_Held | None)
 
 
+def _enter_block(
+    named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
+) -> _L | None:
+    if (block := kept.Block.plain(named, traits, manner)) is None:
+        native = wait_for(kept.start(named.fixed, manner))
+    else:
+        native = block.acquire(Pause.wait, wait_for)
+    if native is None:
+        return None
+    lease = wrap(native)
+    lease._block = block
+    return lease
+
+
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of a `with` block."""
 
@@ -115,14 +131,16 @@ class _ContextManager(Generic[_E]):
     ) -> None:
         if not (ended := self._blocks.exit()):
             _base.report_unmatched_exit(self._blocks.undecided(), error)
-        _base.check_release(ended, error)
+        leases: list[_base.Held] = [lease for lease in ended if lease is not None]
+        due = _base.end_blocks(leases, error)
         # If one release raises, dropping the other calls completes them in the background.
-        for native, release in [(lease._native, lease._native.release()) for lease in ended if lease is not None]:
+        for native, release in [(native, native.release()) for native in due]:
             try:
                 with _grants.ending(native):
                     wait_for(release)
             except LeaseholdError as failure:
                 _base.report_end(failure, error)
+        _base.check_kept(leases, error)
 
 
 class Lock(_ContextManager[_L]):
@@ -132,11 +150,12 @@ class Lock(_ContextManager[_L]):
     the body raised. A lock is not re-entrant, except in a `Scope`.
     """
 
-    __slots__ = ("_named", "_wrap")
+    __slots__ = ("_named", "_traits", "_wrap")
 
-    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
+    def __init__(self, named: Named[_native.Lock], traits: kept.Traits, wrap: Callable[[_native.Lease], _L]) -> None:
         super().__init__()
         self._named = named
+        self._traits = traits
         self._wrap = wrap
 
     @property
@@ -156,6 +175,7 @@ class Lock(_ContextManager[_L]):
             StoreError: The store failed for the client's timeout.
         """
         _options.refuse(unknown)
+        kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
         check_blocking()
         return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
 
@@ -166,15 +186,15 @@ class Lock(_ContextManager[_L]):
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
-        return OptionalLock(self._native.try_acquire, self._wrap)
+        return OptionalLock(self._named, self._traits, "try", self._wrap)
 
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
-        return OptionalLock(self._native.acquire_or_fail_open, self._wrap)
+        return OptionalLock(self._named, self._traits, "fail_open", self._wrap)
 
     def _enter(self) -> _L:
         check_blocking()
-        return self._wrap(wait_for(self._native.acquire()))
+        return cast(_L, _enter_block(self._named, self._traits, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
@@ -183,7 +203,7 @@ class Lock(_ContextManager[_L]):
 
         @self._named.wraps(function)
         def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            with Lock(lock_for(args, kwargs), self._wrap):
+            with Lock(lock_for(args, kwargs), self._traits, self._wrap):
                 return check_result(function(*args, **kwargs))
 
         return locked
@@ -193,13 +213,16 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     """A context manager whose block runs with a lease or with `None`."""
 
     def __init__(
-        self, start: Callable[[], _native.Call[_native.Lease | None]], wrap: Callable[[_native.Lease], _L]
+        self, named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
     ) -> None:
         super().__init__()
-        self._start = start
+        # This refuses a name that is a function.
+        self._native = named.fixed
+        self._named = named
+        self._traits = traits
+        self._manner = manner
         self._wrap = wrap
 
     def _enter(self) -> _L | None:
         check_blocking()
-        lease = wait_for(self._start())
-        return None if lease is None else self._wrap(lease)
+        return _enter_block(self._named, self._traits, self._manner, self._wrap)

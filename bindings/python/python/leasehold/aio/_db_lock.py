@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, NoReturn, ParamSpec, TypeVar
 
 from leasehold import _native
 from leasehold._base import Duration
+from leasehold._db.kept import Traits
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.sqlalchemy import Alchemy
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
@@ -28,10 +29,10 @@ def describe(
     wrap: Callable[[_native.Lease], _L],
     on_lost: OnLost,
     db: Database | None,
-    wait: Duration | None,
+    traits: Traits,
 ) -> Lock[_L]:
     """Returns a lock, with or without `db`."""
-    return Lock(named, wrap, on_lost) if db is None else DbLock(LockUse(named, db, wait), wrap, on_lost)
+    return Lock(named, traits, wrap, on_lost) if db is None else DbLock(LockUse(named, db, traits), wrap, on_lost)
 
 
 class _Block(NamedTuple):
@@ -81,7 +82,7 @@ class DbLock(_InTransaction, Lock[_L]):
     """A lock with `db`."""
 
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(use.named, wrap, on_lost)
+        super().__init__(use.named, use.traits, wrap, on_lost)
         self._use = use
         self._open = OpenBlocks()
 
@@ -105,7 +106,7 @@ class DbLock(_InTransaction, Lock[_L]):
         @self._named.wraps(function)
         async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
             named = lock_for(args, kwargs)
-            async with describe(named, self._wrap, self._on_lost, db_for(args, kwargs), self._use.wait):
+            async with describe(named, self._wrap, self._on_lost, db_for(args, kwargs), self._use.traits):
                 return check_result(await function(*args, **kwargs))
 
         return locked
@@ -113,6 +114,6 @@ class DbLock(_InTransaction, Lock[_L]):
 
 class _OptionalDbLock(_InTransaction, OptionalLock[_L]):
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(use.named.fixed.try_acquire, wrap, on_lost)
+        super().__init__(use.named, use.traits, "try", wrap, on_lost)
         self._use = use
         self._open = OpenBlocks()

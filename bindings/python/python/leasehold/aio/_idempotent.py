@@ -9,7 +9,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold import _native
 from leasehold._db.option import Database
-from leasehold._db.uses import open_call
+from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_abandoned_thread
@@ -40,7 +40,13 @@ class Idempotent(BaseIdempotent):
         return await _call(self._fixed_request(work), work)
 
     async def forget(self) -> bool:
-        """Removes the stored result, so that the next caller does the work. Returns whether the key was done."""
+        """Removes the stored result, so that the next caller does the work. Returns whether the key was done.
+
+        If `db` is a connection, or a function without parameters, it also expires the key's row in that database.
+        """
+        if (db := self._db_for_forget) is not None:
+            link = db.async_link()
+            return await link.run(partial(forget_call, link, self._named.fixed))
         return await wait(self._named.fixed.forget())
 
     def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
@@ -72,25 +78,23 @@ async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLea
         return cast(_R, request.replay(run))
     try:
         result = await _perform(request, run, work)
-        result.encode()
     except GeneratorExit:
-        # A coroutine that is being closed cannot wait. Its session now refuses to commit.
-        link.stop_sharing()
+        transaction.abandon()
         run.fail().cancel()
         raise
     except BaseException as error:
         check_abandoned_thread(error)
         await link.run(partial(transaction.abort, error))
         raise
-    await link.run(partial(transaction.close, result.json))
+    await link.run(partial(transaction.close, result.encode))
     return cast(_R, result.value)
 
 
 async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
     if request.db is not None:
         return await _call_in(request.db, request, work)
-    with request.beginning() as begin:
-        run = await wait(begin)
+    with request.beginning() as key:
+        run = await wait(key.begin(request.fingerprint, request.canonical))
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:

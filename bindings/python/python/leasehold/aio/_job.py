@@ -13,7 +13,7 @@ from typing import Any, Generic, ParamSpec, TypeVar, cast
 from leasehold import _base, _django, _jobs, _native
 from leasehold._base import Duration
 from leasehold._db.option import Database, for_calls_of
-from leasehold._db.uses import check_not_joined, open_job
+from leasehold._db.uses import check_not_joined, check_usable, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._names import Named
@@ -84,7 +84,7 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
         try:
             value = await _watched(run, job)
         except GeneratorExit:
-            link.stop_sharing()
+            work.abandon()
             raise
         except BaseException as error:
             await link.run(work.close if _jobs.is_success(error) else partial(work.abort, error))
@@ -134,7 +134,7 @@ class Runner(Generic[_S]):
     ) -> Ran[_R] | _S:
         if db is not None:
             # A wrong connection must not count as a failed run.
-            db.async_link()
+            check_usable(db.async_link())
         begun = await wait(native.begin())
         attempt = job
         while isinstance(begun, _native.JobRun):
@@ -230,7 +230,8 @@ class Job(Runner[Skipped]):
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")
         if self._db is not None:
-            check_not_joined(self._db.async_link(), "schedule")
+            check_usable(link := self._db.async_link())
+            check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
             await self._loop(_django.reconnecting(job), catch_up, stop or asyncio.Event(), stop_grace)
 

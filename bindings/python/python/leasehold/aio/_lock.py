@@ -6,11 +6,12 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
-from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, get_args
+from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, get_args
 
 from leasehold import _base, _grants, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
+from leasehold._db import kept
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
 from leasehold.aio._wait import wait as wait_for
@@ -115,6 +116,24 @@ class LossWatcher:
         return None if is_only_ours and isinstance(body_error, asyncio.CancelledError) else body_error
 
 
+async def _enter_block(
+    named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
+) -> _L | None:
+    if (block := kept.Block.plain(named, traits, manner)) is None:
+        native = await wait_for(kept.start(named.fixed, manner))
+    else:
+        with block.entering():
+            while (pause := block.reserve()) is not None:
+                await pause.wait_async()
+            call = block.start()
+            native = block.enter(None if call is None else await wait_for(call))
+    if native is None:
+        return None
+    lease = wrap(native)
+    lease._block = block
+    return lease
+
+
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of an `async with` block."""
 
@@ -141,24 +160,29 @@ class _ContextManager(Generic[_E]):
         body_error = error
         for _, watcher in ended:
             error = watcher.stop(error)
-        _base.check_release((lease for lease, _ in ended), body_error)
+        leases: list[_base.Held] = [lease for lease, _ in ended if lease is not None]
+        due = _base.end_blocks(leases, body_error)
         # If one release raises, dropping the other calls completes them in the background.
-        for native, release in [(lease._native, lease._native.release()) for lease, _ in ended if lease is not None]:
+        for native, release in [(native, native.release()) for native in due]:
             try:
                 with _grants.ending(native):
                     await wait_for(release)
             except LeaseholdError as failure:
                 _base.report_end(failure, error)
+        _base.check_kept(leases, error)
 
 
 class Lock(_ContextManager[_L]):
     """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
 
-    __slots__ = ("_named", "_wrap")
+    __slots__ = ("_named", "_traits", "_wrap")
 
-    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
+    def __init__(
+        self, named: Named[_native.Lock], traits: kept.Traits, wrap: Callable[[_native.Lease], _L], on_lost: OnLost
+    ) -> None:
         super().__init__(on_lost)
         self._named = named
+        self._traits = traits
         self._wrap = wrap
 
     @property
@@ -171,6 +195,7 @@ class Lock(_ContextManager[_L]):
     async def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
+        kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
         return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 
     async def try_acquire(self) -> _L | None:
@@ -180,14 +205,14 @@ class Lock(_ContextManager[_L]):
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
-        return OptionalLock(self._native.try_acquire, self._wrap, self._on_lost)
+        return OptionalLock(self._named, self._traits, "try", self._wrap, self._on_lost)
 
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
-        return OptionalLock(self._native.acquire_or_fail_open, self._wrap, self._on_lost)
+        return OptionalLock(self._named, self._traits, "fail_open", self._wrap, self._on_lost)
 
     async def _enter(self) -> _L:
-        return self._wrap(await wait_for(self._native.acquire()))
+        return cast(_L, await _enter_block(self._named, self._traits, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
@@ -196,7 +221,7 @@ class Lock(_ContextManager[_L]):
 
         @self._named.wraps(function)
         async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            async with Lock(lock_for(args, kwargs), self._wrap, self._on_lost):
+            async with Lock(lock_for(args, kwargs), self._traits, self._wrap, self._on_lost):
                 return check_result(await function(*args, **kwargs))
 
         return locked
@@ -207,14 +232,19 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
 
     def __init__(
         self,
-        start: Callable[[], _native.Call[_native.Lease | None]],
+        named: Named[_native.Lock],
+        traits: kept.Traits,
+        manner: kept.Manner,
         wrap: Callable[[_native.Lease], _L],
         on_lost: OnLost,
     ) -> None:
         super().__init__(on_lost)
-        self._start = start
+        # This refuses a name that is a function.
+        self._native = named.fixed
+        self._named = named
+        self._traits = traits
+        self._manner = manner
         self._wrap = wrap
 
     async def _enter(self) -> _L | None:
-        lease = await wait_for(self._start())
-        return None if lease is None else self._wrap(lease)
+        return await _enter_block(self._named, self._traits, self._manner, self._wrap)

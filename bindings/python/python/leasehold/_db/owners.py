@@ -1,0 +1,137 @@
+"""Gives each connection one user at a time, and tells a caller which work with `db` it is inside.
+
+Work owns its connection from the start of its call until the end. Code inside the work acts for it, and so does a task
+or thread that inherits its context. Their nested calls take turns. Everybody else is refused.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import weakref
+from contextvars import ContextVar
+from types import FrameType
+from typing import TYPE_CHECKING
+
+from leasehold import _grants
+from leasehold._db.link import Link, refusal
+from leasehold._db.pause import Pause
+from leasehold._process import warn_at_caller
+from leasehold.errors import ConfigError
+
+if TYPE_CHECKING:
+    from leasehold._db.work import Work
+
+_POOLS = ("anyio.", "starlette.", "fastapi.", "concurrent.futures.")
+
+_entered: ContextVar[tuple[weakref.ref[Work], ...]] = ContextVar("leasehold_work", default=())
+"""The work that this context has begun or inherited, outermost first. Some of it may have ended."""
+
+_users: dict[object, Work] = {}
+"""The owner of each connection by the connection's id, and by each work the nested work whose turn it is."""
+
+
+def _shared_connection() -> ConfigError:
+    return refusal(
+        "another thread or task is using the connection of `db`",
+        "give each its own connection, with a function of the parameters such as `db=lambda connection: connection`",
+    )
+
+
+def _inherited() -> list[Work]:
+    """A forked child inherits the context too, but the transactions stay its parent's."""
+    works = (reference() for reference in _entered.get())
+    return [work for work in works if work is not None and work.process == os.getpid()]
+
+
+def around() -> list[Work]:
+    """Returns the work whose transactions the caller is in, outermost first.
+
+    That is work which is running, and the caller's own earlier work in a joined transaction that is still open.
+    """
+    if not _entered.get():
+        return []
+    caller = _grants.caller()
+    return [work for work in _inherited() if work.is_running or (work.caller == caller and work.awaits_commit)]
+
+
+def enclosing(link: Link) -> Work | None:
+    """Returns the innermost work on the link's connection that the caller acts for. Refuses anybody else."""
+    inherited = _inherited()
+    parent = None
+    user = _users.get(link.id)
+    while user is not None and user is not parent and user.is_running and (user in inherited or user.is_handed_on):
+        parent = user
+        user = _users.get(parent)
+    if parent is None and user is not None:
+        raise _shared_connection()
+    return parent
+
+
+def claim(work: Work) -> None:
+    """Makes the work the only user of its connection. Inside other work on that connection, it waits for its turn."""
+    parent = work.parent = enclosing(work.link)
+    if parent is None:
+        if _users.setdefault(work.link.id, work) is not work:
+            raise _shared_connection()
+    elif not _take_turn(parent, work):
+        raise _shared_connection()
+    elif not parent.is_running:
+        raise refusal(
+            "the work around this call has ended while the call waited for their connection",
+            "await the call inside that work, or give it a connection of its own",
+        )
+    earlier = [each for each in _inherited() if each.is_claimed]
+    # One piece of work is enough to stand for a joined transaction, which may have thousands.
+    joined = {each.outer: each for each in around() if not each.is_claimed}
+    work.is_claimed = True
+    _entered.set(tuple(map(weakref.ref, [*joined.values(), *earlier, work])))
+
+
+def _take_turn(parent: Work, work: Work) -> bool:
+    """Returns `False` if the wait would keep the present user from finishing."""
+    thread, task = _grants.caller()
+    while (user := _users.setdefault(parent, work)) is not work:
+        if user is parent or user.caller == (thread, task) or (user.caller[0] == thread and not work.link.is_async):
+            return False
+        work.link.pause(Pause(user.released))
+    return True
+
+
+def wait_for_nested(work: Work) -> None:
+    """Waits until no task or thread is in a nested call on the work's connection, and lets no further one begin."""
+    _take_turn(work, work)
+
+
+def release(work: Work) -> None:
+    """Undoes `claim`, also one that has failed. A second call does nothing."""
+    work.is_claimed = False
+    for key in (work, work.parent or work.link.id):
+        if _users.get(key) is work:
+            del _users[key]
+    if not work.released.done():
+        work.released.set_result(None)
+
+
+def is_entered_by_pool(frame: FrameType | None) -> bool:
+    """Returns whether a thread pool enters a block for somebody else, as FastAPI does for a plain `def` dependency.
+
+    The body of such a block runs on other threads, and in other contexts. `frame` has called `__enter__`.
+    """
+    while frame is not None:
+        module = str(frame.f_globals.get("__name__"))
+        if module != "contextlib" and not frame.f_code.co_flags & inspect.CO_GENERATOR:
+            return module.startswith(_POOLS)
+        frame = frame.f_back
+    return False
+
+
+def check_write(driver_connection: object) -> None:
+    """Warns if the caller is inside work with `db`, and writes with a connection that no work around it has."""
+    works = [work for work in _inherited() if work.is_claimed]
+    if any(work.is_running for work in works) and all(work.connection is not driver_connection for work in works):
+        warn_at_caller(
+            "work with `db` writes with another connection, so a failure does not undo that write and a retry repeats "
+            "it; write with the session or database alias that `db` names",
+            libraries=("django", "sqlalchemy"),
+        )

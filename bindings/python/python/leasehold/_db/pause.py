@@ -1,0 +1,33 @@
+"""A wait for another thread or task of this process, in blocking code or in asyncio."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+from typing import NamedTuple
+
+
+class Pause(NamedTuple):
+    """Lasts until `event` has a result, or for `timeout` seconds. Many callers may wait for one event."""
+
+    event: concurrent.futures.Future[None]
+    timeout: float | None = None
+
+    def wait(self) -> None:
+        """Blocks the thread."""
+        concurrent.futures.wait([self.event], self.timeout)
+
+    async def wait_async(self) -> None:
+        """Suspends the task. Its cancellation does not affect the other waiters."""
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        woken = loop.create_future()
+
+        def wake(_: object) -> None:
+            # The loop may have been closed since.
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(woken.set_result, None)
+
+        self.event.add_done_callback(wake)
+        await asyncio.wait([woken], timeout=self.timeout)

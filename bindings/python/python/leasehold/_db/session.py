@@ -1,0 +1,286 @@
+"""SQLAlchemy's sessions, blocking or behind an async one."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from typing import Any
+
+from leasehold._db import writes
+from leasehold._db.link import (
+    Outer,
+    Purpose,
+    commit_in_work,
+    despite_callbacks,
+    is_silent_exit,
+    refusal,
+    silent_rollback,
+)
+from leasehold._db.sqlalchemy import Alchemy
+from leasehold._reload import reload_clean
+from leasehold.errors import ConfigError
+
+_INFO = "leasehold"
+
+
+class _State:
+    """What the listeners know about a session's present transaction."""
+
+    def __init__(self) -> None:
+        self.outer: Outer | None = None
+        """The record of the transaction, if that is the caller's."""
+        self.working: list[Any] = []
+        """The transactions and savepoints in which work is running."""
+        self.with_work: set[Any] = set()
+        """Those in which joined work has succeeded."""
+        self.has_committed = False
+        self.on_commit: Callable[[], None] | None = None
+
+
+def _before_commit(session: Any) -> None:
+    state = session.info.get(_INFO)
+    if state is not None and (session.get_nested_transaction() or session.get_transaction()) in state.working:
+        raise commit_in_work()
+
+
+def _after_commit(session: Any) -> None:
+    """Ends the leases before the user's listeners run, which may take the same locks with another session."""
+    if (state := session.info.get(_INFO)) is None or session.in_nested_transaction():
+        return
+    state.has_committed = True
+    if state.outer is not None:
+        state.outer.end(True)
+    if state.on_commit is not None:
+        state.on_commit()
+
+
+def _after_end(session: Any, transaction: Any) -> None:
+    if (state := session.info.get(_INFO)) is None:
+        return
+    if transaction.parent is None:
+        del session.info[_INFO]
+        if state.outer is not None:
+            state.outer.end(state.has_committed)
+    # After a failed flush whose error was caught, the block of `begin()` rolls back and raises nothing.
+    has_failed = transaction in state.with_work and transaction._rollback_exception is not None
+    if has_failed and is_silent_exit("sqlalchemy.engine.util"):
+        raise silent_rollback()
+
+
+@functools.cache
+def _listen() -> None:
+    listen = functools.partial(import_module("sqlalchemy.event").listen, import_module("sqlalchemy.orm").Session)
+    listen("before_commit", _before_commit, insert=True)
+    listen("after_commit", _after_commit, insert=True)
+    listen("after_transaction_end", _after_end, insert=True)
+
+
+def _uncommitted_changes() -> ConfigError:
+    return refusal(
+        "the session of `db` may have uncommitted changes in a transaction that it began by itself",
+        "commit first, or put those changes and the work in one `with session.begin():` block",
+    )
+
+
+class Orm(Alchemy):
+    """A `Session`. We keep its connection beyond the end of the transaction, for the last statements.
+
+    A session begins a transaction by itself at its first statement, which may choose a tenant or read what the work
+    relies on. The work therefore stays on that connection. It joins the transaction and then commits it, or begins
+    anew where that loses nothing.
+    """
+
+    def __init__(self, session: Any, facade: Any) -> None:
+        try:
+            self._bind = session.get_bind()
+        except import_module("sqlalchemy.exc").UnboundExecutionError:
+            raise refusal("the session of `db` has no default engine", "give it one with `bind`") from None
+        super().__init__(session, self._bind, facade)
+        self._session = session
+        self._state = _State()
+        self._joined_root: Any = None
+        self._must_close = False
+        _listen()
+
+    def inspect(self, outer: Outer | None) -> None:
+        super().inspect(outer)
+        session = self._session
+        root = session.get_transaction()
+        if root is not None and not root.is_active and root._rollback_exception is None:
+            raise refusal(
+                "the transaction of the session of `db` is ending, as it is in an `after_commit` listener",
+                "give the call a new session",
+            )
+        if self.is_joined:
+            return
+        if root is not None and root.origin.name != "AUTOBEGIN":
+            self.is_joined = True
+            self.outer = session.info.get(_INFO, self._state).outer
+        elif session.new or session.dirty or session.deleted or session.in_nested_transaction():
+            raise _uncommitted_changes()
+        else:
+            self.is_automatic = root is not None
+        if self._bind is not self._bind.engine and self._bind.in_transaction():
+            _, transaction, commits, _ = getattr(root, "_connections", {}).get(self._bind, (None,) * 4)
+            if not commits or transaction is not self._bind.get_transaction():
+                raise refusal(
+                    "the session of `db` is inside a transaction of its connection, whose end Leasehold cannot see",
+                    "bind the session to an engine, and begin with `session.begin()`",
+                )
+
+    @contextlib.contextmanager
+    def reading(self, is_clean: Callable[[], bool]) -> Iterator[None]:
+        """It reads through the session, whose `after_begin` listeners may choose a tenant."""
+        with contextlib.ExitStack() as stack:
+            if not self._session.in_transaction():
+                # A rollback would expire the loaded objects, and a commit would call the user's listeners.
+                stack.callback(self._session.begin().close)
+            self._connection = self._session.connection()
+            try:
+                yield
+            finally:
+                if not is_clean() and not (self.is_joined or self.is_automatic):
+                    self._connection.invalidate()
+
+    def attach(self, purpose: Purpose) -> Outer:
+        if self.is_joined:
+            self._session.flush()
+        if self.is_joined or self.is_automatic:
+            self._connection = self._session.connection()
+            self._check_autocommit()
+        if self.is_automatic:
+            connections = {entry[0] for entry in self._session.get_transaction()._connections.values()}
+            if any(map(writes.may_have_written, connections)):
+                raise _uncommitted_changes()
+            self.is_joined = purpose != "sweep" and not self._may_begin_anew(purpose)
+        return super().attach(purpose)
+
+    def _may_begin_anew(self, purpose: Purpose) -> bool:
+        """Returns whether the automatic transaction protects nothing, and has no setting that the next would lack.
+
+        SQLite has not even begun it. MySQL's snapshot stops no lost update, and would only hide the last holder's
+        changes from a lock, also from one inside a call.
+        """
+        if self.dialect != "mysql":
+            return self.dialect == "sqlite"
+        connection = self._connection
+        level = connection.get_isolation_level()
+        if level == "SERIALIZABLE" or writes.has_own_settings(connection):
+            return False
+        if level == "REPEATABLE READ" and purpose == "call" and connection.dialect.is_mariadb:
+            # With this setting, MariaDB refuses to change a row that has changed since the snapshot.
+            setting = connection.exec_driver_sql("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'").first()
+            return setting is None or setting[1] != "ON"
+        return True
+
+    def _let_session_close(self, closes: bool) -> bool:
+        """Sets whether the end of the session's transaction closes the connection, and returns the old setting."""
+        connections = self._session.get_transaction()._connections
+        *entry, closed = connections[self._connection]
+        connections[self._connection] = connections[self._connection.engine] = (*entry, closes)
+        return bool(closed)
+
+    def _join(self) -> Outer:
+        self._joined_root = self._session.get_transaction()
+        self._must_close = self._let_session_close(False)
+        self._state = self._session.info.setdefault(_INFO, self._state)
+        outer = self._state.outer = Outer(self._give_back)
+        self._state.on_commit = self._note_commit
+        self._watch(outer)
+        return outer
+
+    def _borrow(self, outer: Outer) -> None:
+        if self.is_automatic:
+            self._end_automatic_transaction()
+        else:
+            self._must_close = self._bind is self._bind.engine
+            self._connection = self._bind.connect() if self._must_close else self._bind
+        try:
+            self._check_autocommit()
+        except BaseException:
+            self._give_back(True)
+            raise
+        self._watch(outer)
+
+    def _end_automatic_transaction(self) -> None:
+        session = self._session
+        root = session.get_transaction()
+        self._must_close = self._let_session_close(False)
+        expires = session.expire_on_commit
+        session.expire_on_commit = False
+        try:
+            session.commit()
+        except BaseException:
+            if session.get_transaction() is root:
+                self._let_session_close(self._must_close)
+            elif self._must_close:
+                self._connection.close()
+            raise
+        finally:
+            session.expire_on_commit = expires
+
+    def _give_back(self, is_clean: bool) -> None:
+        session = self._session
+        has_failed = self.is_automatic and not self._state.has_committed
+        if has_failed and self.is_joined and session.get_transaction() is self._joined_root:
+            # The caller's transaction goes on, as it was before the work.
+            self._stop_watching()
+            session.info.pop(_INFO, None)
+            self._let_session_close(self._must_close)
+            writes.note_undone(self._connection)
+            if not is_clean:
+                self._connection.invalidate()
+            return
+        with contextlib.ExitStack() as stack:
+            if self._must_close:
+                stack.callback(self._connection.close)
+            super()._give_back(is_clean)
+            if has_failed and not self.is_joined and not self._connection.invalidated and not session.in_transaction():
+                # A retry with this session must find the same settings.
+                session.connection(bind_arguments={"bind": self._connection})
+                self._let_session_close(self._must_close)
+                stack.pop_all()
+
+    def _begin(self) -> None:
+        if self.is_joined:
+            self._begin_sqlite()
+            self._enter(self._session.begin_nested())
+            self._session.connection()
+        else:
+            # Restoring the limits after an earlier attempt has begun a transaction.
+            self._connection.rollback()
+            self._enter(self._session.begin())
+            self._session.connection(bind_arguments={"bind": self._connection})
+            self._begin_sqlite()
+        self._state = self._session.info.setdefault(_INFO, _State())
+        self._state.working.append(self._transaction)
+        if not self.is_joined:
+            self._state.on_commit = self._note_commit
+
+    def _take_transaction(self) -> Any:
+        if self._transaction in self._state.working:
+            self._state.working.remove(self._transaction)
+        return super()._take_transaction()
+
+    def commit(self, sql: str) -> None:
+        transaction = self._transaction
+        with despite_callbacks(lambda: self._state.has_committed):
+            super().commit(sql)
+        if self._session.get_transaction() is transaction:
+            # A listener that raises leaves it open.
+            transaction.close()
+        while (transaction := transaction.parent) is not None:
+            self._state.with_work.add(transaction)
+
+    def commit_automatic(self) -> None:
+        self._enter(self._joined_root)
+        self.commit("")
+
+    def after_fence(self) -> None:
+        reload_clean(self._session, None)
+
+    def after_work(self) -> None:
+        super().after_work()
+        self._session.flush()
