@@ -18,7 +18,7 @@ use crate::connection::{Connection, Isolation, Place};
 
 const SEED: u64 = 1;
 /// The number of tests that share the scenarios of one database, so that each ends within the runner's time limit.
-const SHARES: usize = 4;
+const SHARES: usize = 6;
 
 #[derive(Clone, Copy)]
 enum Coverage {
@@ -152,5 +152,13 @@ mod every_order {
 
     mod share_3 {
         on_each_database!(Coverage::Share(3));
+    }
+
+    mod share_4 {
+        on_each_database!(Coverage::Share(4));
+    }
+
+    mod share_5 {
+        on_each_database!(Coverage::Share(5));
     }
 }

@@ -63,9 +63,14 @@ impl Scenario {
         [self.older, self.newer].iter().any(|script| script.ending == Ending::CommitsHalfway)
     }
 
-    /// Returns it as it is, and with each caller that can be a released client as one.
+    /// Returns it as it is, and with each caller that can be a released client as one. Those differ only in the rows that
+    /// they leave, so both callers must get to their last statements.
     pub(super) fn with_releases(self) -> Vec<Self> {
         let mut variants = vec![self];
+        let finishes = |script: Script| script.ending == Ending::Succeeds || script.ending.is_halfway();
+        if !finishes(self.older) || !finishes(self.newer) {
+            return variants;
+        }
         variants.extend(self.older.released().map(|older| Self { older, ..self }));
         variants.extend(self.newer.released().map(|newer| Self { newer, ..self }));
         variants
