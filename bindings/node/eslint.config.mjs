@@ -8,6 +8,7 @@ import typescript from "typescript-eslint";
 const FOLDERS = [
   "bindings/node",
   "examples/http/node",
+  "testing/applications/interpreters",
   "testing/scenarios/drivers",
   "testing/frameworks/apps",
   "testing/bench/peers",

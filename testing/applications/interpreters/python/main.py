@@ -1,0 +1,38 @@
+"""Runs programs on the Python framework that the argument names."""
+
+import json
+import logging
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import on_asyncio
+import on_dbapi
+import on_django
+import on_sqlalchemy
+from steps import Request
+
+FRAMEWORKS: dict[str, Callable[[Request], list[dict[str, Any]]]] = {
+    "dbapi": on_dbapi.run,
+    "django": on_django.run,
+    "sqlalchemy": on_sqlalchemy.run,
+    "sqlalchemy-asyncio": on_asyncio.run,
+}
+
+
+class Log(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.lines: list[str] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.lines.append(f"{'ERROR' if record.levelno >= logging.ERROR else 'WARN'} {record.getMessage()}")
+
+
+log = Log()
+logging.getLogger("leasehold").addHandler(log)
+for line in sys.stdin:
+    fields = json.loads(line)
+    callers = FRAMEWORKS[sys.argv[1]](Request(**fields))
+    lines, log.lines = log.lines, []
+    print(json.dumps({"callers": callers, "log": lines}), flush=True)
