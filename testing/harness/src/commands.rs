@@ -2,6 +2,7 @@
 //!
 //! The variant names are the subcommand names, which `xtask` and the workloads use. The aliases are former names.
 
+mod application;
 mod bank;
 mod bank_worker;
 mod cancelled;
@@ -35,6 +36,8 @@ use clap::Parser;
 /// Workloads, chaos tests and their child processes, for the tests of Leasehold.
 #[derive(Debug, Parser)]
 pub(crate) enum Command {
+    /// Runs a generated application for each line of input.
+    Application,
     Bank(bank::Arguments),
     #[command(alias = "teller")]
     BankWorker(bank_worker::Arguments),
@@ -76,6 +79,7 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self) -> ExitCode {
         match self {
+            Self::Application => application::run().report(),
             Self::Bank(arguments) => bank::run(arguments).report(),
             Self::BankWorker(arguments) => bank_worker::run(arguments).report(),
             Self::Cancelled(arguments) => cancelled::run(arguments).report(),

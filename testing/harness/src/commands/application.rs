@@ -1,0 +1,55 @@
+//! The Rust interpreter of generated applications. `testing/applications/README.md` has the protocol.
+
+// Layers, from top to bottom. A module imports only from those below it.
+mod caller;
+
+mod pool;
+
+mod connection;
+
+mod protocol;
+
+use std::io::stdin;
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::try_join_all;
+use leasehold::Leasehold;
+use leasehold_core::poison::IgnorePoison as _;
+use leasehold_harness::BoxError;
+
+use self::caller::Caller;
+use self::pool::Pools;
+use self::protocol::{Request, Response};
+
+const WARN_LEVEL: u8 = 30;
+
+/// Leasehold's warnings and errors since the last response.
+static LOG: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+#[tokio::main]
+pub(super) async fn run() -> Result<(), BoxError> {
+    leasehold::bindings::log::forward(WARN_LEVEL, log);
+    let pools = Arc::new(Pools::default());
+    let mut connected = None;
+    // The callers are tasks on other threads, so this one may block.
+    for line in stdin().lines() {
+        let Request { store, settings, callers } = serde_json::from_str(&line?)?;
+        let client = match &connected {
+            Some(client) => client,
+            None => connected.insert(Leasehold::connect(store.as_str()).await?),
+        };
+        let tasks = callers.into_iter().map(|steps| {
+            let caller = Caller::new(client.clone(), pools.clone(), settings.clone());
+            tokio::spawn(caller.serve(steps))
+        });
+        let callers = try_join_all(tasks).await?;
+        let log = std::mem::take(&mut *LOG.lock().ignore_poison());
+        println!("{}", serde_json::to_string(&Response { callers, log })?);
+    }
+    Ok(())
+}
+
+fn log(level: u8, text: String) {
+    let level = if level == WARN_LEVEL { "WARN" } else { "ERROR" };
+    LOG.lock().ignore_poison().push(format!("{level} {text}"));
+}
