@@ -16,7 +16,7 @@ import { log } from "./log";
 import { type Reply, Request } from "./message";
 import { CallSite } from "./mistakes";
 import type { Outer } from "./outer";
-import { openScopes, type Scope, scopeOn } from "./scope";
+import { isLeftOver, openScopes, type Scope, scopeOn } from "./scope";
 import { join, type Outcome, type Plan, transact } from "./transaction";
 
 export interface LockOptions {
@@ -204,6 +204,9 @@ export class Lock {
 
   async #runInDatabase<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
     const parent = use.owner ? use.owner.sender() : scopeOn(use.pool);
+    if (!use.owner && isLeftOver(use.pool)) {
+      use.site.warnOfLeftover();
+    }
     if (!parent) {
       return await this.#commit(use, waiting, work);
     }

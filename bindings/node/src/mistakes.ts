@@ -45,10 +45,18 @@ export class CallSite {
   }
 
   warnOfOtherConnection(): void {
-    const place = locate(this.#work, this.#call);
     const effect = "so that write is not part of its transaction: a rollback leaves it, and a retry repeats it";
-    const message = `${place} writes on another connection of db, ${effect}; send it on tx, the work's second argument`;
-    warnOnce(`connection ${place} ${identify(this.#work)}`, () => message);
+    this.#warn(`writes on another connection of db, ${effect}; send it on tx, the work's second argument`);
+  }
+
+  warnOfLeftover(): void {
+    const effect = "so it is not rolled back with that, and a retry repeats it";
+    this.#warn(`has started after the work around it had failed, ${effect}; give its lock that work's tx as db`);
+  }
+
+  #warn(problem: string): void {
+    const message = `${locate(this.#work, this.#call)} ${problem}`;
+    warnOnce(`${message} ${identify(this.#work)}`, () => message);
   }
 }
 

@@ -70,8 +70,10 @@ export class Transaction {
     let step: Step;
     try {
       step = readStep(invoke("startPhase", this.#handle, phase));
+      // Only a phase that starts with `begin` tries again. Another may begin later, to ask what has become of the work.
+      const mayRetry = step.kind === "begin";
       while (step.kind === "wait" || STATEMENTS.has(step.kind)) {
-        if (step.kind === "begin") {
+        if (mayRetry && step.kind === "begin") {
           firstOfTry = this.#errors.length;
         }
         step = readStep(await this.#advance(step));

@@ -11,8 +11,16 @@ import type { Pool } from "./pool";
 import { Savepoints } from "./savepoints";
 
 const storage = new AsyncLocalStorage<Scope | undefined>();
-/** The number of scopes whose work is running. */
-let running = 0;
+/** The number of scopes that need the storage. While it is enabled, it slows down every promise of the process. */
+let users = 0;
+/** How long after a failure the tasks that the work has left running are still recognised. */
+const LEFTOVER_MILLIS = 60_000;
+
+function stopUsingStorage(): void {
+  if (--users === 0) {
+    storage.disable();
+  }
+}
 
 /**
  * Returns the open scopes that the caller is in, from the innermost. A task that outlives its work is not in that one.
@@ -36,8 +44,21 @@ export function scopeOn(pool: Pool): Scope | undefined {
   return openScopes().find((scope) => scope.outer.pool.core === pool.core);
 }
 
+/**
+ * Returns whether the caller is left over from work on this pool that has thrown, as after a failed `Promise.all`.
+ * @internal
+ */
+export function isLeftOver(pool: Pool): boolean {
+  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+    if (scope.outer.pool.core === pool.core && (scope.isOpen || scope.hasFailed)) {
+      return scope.hasFailed;
+    }
+  }
+  return false;
+}
+
 function inScope<T>(scope: Scope | undefined, callback: () => T): T {
-  return running === 0 || storage.getStore() === scope ? callback() : storage.run(scope, callback);
+  return users === 0 || storage.getStore() === scope ? callback() : storage.run(scope, callback);
 }
 
 /**
@@ -113,6 +134,10 @@ export class Scope {
     return this.#state === "open";
   }
 
+  get hasFailed(): boolean {
+    return this.#state === "failed";
+  }
+
   /** Returns whether `error` has ended a wait only because the work has returned without awaiting it. */
   hasLeftBehind(error: unknown): boolean {
     return this.#state === "returned" && error === this.#settled?.signal.reason;
@@ -121,7 +146,7 @@ export class Scope {
   /** Runs the work, and waits for joined work that it has left running. Throws if the result must not commit. */
   async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
     let value: T;
-    running++;
+    users++;
     try {
       value = await storage.run(this, work);
       this.#state = "returned";
@@ -137,9 +162,10 @@ export class Scope {
         // Without a connection, the joined work can do no harm, and the rollback reports the cause.
         await unlessAborted(this.#lastTurn, this.outer.session.lost).catch(() => undefined);
       }
-      if (--running === 0) {
-        // While it is enabled, it slows down every promise of the process.
-        storage.disable();
+      if (this.hasFailed) {
+        outsideWork(() => setTimeout(stopUsingStorage, LEFTOVER_MILLIS).unref());
+      } else {
+        stopUsingStorage();
       }
     }
     this.#checkUsable();

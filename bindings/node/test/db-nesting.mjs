@@ -281,6 +281,23 @@ export function testNestingOnce() {
     assert.equal(await countEffects(database), 0);
   });
 
+  test("a lock that starts after its work has failed is reported, or refused if it was given tx", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const failed = gate();
+    let late;
+    const paying = client.idempotent("pay", { db }).run((_, tx) => {
+      const take = (db) => failed.passed.then(() => client.lock("account", { db }).run(function leftover() {}));
+      late = Promise.allSettled([take(db), take(tx)]);
+      fail();
+    });
+    await assert.rejects(paying, RangeError);
+    failed.open();
+    const [withPool, withTx] = await late;
+    assert.deepEqual([withPool.status, withTx.reason.code], ["fulfilled", MISUSE.code]);
+    assert.ok(logged.some((message) => /leftover .* after the work around it had failed/.test(message)));
+  });
+
   test("a statement that nested work has undone by accident fails the transaction", async (t) => {
     const database = await postgres(t);
     const { db } = database;
