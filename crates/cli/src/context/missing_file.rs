@@ -10,7 +10,9 @@ use tempfile::TempDir;
 
 /// Returns the absolute path of the file that opening this store would create.
 pub(crate) fn path(choice: &StoreChoice) -> Option<PathBuf> {
-    if choice.url.scheme != Scheme::Sqlite || choice.url.path.ends_with('/') {
+    // A build without SQLite creates no file. Opening the store reports that it was left out.
+    let is_sqlite = cfg!(feature = "sqlite") && choice.url.scheme == Scheme::Sqlite;
+    if !is_sqlite || choice.url.path.ends_with('/') {
         return None;
     }
     let path = std::path::absolute(&choice.url.path).ok()?;
