@@ -45,6 +45,13 @@
       <version>7.0.8</version>
       <optional>true</optional>
     </dependency>
+    <!-- If the application has it, a JdbcTemplate uses the connection of work in a database. -->
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-jdbc</artifactId>
+      <version>7.0.8</version>
+      <optional>true</optional>
+    </dependency>
   </dependencies>
 
   <build>
@@ -271,6 +278,7 @@
               <sourceDirectories>
                 <directory>${project.basedir}</directory>
                 <directory>${project.basedir}/../spring-boot</directory>
+                <directory>${project.basedir}/../../testing/applications/interpreters/java</directory>
                 <directory>${project.basedir}/../../testing/bench/peers/java</directory>
                 <directory>${project.basedir}/../../testing/frameworks/apps</directory>
                 <directory>${project.basedir}/../../testing/scenarios/drivers</directory>

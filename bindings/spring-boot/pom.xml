@@ -209,6 +209,12 @@
           <scope>test</scope>
         </dependency>
         <dependency>
+          <groupId>io.vavr</groupId>
+          <artifactId>vavr</artifactId>
+          <version>0.10.6</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
           <groupId>org.mockito</groupId>
           <artifactId>mockito-core</artifactId>
           <scope>test</scope>

@@ -1,10 +1,6 @@
 package io.leasehold;
 
 import java.lang.System.Logger.Level;
-import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.InvocationTargetException;
-import java.lang.reflect.Method;
-import java.lang.reflect.Proxy;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.ResultSet;
@@ -86,34 +82,6 @@ final class Connections {
             connection.abort(Runnable::run);
         } catch (SQLException | RuntimeException error) {
             Logs.LOGGER.log(Level.WARNING, "cannot discard a database connection", error);
-        }
-    }
-
-    /** Returns a view of a connection through which the work cannot end its transaction. */
-    static Connection guarded(Connection connection) {
-        InvocationHandler guard = (proxy, method, arguments) -> switch (method.getName()) {
-            case "close" -> null;
-            case "equals" -> proxy == arguments[0];
-            default -> forward(connection, method, arguments);
-        };
-        return (Connection) Proxy.newProxyInstance(
-                Connections.class.getClassLoader(), new Class<?>[] {Connection.class}, guard);
-    }
-
-    private static Object forward(Connection connection, Method method, Object[] arguments) throws Throwable {
-        boolean endsTransaction = switch (method.getName()) {
-            case "commit", "rollback" -> arguments == null;
-            case "setAutoCommit" -> (Boolean) arguments[0];
-            default -> false;
-        };
-        if (endsTransaction) {
-            throw ConfigException.ofDatabase("the work called " + method.getName() + "() on its connection",
-                    "return from the work to commit, or throw to roll back");
-        }
-        try {
-            return method.invoke(connection, arguments);
-        } catch (InvocationTargetException failure) {
-            throw failure.getCause();
         }
     }
 }

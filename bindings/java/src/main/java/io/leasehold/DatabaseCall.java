@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicReference;
@@ -65,15 +66,41 @@ public final class DatabaseCall {
         return run(ResultFormat.json(codec), work);
     }
 
+    /**
+     * Removes the result from this database and from the store, so that the next caller does the work again. Unlike
+     * {@link IdempotentCall#forget}, it needs no marker. It joins a transaction of this thread that has work with
+     * the same data source.
+     *
+     * @return whether the key was done
+     * @throws SQLException if the database failed
+     */
+    public boolean forget() throws SQLException {
+        WorkScope scope = WorkScope.innermost();
+        if (scope != null && scope.isOf(source)) {
+            Transaction joined = Transaction.ofForget(call, scope.connection(), Transaction.Boundaries.JOINED);
+            try {
+                return joined.run(Transaction.Phase.FORGET).number() != 0;
+            } finally {
+                joined.end();
+            }
+        }
+        OwnTransaction.Factory factory = (lent, boundaries) -> Transaction.ofForget(call, lent, boundaries);
+        return OwnTransaction.runAlone(source, source.getConnection(), factory, Transaction.Phase.FORGET).number() != 0;
+    }
+
+    private void look(Lookup lookup) throws SQLException {
+        Connection connection = ConnectionWait.borrow(source, call.key(), lookup::connectionWait);
+        OwnTransaction.runAlone(source, connection, lookup::transaction, Transaction.Phase.LOOK);
+    }
+
     private <T, E extends Exception> T run(ResultFormat<T> format, DatabaseWork<Lease, ? extends T, E> work)
             throws E, SQLException, InterruptedException {
         call.checkKey(work);
-        Reply reply = call.begin().await();
-        if (!reply.flag()) {
-            return format.decode(call, reply.text(), reply.text());
+        Lookup.Start start = Lookup.begin(call, false, this::look);
+        Lease lease = start.lease();
+        if (lease == null) {
+            return format.decode(call, start.json(), start.text());
         }
-        Lease lease = Lease.receive(reply);
-        lease.deferRelease();
         try (OwnTransaction own = OwnTransaction.borrow(source, new Transaction.Subject(lease, maxIdle, null))) {
             Transaction.Step opened = own.open();
             if (opened.isDone()) {
@@ -83,6 +110,8 @@ public final class DatabaseCall {
             own.<Lease, T, E>commit(lease, (held, connection) -> Runner.finished(work.run(held, connection), held),
                     value -> result.updateAndGet(none -> format.encode(lease, value)));
             return result.get().value();
+        } catch (FailedResult failed) {
+            return failed.value();
         } finally {
             IdempotentCall.endWithoutResult(lease);
         }

@@ -79,6 +79,9 @@ public final class DatabaseJob {
             run.stop().noteCommit();
             run.lease().noteSettled();
             return result;
+        } catch (FailedResult failed) {
+            run.stop().setUndoneReason(FailedResult.REASON);
+            return new JobResult.Ran<>(failed.value());
         }
     }
 

@@ -2,11 +2,15 @@ package io.leasehold;
 
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 import javax.sql.DataSource;
 
 /**
  * A {@link LeaseLock} whose work runs in a transaction that is {@linkplain Fence fenced} for each of its names, and
  * commits only if the lease is still held. It is immutable.
+ *
+ * <p>Inside other work with the same data source, it joins that transaction, and keeps its lease until that ends. It
+ * then waits for two TTLs by default.
  */
 public final class DatabaseLock {
     private final LeaseLock lock;
@@ -70,16 +74,39 @@ public final class DatabaseLock {
     private <T, E extends Exception> T runWithin(Duration wait, DatabaseWork<Lease, T, E> work)
             throws E, SQLException, InterruptedException {
         Arguments.required(work, "work");
-        return lock.<T, E>runUnder(lock.start(LeaseLock.Mode.WAIT, wait).await(), lease -> {
-            try (OwnTransaction own = OwnTransaction.borrow(source, new Transaction.Subject(lease, maxIdle, wait))) {
-                own.open();
-                T value = own.<Lease, T, E>commit(
-                        lease, (held, connection) -> Runner.finished(work.run(held, connection), held), any -> null);
-                lease.noteSettled();
-                return value;
+        DatabaseWork<Lease, T, E> finishing =
+                (lease, connection) -> Runner.finished(work.run(lease, connection), lease);
+        WorkScope enclosing = WorkScope.working();
+        boolean isJoined = enclosing != null && enclosing.isOf(source);
+        Lease granted = lock.take(isJoined ? LeaseLock.Mode.JOINED : LeaseLock.Mode.WAIT, wait, Call::await);
+        return lock.<T, E>runUnder(granted, lease -> {
+            try {
+                if (isJoined) {
+                    return new JoinedLock(enclosing, lock.client(), maxIdle, wait).run(lease, finishing);
+                }
+                return commit(lease, wait, finishing);
+            } catch (FailedResult failed) {
+                return failed.value();
             } catch (SQLException failure) {
                 throw Runner.<RuntimeException>undeclared(failure);
             }
         });
+    }
+
+    private <T, E extends Exception> T commit(Lease lease, Duration wait, DatabaseWork<Lease, T, E> work)
+            throws E, SQLException, InterruptedException {
+        // The engine fences one grant. A lease has more only if it includes names that an enclosing transaction keeps.
+        List<Lease> parts = lease.parts();
+        try (OwnTransaction own = OwnTransaction.borrow(source, new Transaction.Subject(parts.get(0), maxIdle, wait))) {
+            own.open();
+            T value = own.<Lease, T, E>commit(lease, (held, connection) -> {
+                if (parts.size() == 1) {
+                    return work.run(held, connection);
+                }
+                return new JoinedLock(WorkScope.working(), lock.client(), maxIdle, wait).run(held, work);
+            }, any -> null);
+            lease.noteSettled();
+            return value;
+        }
     }
 }

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.sql.Connection;
 import java.sql.SQLException;
 import javax.sql.DataSource;
 
@@ -28,8 +29,7 @@ public final class DoneTable {
      */
     public static long sweep(DataSource dataSource) throws SQLException {
         NativeLibrary.load();
-        try (OwnTransaction own = OwnTransaction.borrow(Arguments.required(dataSource, "dataSource"), null)) {
-            return own.sweep();
-        }
+        Connection connection = Arguments.required(dataSource, "dataSource").getConnection();
+        return OwnTransaction.runAlone(dataSource, connection, Transaction::ofSweep, Transaction.Phase.SWEEP).number();
     }
 }

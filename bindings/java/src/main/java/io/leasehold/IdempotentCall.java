@@ -103,7 +103,7 @@ public final class IdempotentCall {
     /**
      * Does the work in a transaction that also stores its result. Set the other options first.
      *
-     * @param dataSource lends one connection to PostgreSQL, MySQL, MariaDB or SQLite, once the lease is held
+     * @param dataSource lends a connection to PostgreSQL, MySQL, MariaDB or SQLite, for the work or to read its result
      * @return the call in that database, which needs the {@link DoneTable}
      */
     public DatabaseCall in(DataSource dataSource) {
@@ -114,7 +114,8 @@ public final class IdempotentCall {
      * Does the work on this thread and stores its text, or returns the text that another caller has stored. If that
      * caller is still working, this waits for it.
      *
-     * <p>Work that returns is marked as done, even if its lease was lost or its result is over 64 KiB as JSON.
+     * <p>Work that returns is marked as done, even if its lease was lost or its result is over 64 KiB as JSON. A
+     * returned {@code Result.failure} of Kotlin or {@code Try.Failure} of Vavr is not.
      *
      * @param <E> the type of the work's checked exception
      * @param work the work, which may return {@code null}
@@ -208,12 +209,21 @@ public final class IdempotentCall {
     }
 
     /**
-     * Removes the result, so that the next caller does the work again.
+     * Removes the result, so that the next caller does the work again. For work in a database, prefer
+     * {@link DatabaseCall#forget}.
      *
      * @return whether the key was done
      */
     public boolean forget() {
         return client.call(Native::forgetIdempotent, request()).awaitUninterruptibly().flag();
+    }
+
+    ClientHandle client() {
+        return client;
+    }
+
+    String key() {
+        return key;
     }
 
     Options options() {
@@ -237,6 +247,11 @@ public final class IdempotentCall {
         return client.call(Native::beginIdempotent, request());
     }
 
+    /** Starts a call with {@code db}, whose result {@link Lookup} reads. */
+    Call beginIn(boolean isJoined) {
+        return client.call(Native::beginIdempotentIn, request().flag(isJoined));
+    }
+
     /** Returns the exception for a stored result that the codec cannot read. */
     LeaseholdException undecodable() {
         return Errors.read(new Reply(Native.refuseReplay(Native.NO_HANDLE, request().bytes())));
@@ -251,7 +266,7 @@ public final class IdempotentCall {
         return new IdempotentCall(client, key, changed);
     }
 
-    private Request request() {
+    Request request() {
         return new Request().text(key).text(options.fingerprint()).duration(options.waitFor())
                 .duration(options.remember()).duration(options.ttl()).text(options.canonical());
     }
@@ -263,6 +278,10 @@ public final class IdempotentCall {
         }
         Lease lease = Lease.receive(reply);
         T value = perform(lease, work);
+        if (FailedResult.isFailure(value)) {
+            endWithoutResult(lease);
+            return value;
+        }
         ResultFormat.Encoded<T> result = new ResultFormat.Encoded<>(ResultFormat.Encoding.UNENCODABLE, null, value);
         try {
             result = format.encode(lease, value);

@@ -392,6 +392,9 @@ public final class Job {
         try {
             value = run.stop().perform(work, run);
             wasInterrupted = Runner.complete(value, run.lease());
+            if (FailedResult.isFailure(value)) {
+                run.stop().setUndoneReason(FailedResult.REASON);
+            }
             // Work that returns because of an interrupt has probably stopped halfway.
             if (interrupter.stop() == null && !run.stop().isCommitted()
                     && (Thread.interrupted() || run.stop().hasInterrupted())) {

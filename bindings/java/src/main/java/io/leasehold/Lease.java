@@ -7,6 +7,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
 
@@ -21,6 +22,11 @@ public final class Lease implements AutoCloseable {
     private final Map<String, Long> tokens;
     private final List<LiveLeases.Key> keys;
     private final long handle;
+    /** The engine's grants: this lease itself, unless it is made of leases that transactions keep. */
+    private final List<Lease> parts;
+    /** Gives those back. It is {@code null} for a lease that the engine has granted. */
+    private final Runnable giveBack;
+    private final AtomicBoolean isReleased = new AtomicBoolean();
     /** A loss that the release has found. The engine's own watch ends when the release begins. */
     private final CompletableFuture<LeaseLostException> lateLoss = new CompletableFuture<>();
     /** Set if the application must end this lease itself. */
@@ -29,6 +35,9 @@ public final class Lease implements AutoCloseable {
     /** Whether a job releases this lease when its work has returned, and with which cooldown. */
     private volatile boolean isReleaseDeferred;
     private volatile Duration deferredCooldown;
+    /** Whether a transaction releases this lease when it ends. */
+    private volatile boolean isKept;
+    private volatile boolean warnsInWork;
     private volatile boolean hasCommitted;
     private volatile boolean isSettled;
 
@@ -40,7 +49,24 @@ public final class Lease implements AutoCloseable {
         tokens = Collections.unmodifiableMap(read);
         keys = read.entrySet().stream().map(it -> new LiveLeases.Key(it.getKey(), it.getValue())).toList();
         handle = reply.number();
+        parts = List.of(this);
+        giveBack = null;
         HANDOFFS.incrementAndGet();
+    }
+
+    private Lease(Map<String, Lease> byName, Runnable giveBack) {
+        Map<String, Long> chosen = new LinkedHashMap<>();
+        byName.forEach((name, part) -> chosen.put(name, part.tokens.get(name)));
+        tokens = Collections.unmodifiableMap(chosen);
+        keys = List.of();
+        parts = byName.values().stream().distinct().toList();
+        handle = parts.get(0).handle;
+        this.giveBack = giveBack;
+    }
+
+    /** Returns a lease for some names of other leases. Its release releases those, and then calls {@code giveBack}. */
+    static Lease madeOf(Map<String, Lease> byName, Runnable giveBack) {
+        return new Lease(byName, giveBack);
     }
 
     /**
@@ -88,7 +114,9 @@ public final class Lease implements AutoCloseable {
      * @throws LeaseLostException if the lease is lost or released
      */
     public long check() {
-        Native.invoke(Native::check, handle);
+        for (Lease part : parts) {
+            Native.invoke(Native::check, part.handle);
+        }
         return token();
     }
 
@@ -100,7 +128,8 @@ public final class Lease implements AutoCloseable {
     /** {@return how long the lease lasts if no further renewal succeeds, or zero if it has ended} */
     public Duration remaining() {
         try {
-            return Native.invoke(Native::check, handle).duration();
+            return Collections.min(
+                    parts.stream().map(part -> Native.invoke(Native::check, part.handle).duration()).toList());
         } catch (LeaseLostException lost) {
             return Duration.ZERO;
         }
@@ -114,7 +143,7 @@ public final class Lease implements AutoCloseable {
      */
     public void ensure(Duration validity) {
         Request request = new Request().duration(Arguments.duration(validity, "validity"));
-        new Call(Native::ensure, handle, request).awaitUninterruptibly();
+        parts.forEach(part -> new Call(Native::ensure, part.handle, request).awaitUninterruptibly());
     }
 
     /** Renews the lease now, and throws {@link LeaseLostException} if the store no longer has it. */
@@ -130,7 +159,8 @@ public final class Lease implements AutoCloseable {
      * @throws LeaseLostException if the lease is lost, or its deadline has passed
      */
     public void setDeadline(Duration after) {
-        Native.invoke(Native::setDeadline, handle, new Request().duration(Arguments.duration(after, "after")));
+        Request request = new Request().duration(Arguments.duration(after, "after"));
+        parts.forEach(part -> Native.invoke(Native::setDeadline, part.handle, request));
         hasDeadline = true;
         if (grant != null) {
             grant.setDeadline();
@@ -142,7 +172,7 @@ public final class Lease implements AutoCloseable {
      * follows a crash. This makes no request.
      */
     public void waiveAtLeast() {
-        Native.invoke(Native::waiveAtLeast, handle);
+        parts.forEach(part -> Native.invoke(Native::waiveAtLeast, part.handle));
     }
 
     /**
@@ -154,6 +184,15 @@ public final class Lease implements AutoCloseable {
      */
     public Lease onLost(Consumer<? super LeaseLostException> callback) {
         Arguments.required(callback, "callback");
+        if (giveBack != null) {
+            AtomicBoolean isTold = new AtomicBoolean();
+            parts.forEach(part -> part.onLost(lost -> {
+                if (!isTold.getAndSet(true)) {
+                    callback.accept(lost);
+                }
+            }));
+            return this;
+        }
         Call.async(() -> new Call(Native::lost, handle)).whenComplete((never, error) -> {
             if (error instanceof LeaseLostException lost && lost.reason() != LeaseLostException.Reason.RELEASED) {
                 Callbacks.execute(() -> callback.accept(lost));
@@ -180,13 +219,29 @@ public final class Lease implements AutoCloseable {
      * @param cooldown the time from now
      */
     public void releaseWithCooldown(Duration cooldown) {
-        if (!defers(Arguments.duration(cooldown, "cooldown"))) {
+        Arguments.duration(cooldown, "cooldown");
+        if (giveBack != null) {
+            releaseParts(cooldown);
+        } else if (isKept) {
+            if (!cooldown.isZero()) {
+                deferredCooldown = cooldown;
+            }
+            check();
+        } else if (!defers(cooldown)) {
             awaitEnd(startRelease(cooldown)::awaitUninterruptibly);
         }
     }
 
     /** {@return a future of <code>release()</code>} Cancelling it does not stop the release. */
     public CompletableFuture<Void> releaseAsync() {
+        if (giveBack != null || isKept) {
+            try {
+                release();
+                return CompletableFuture.completedFuture(null);
+            } catch (LeaseholdException error) {
+                return CompletableFuture.failedFuture(error);
+            }
+        }
         if (defers(Duration.ZERO)) {
             return CompletableFuture.completedFuture(null);
         }
@@ -229,13 +284,50 @@ public final class Lease implements AutoCloseable {
         return handle;
     }
 
+    List<Lease> parts() {
+        return parts;
+    }
+
+    boolean isReleased() {
+        return isReleased.get();
+    }
+
+    boolean isKept() {
+        return isKept;
+    }
+
+    /** Makes the public methods leave the release to a transaction, which calls {@link #releaseKept}. */
+    void noteKept() {
+        isKept = true;
+    }
+
+    /** Releases after the transaction has ended. A loss that matters has already stopped its commit. */
+    void releaseKept() {
+        Duration cooldown = deferredCooldown == null ? Duration.ZERO : deferredCooldown;
+        isKept = false;
+        try {
+            handOff(Native::release, new Request().duration(cooldown)).awaitUninterruptibly();
+        } catch (LeaseholdException error) {
+            noteLoss(error);
+            Logs.warn("the transaction that kept " + name() + " has ended, but the release has failed: "
+                    + error.getMessage());
+        }
+    }
+
+    /** Makes a release inside work with {@code db} log a warning. */
+    void warnIfReleasedInWork() {
+        warnsInWork = true;
+    }
+
     boolean hasDeadline() {
         return hasDeadline;
     }
 
     /** Leaves it to the application to end this lease. {@code acquirer} is {@code null} for the result of a future. */
     Lease watched(ClientState client, Thread acquirer) {
-        grant = Grant.of(client, this, acquirer);
+        if (giveBack == null) {
+            grant = Grant.of(client, this, acquirer);
+        }
         return this;
     }
 
@@ -249,8 +341,11 @@ public final class Lease implements AutoCloseable {
         return deferredCooldown;
     }
 
-    /** Turns a write lease into a read lease. */
+    /** Turns a write lease into a read lease. One that a transaction keeps stays exclusive. */
     void downgrade() {
+        if (giveBack != null || isKept) {
+            return;
+        }
         HANDOFFS.incrementAndGet();
         new Call(Native::downgrade, handle).awaitUninterruptibly();
     }
@@ -265,6 +360,7 @@ public final class Lease implements AutoCloseable {
     Call handOff(Native.Function function, Request request) {
         HANDOFFS.incrementAndGet();
         isReleaseDeferred = false;
+        isReleased.set(true);
         stopWatching();
         return new Call(function, handle, request);
     }
@@ -328,7 +424,32 @@ public final class Lease implements AutoCloseable {
         return defers;
     }
 
+    private void releaseParts(Duration cooldown) {
+        if (isReleased.getAndSet(true)) {
+            return;
+        }
+        LeaseholdException failure = null;
+        for (Lease part : parts) {
+            try {
+                part.releaseWithCooldown(cooldown);
+            } catch (LeaseholdException error) {
+                failure = error;
+            }
+        }
+        giveBack.run();
+        if (failure != null && !isSettled) {
+            throw failure;
+        }
+    }
+
     private Call startRelease(Duration cooldown) {
+        WorkScope scope = WorkScope.working();
+        // The starter warns of a release in any transaction of Spring.
+        if (warnsInWork && scope != null && !scope.isSprings() && !isSettled && !isReleased()) {
+            CallSites.warnOnce("a release", place -> "the lock " + name() + " is released inside work with db, at "
+                    + place + ". The next holder can read old data before the commit. Use in(dataSource).run(..) on"
+                    + " the lock, which keeps it until then");
+        }
         ReleaseObservers.tell(this, false);
         return handOff(Native::release, new Request().duration(cooldown));
     }

@@ -20,6 +20,9 @@ import javax.sql.DataSource;
  * <p>Each acquire is a holder of its own, so a thread that acquires twice waits for itself. {@link #reentrant()}
  * gives a lock that belongs to a thread.
  *
+ * <p>If {@code run} of an exclusive lock ends inside work {@linkplain #in in a database}, the lease lasts until that
+ * transaction ends. Its thread may take the lock again meanwhile.
+ *
  * <p>An interrupt ends a blocking wait. Cancelling a future, or ending it with {@code orTimeout}, does the same. Both
  * leave the queue, and release a grant that comes too late. So does a future of a lease whose stages have all ended
  * without running, as after a timeout or a rejection by their executor.
@@ -56,7 +59,18 @@ public final class LeaseLock {
     }
 
     /** What an acquire does if the lock is not free. {@code lease.rs} reads the names. */
-    enum Mode { WAIT, TRY }
+    enum Mode {
+        WAIT,
+        TRY,
+        /** Like {@link #WAIT}, with a default limit of two TTLs. */
+        JOINED
+    }
+
+    /** Waits for a call, with or without regard to an interrupt. */
+    @FunctionalInterface
+    interface Waiter<E extends Exception> {
+        Reply await(Call call) throws E;
+    }
 
     LeaseLock(ClientHandle client, Target target, LockOptions options) {
         this.client = client;
@@ -153,7 +167,7 @@ public final class LeaseLock {
      */
     public <T, E extends Exception> T run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runUnder(start(Mode.WAIT, null).await(), work);
+        return runHere(Mode.WAIT, null, work);
     }
 
     /**
@@ -173,7 +187,7 @@ public final class LeaseLock {
      */
     public <T, E extends Exception> T run(Duration wait, Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runUnder(start(Mode.WAIT, Arguments.duration(wait, "wait")).await(), work);
+        return runHere(Mode.WAIT, Arguments.duration(wait, "wait"), work);
     }
 
     /**
@@ -210,7 +224,9 @@ public final class LeaseLock {
      */
     public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
-        return Runner.submit(executor, () -> run(work));
+        warnIfInWork();
+        Mode mode = limited(Mode.WAIT);
+        return Runner.submit(executor, () -> runHere(mode, null, work));
     }
 
     /**
@@ -229,6 +245,7 @@ public final class LeaseLock {
     public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work, Executor executor) {
         Arguments.duration(wait, "wait");
         Arguments.required(work, "work");
+        warnIfInWork();
         return Runner.submit(executor, () -> run(wait, work));
     }
 
@@ -239,7 +256,7 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire() throws InterruptedException {
-        return readWatched(withoutWork().start(Mode.WAIT, null).await(), Thread.currentThread());
+        return watch(withoutWork().take(Mode.WAIT, null, Call::await), Thread.currentThread());
     }
 
     /**
@@ -251,14 +268,14 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire(Duration wait) throws InterruptedException {
-        Call call = withoutWork().start(Mode.WAIT, Arguments.duration(wait, "wait"));
-        return readWatched(call.await(), Thread.currentThread());
+        Lease lease = withoutWork().take(Mode.WAIT, Arguments.duration(wait, "wait"), Call::await);
+        return watch(lease, Thread.currentThread());
     }
 
     /** {@return the lease if the lock is free now} An unreachable store is an exception, never an empty result. */
     public Optional<Lease> tryAcquire() {
-        Call call = withoutWork().start(Mode.TRY, null);
-        return Optional.ofNullable(readWatched(call.awaitUninterruptibly(), Thread.currentThread()));
+        Lease lease = withoutWork().take(Mode.TRY, null, Call::awaitUninterruptibly);
+        return Optional.ofNullable(watch(lease, Thread.currentThread()));
     }
 
     /** {@return a future of <code>acquire()</code>} */
@@ -279,7 +296,7 @@ public final class LeaseLock {
     /** {@return a future of <code>tryAcquire()</code>} */
     public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
         withoutWork();
-        Function<Reply, Optional<Lease>> read = reply -> Optional.ofNullable(readWatched(reply, null));
+        Function<Reply, Optional<Lease>> read = reply -> Optional.ofNullable(watch(read(reply), null));
         Consumer<Optional<Lease>> discard = lease -> lease.ifPresent(Lease::discard);
         return GrantFuture.start(() -> Call.async(() -> start(Mode.TRY, null), read, discard),
                 lease -> lease.map(Lease::isValid).orElse(true), discard);
@@ -326,22 +343,60 @@ public final class LeaseLock {
 
     private CompletableFuture<Lease> acquireLater(Duration wait) {
         return GrantFuture.start(
-                () -> Call.async(() -> start(Mode.WAIT, wait), reply -> readWatched(reply, null), Lease::discard),
+                () -> Call.async(() -> start(Mode.WAIT, wait), reply -> watch(read(reply), null), Lease::discard),
                 Lease::isValid, Lease::discard);
     }
 
-    private Lease readWatched(Reply reply, Thread acquirer) {
-        Lease lease = read(reply);
-        return lease == null ? null : lease.watched(client.state(), acquirer);
+    private Lease watch(Lease lease, Thread acquirer) {
+        return lease == null ? null : asHandle(lease).watched(client.state(), acquirer);
+    }
+
+    /** Notes that the application releases this lease itself. */
+    Lease asHandle(Lease lease) {
+        if (isExclusive()) {
+            lease.warnIfReleasedInWork();
+        }
+        return lease;
+    }
+
+    private boolean isExclusive() {
+        return !target.kind().equals("read") && !target.kind().equals("semaphore");
+    }
+
+    private <T, E extends Exception> T runHere(Mode mode, Duration wait, Work<T, E> work)
+            throws E, InterruptedException {
+        Lease granted = take(mode, wait, Call::await);
+        if (WorkScope.working() == null) {
+            return runUnder(granted, work);
+        }
+        return this.<T, E>runUnder(granted, lease -> {
+            try {
+                return Runner.finished(work.run(lease), lease);
+            } finally {
+                // The enclosing work may catch an exception, and commit what the block has written.
+                keepInWork(lease);
+            }
+        });
+    }
+
+    /** Leaves the release to the transaction whose work this thread is doing. Returns whether that is possible. */
+    boolean keepInWork(Lease lease) {
+        WorkScope scope = WorkScope.working();
+        if (scope == null || !isExclusive() || lease.isReleased()) {
+            return false;
+        }
+        scope.keepPlain(client, lease);
+        return true;
     }
 
     private <T> CompletableFuture<T> runLater(Duration wait, Work<T, ? extends Exception> work) {
         Arguments.required(work, "work");
-        return Runner.async(() -> start(Mode.WAIT, wait), reply -> runUnder(reply, work));
+        warnIfInWork();
+        return Runner.async(() -> start(Mode.WAIT, wait), reply -> runUnder(read(reply), work));
     }
 
-    <T, E extends Exception> T runUnder(Reply granted, Work<T, E> work) throws E, InterruptedException {
-        try (Lease lease = read(granted)) {
+    <T, E extends Exception> T runUnder(Lease granted, Work<T, E> work) throws E, InterruptedException {
+        try (Lease lease = granted) {
             Interrupter interrupter = options.interruptOnLoss() ? Interrupter.watch(lease) : new Interrupter();
             try {
                 return Runner.finished(work.run(lease), lease);
@@ -362,11 +417,55 @@ public final class LeaseLock {
         return new LeaseLock(client, target, changed);
     }
 
+    ClientHandle client() {
+        return client;
+    }
+
+    /** Acquires on this thread, or returns {@code null} if a try fails. Its transactions lend the names they keep. */
+    <E extends Exception> Lease take(Mode mode, Duration wait, Waiter<E> waiter) throws E {
+        if (WorkScope.open().isEmpty() || target.kind().equals("semaphore")) {
+            return read(waiter.await(start(mode, wait)));
+        }
+        Loan loan = new Loan(client, target.names());
+        if (loan.isEmpty()) {
+            return read(waiter.await(start(mode, wait)));
+        }
+        Lease lease = null;
+        try {
+            loan.check();
+            if (loan.missing().isEmpty()) {
+                lease = loan.complete(null);
+            } else {
+                LeaseLock rest = new LeaseLock(client, new Target(target.kind(), loan.missing(), 0), options);
+                Lease granted = read(waiter.await(rest.start(mode, wait)));
+                lease = granted == null ? null : loan.complete(granted);
+            }
+            return lease;
+        } finally {
+            if (lease == null) {
+                loan.giveBack();
+            }
+        }
+    }
+
     Call start(Mode mode, Duration wait) {
         Request request = new Request().number(target.names().size());
         target.names().forEach(request::text);
         options.write(request.text(target.kind()).number(target.permits()));
-        return client.call(Native::acquire, request.text(mode.name()).duration(wait));
+        return client.call(Native::acquire, request.text(limited(mode).name()).duration(wait));
+    }
+
+    /** Two transactions may each keep a lease that the other waits for, and the database cannot see that. */
+    private static Mode limited(Mode mode) {
+        return mode == Mode.WAIT && WorkScope.keepsAnyLease() ? Mode.JOINED : mode;
+    }
+
+    private void warnIfInWork() {
+        if (isExclusive() && WorkScope.working() != null) {
+            CallSites.warnOnce("runAsync", place -> "runAsync of " + String.join(", ", target.names()) + " is called"
+                    + " inside work with db, at " + place + ". Its lock does not last until the commit, so it protects"
+                    + " nothing that the transaction writes. For that, use in(dataSource).run(..) on the lock");
+        }
     }
 
     static Lease read(Reply reply) {

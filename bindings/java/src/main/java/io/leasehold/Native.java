@@ -105,6 +105,12 @@ final class Native {
 
     static native byte[] beginIdempotent(long handle, byte[] request);
 
+    static native byte[] beginIdempotentIn(long handle, byte[] request);
+
+    static native byte[] continueLookup(long handle, byte[] request);
+
+    static native byte[] endLookup(long handle, byte[] request);
+
     static native byte[] endIdempotent(long handle, byte[] request);
 
     static native byte[] refuseReplay(long handle, byte[] request);
@@ -128,6 +134,16 @@ final class Native {
     static native byte[] newTransaction(long handle, byte[] request);
 
     static native byte[] newSweep(long handle, byte[] request);
+
+    static native byte[] newLookupTransaction(long handle, byte[] request);
+
+    static native byte[] newForget(long handle, byte[] request);
+
+    static native byte[] keepLease(long handle, byte[] request);
+
+    static native byte[] connectionWait(long handle, byte[] request);
+
+    static native byte[] refuseConnection(long handle, byte[] request);
 
     static native byte[] startPhase(long handle, byte[] request);
 

@@ -130,7 +130,7 @@ public final class Once {
             run.fail(failure, false);
             throw failure;
         }
-        run.end(null, null);
+        run.end(FailedResult.isFailure(value) ? FailedResult.REASON : null, null);
         if (Runner.isUnfinished(value)) {
             Logs.warn(run.lease().name() + " is marked as done, but has returned an unfinished "
                     + value.getClass().getName() + ": finish the work in the job, or use client.job(name), which waits"

@@ -8,27 +8,64 @@ import javax.sql.DataSource;
 
 /** A transaction on a borrowed connection, which the binding begins and ends. Closing it returns the connection. */
 final class OwnTransaction implements AutoCloseable {
+    private static final boolean HAS_SPRING_JDBC = isPresent("org.springframework.jdbc.datasource.ConnectionHolder");
+
+    private final DataSource source;
     private final Connection connection;
+    private final ConnectionClaim claim;
     private Transaction transaction;
     private boolean wasAutoCommit;
     private boolean isOpen;
+    /** These are {@code null} for a sweep, a lookup or a {@code forget}. */
+    private Lease lease;
+    private WorkScope scope;
+    /** It is {@code null} unless the work has begun, and Spring's code uses its connection. */
+    private SpringJdbc spring;
+    private Outcome outcome = Outcome.ROLLED_BACK;
 
-    private OwnTransaction(Connection connection) {
-        this.connection = connection;
+    enum Outcome { COMMITTED, ROLLED_BACK, UNKNOWN }
+
+    /** Creates the engine's side. */
+    @FunctionalInterface
+    interface Factory {
+        Transaction create(Connection connection, Transaction.Boundaries boundaries) throws SQLException;
     }
 
-    /** Borrows a connection for work under a lease, or for a sweep if {@code subject} is {@code null}. */
+    private OwnTransaction(DataSource source, Connection connection) {
+        this.source = source;
+        this.connection = connection;
+        claim = new ConnectionClaim(connection);
+    }
+
+    /** Borrows a connection for work under a lease. */
     static OwnTransaction borrow(DataSource source, Transaction.Subject subject) throws SQLException {
-        OwnTransaction own = new OwnTransaction(source.getConnection());
+        Connection connection = ConnectionWait.borrow(source, subject.lease().name(), subject::connectionWait);
+        OwnTransaction own = on(source, connection, (lent, boundaries) -> Transaction.of(subject, lent, boundaries));
+        own.lease = subject.lease();
+        own.scope = new WorkScope(source, connection, false);
+        return own;
+    }
+
+    /** Runs a phase that has no work, and returns the connection. */
+    static Transaction.Step runAlone(DataSource source, Connection connection, Factory factory, Transaction.Phase phase)
+            throws SQLException {
+        try (OwnTransaction own = on(source, connection, factory)) {
+            // Each statement commits by itself, unless the phase asks for a transaction.
+            connection.setAutoCommit(true);
+            return own.transaction.run(phase);
+        }
+    }
+
+    private static OwnTransaction on(DataSource source, Connection connection, Factory factory) throws SQLException {
+        OwnTransaction own = new OwnTransaction(source, connection);
         try {
-            if (Connections.isInTransaction(own.connection)) {
+            if (Connections.isInTransaction(connection)) {
                 throw ConfigException.ofDatabase("the DataSource returned a connection with an open transaction",
                         "pass the pool itself, with autocommit on for SQLite; to join a transaction of Spring, set"
                                 + " db = true in the annotation");
             }
-            own.wasAutoCommit = own.connection.getAutoCommit();
-            own.transaction = subject == null ? Transaction.ofSweep(own.connection, own::cross)
-                    : Transaction.of(subject, own.connection, own::cross);
+            own.wasAutoCommit = connection.getAutoCommit();
+            own.transaction = factory.create(connection, new Transaction.Boundaries(false, own::cross));
             return own;
         } catch (Throwable failure) {
             own.close();
@@ -37,44 +74,96 @@ final class OwnTransaction implements AutoCloseable {
     }
 
     Transaction.Step open() throws SQLException {
+        scope.claim(lease);
         return transaction.run(Transaction.Phase.OPEN);
     }
 
-    long sweep() throws SQLException {
-        // A sweep commits each statement by itself, unless it asks for a transaction.
-        connection.setAutoCommit(true);
-        return transaction.run(Transaction.Phase.SWEEP).number();
-    }
-
-    /** Does the work and commits it, or rolls it back. {@code result} gives {@code null} for a lock or a job. */
+    /**
+     * Does the work and commits it, or rolls it back. {@code result} gives {@code null} for a lock or a job.
+     *
+     * @throws FailedResult if the work has returned a failure
+     */
     <H, T, E extends Exception> T commit(H holder, DatabaseWork<H, T, E> work,
             Function<T, ResultFormat.Encoded<?>> result) throws E, SQLException, InterruptedException {
         T value;
         ResultFormat.Encoded<?> encoded;
         try {
-            value = work.run(holder, Connections.guarded(connection));
+            value = perform(holder, work);
             encoded = result.apply(value);
+            scope.check();
         } catch (Throwable failure) {
             transaction.abort(failure);
             throw failure;
         }
+        outcome = Outcome.UNKNOWN;
         transaction.close(encoded);
+        outcome = Outcome.COMMITTED;
         return value;
     }
 
     /** It throws nothing, because the work may be committed. */
     @Override
     public void close() {
+        try {
+            returnConnection();
+        } finally {
+            if (scope != null) {
+                scope.end();
+            }
+            if (spring != null) {
+                spring.complete(outcome);
+            }
+        }
+    }
+
+    private <H, T, E extends Exception> T perform(H holder, DatabaseWork<H, T, E> work)
+            throws E, SQLException, InterruptedException {
+        WorkConnection lent = new WorkConnection(connection);
+        if (HAS_SPRING_JDBC) {
+            spring = SpringJdbc.bind(lease.name(), source, lent.view());
+        }
+        Runnable leave = scope.enter(transaction);
+        try {
+            T value = work.run(holder, lent.view());
+            FailedResult.throwIfFailure(value);
+            if (spring != null) {
+                spring.prepareCommit();
+            }
+            lent.check();
+            return value;
+        } finally {
+            leave.run();
+            if (spring != null) {
+                spring.unbind();
+            }
+        }
+    }
+
+    private void returnConnection() {
         boolean isClean = (transaction == null || transaction.end()) && !isOpen;
         try (connection) {
-            // Turning autocommit on would commit what a failed rollback has left.
-            if (!isClean) {
-                Connections.discard(connection);
-            } else if (transaction != null) {
-                restoreAutoCommit();
+            try {
+                // Turning autocommit on would commit what a failed rollback has left.
+                if (!isClean) {
+                    Connections.discard(connection);
+                } else if (transaction != null) {
+                    restoreAutoCommit();
+                }
+            } finally {
+                // The pool may lend the connection again as soon as it is closed.
+                claim.end();
             }
         } catch (SQLException | RuntimeException error) {
             Logs.LOGGER.log(isClean ? Level.WARNING : Level.DEBUG, "cannot return a database connection", error);
+        }
+    }
+
+    private static boolean isPresent(String type) {
+        try {
+            Class.forName(type, false, OwnTransaction.class.getClassLoader());
+            return true;
+        } catch (ClassNotFoundException | LinkageError absent) {
+            return false;
         }
     }
 

@@ -43,7 +43,7 @@ public final class ReentrantLeaseLock implements Lock {
     public void lock() {
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.start(Mode.WAIT, null).awaitUninterruptibly());
+            enter(lock.take(Mode.WAIT, null, Call::awaitUninterruptibly));
         }
     }
 
@@ -52,7 +52,7 @@ public final class ReentrantLeaseLock implements Lock {
         throwIfInterrupted();
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.start(Mode.WAIT, null).await());
+            enter(lock.take(Mode.WAIT, null, Call::await));
         }
     }
 
@@ -67,14 +67,14 @@ public final class ReentrantLeaseLock implements Lock {
         Duration limit = Arguments.duration(wait, "wait");
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.start(Mode.WAIT, limit).await());
+            enter(lock.take(Mode.WAIT, limit, Call::await));
         }
     }
 
     @Override
     public boolean tryLock() {
         leaveIfPastDeadline();
-        return !isUpgrade() && (reenter() || enter(lock.start(Mode.TRY, null).awaitUninterruptibly()));
+        return !isUpgrade() && (reenter() || enter(lock.take(Mode.TRY, null, Call::awaitUninterruptibly)));
     }
 
     @Override
@@ -83,7 +83,7 @@ public final class ReentrantLeaseLock implements Lock {
         Duration wait = Duration.ofNanos(Math.max(0, Arguments.required(unit, "unit").toNanos(time)));
         leaveIfPastDeadline();
         try {
-            return !isUpgrade() && (reenter() || enter(lock.start(Mode.WAIT, wait).await()));
+            return !isUpgrade() && (reenter() || enter(lock.take(Mode.WAIT, wait, Call::await)));
         } catch (BusyException busy) {
             return false;
         }
@@ -185,10 +185,9 @@ public final class ReentrantLeaseLock implements Lock {
         return hold != null;
     }
 
-    private boolean enter(Reply reply) {
-        Lease lease = LeaseLock.read(reply);
+    private boolean enter(Lease lease) {
         if (lease != null) {
-            count(holds.add(name, lease), 1);
+            count(holds.add(name, lock.asHandle(lease)), 1);
         }
         return lease != null;
     }

@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 
 /**
  * The work of a lock, a job or an idempotent call, in transactions that Spring begins and ends. This is public only for
@@ -22,6 +23,31 @@ public final class SpringWork {
      * @param result that result
      */
     public record Begun(SpringWork work, Object result) {
+    }
+
+    /** Reads the row of an idempotent call without its lease. */
+    @FunctionalInterface
+    public interface Look {
+        /**
+         * Runs the queries. It neither begins nor ends a transaction.
+         *
+         * @param connection a connection to the work's database
+         * @throws SQLException if the database fails
+         */
+        void on(Connection connection) throws SQLException;
+    }
+
+    /** The way from an idempotent call to its database, before its transaction has begun. */
+    public interface Route {
+        /** {@return whether the call must read its row under its lease, as it does in a transaction that is open} */
+        boolean isJoined();
+
+        /**
+         * Lends a connection, and takes it back. If it lends none, the row counts as missing.
+         *
+         * @param look what needs the connection
+         */
+        void lend(Look look);
     }
 
     private SpringWork(Transaction.Subject subject, IdempotentCall call, ResultFormat<Object> format) {
@@ -43,7 +69,60 @@ public final class SpringWork {
     }
 
     /**
-     * Begins an idempotent call. Unless it is replayed or shares a lease, {@link #endCall} must follow.
+     * Returns the grants that a lock's lease is made of. Each needs work of its own, which fences its names.
+     *
+     * @param lease the lease
+     * @return only the lease itself, unless a transaction keeps some of its names
+     */
+    public static List<Lease> partsOf(Lease lease) {
+        return lease.parts();
+    }
+
+    /**
+     * Returns whether a result stands for a failure, as Kotlin's {@code Result} and Vavr's {@code Try} can.
+     *
+     * @param value what the work has returned
+     * @return whether the work must be rolled back
+     */
+    public static boolean isFailure(Object value) {
+        return FailedResult.isFailure(value);
+    }
+
+    /**
+     * Begins an idempotent call whose row decides whether it is done. Unless it is replayed, {@link #endCall} must
+     * follow.
+     *
+     * @param call the call
+     * @param codec converts its result, or {@code null} for text
+     * @param maxIdle the limit between statements, or {@code null}
+     * @param route leads to its database
+     * @return the work or the result
+     * @throws InterruptedException if the thread is interrupted while it waits
+     * @throws SQLException if the database fails
+     */
+    public static Begun beginIn(IdempotentCall call, JsonCodec<Object> codec, Duration maxIdle, Route route)
+            throws InterruptedException, SQLException {
+        ResultFormat<Object> format = codec == null ? ResultFormat.text() : ResultFormat.json(codec);
+        call.checkKey(call);
+        Lookup.Start start = Lookup.begin(call, route.isJoined(), lookup -> route.lend(connection -> {
+            Transaction look = lookup.transaction(connection, Transaction.Boundaries.JOINED);
+            try {
+                look.run(Transaction.Phase.LOOK);
+            } finally {
+                if (!look.end()) {
+                    Connections.discard(connection);
+                }
+            }
+        }));
+        if (start.lease() == null) {
+            return new Begun(null, format.decode(call, start.json(), start.text()));
+        }
+        return new Begun(new SpringWork(new Transaction.Subject(start.lease(), maxIdle, null), call, format), null);
+    }
+
+    /**
+     * Begins an idempotent call that shares a lease, or whose marker decides whether it is done. Unless it is replayed
+     * or shares a lease, {@link #endCall} must follow.
      *
      * @param call the call
      * @param codec converts its result, or {@code null} for text
@@ -128,23 +207,41 @@ public final class SpringWork {
      * @throws SQLException if the connection fails
      */
     public Part join(Connection connection) throws SQLException {
-        return new Part(connection, Transaction.of(subject, connection, Transaction.Boundaries.JOINED));
+        return new Part(connection, Transaction.of(subject, connection, Transaction.Boundaries.JOINED), null);
+    }
+
+    /**
+     * Like {@link #join}, and makes the locks that the work takes last until the transaction ends.
+     *
+     * @param transaction the transaction
+     * @return the work's part in it
+     * @throws SQLException if the connection fails
+     */
+    public Part joinIn(SpringScope transaction) throws SQLException {
+        WorkScope scope = transaction.scope();
+        scope.claim(lease());
+        Connection connection = scope.connection();
+        return new Part(connection, Transaction.of(subject, connection, Transaction.Boundaries.JOINED), scope);
     }
 
     /** The work's part in one transaction. After any exception, the caller must have that rolled back. */
     public final class Part {
         private final Connection connection;
         private final Transaction transaction;
+        /** It is {@code null} if the locks that the work takes end with their blocks. */
+        private final WorkScope scope;
+        private Runnable leave = () -> { };
         private Transaction.Step opened;
         private boolean isFinished;
 
-        private Part(Connection connection, Transaction transaction) {
+        private Part(Connection connection, Transaction transaction, WorkScope scope) {
             this.connection = connection;
             this.transaction = transaction;
+            this.scope = scope;
         }
 
         /**
-         * Claims the work's row, or fences.
+         * Claims the work's row, or fences. If the work must be done, {@link #close} or {@link #abort} must follow.
          *
          * @return whether the work must be done now; if not, {@link #replay} has its result
          * @throws SQLException if the database fails
@@ -152,6 +249,9 @@ public final class SpringWork {
         public boolean open() throws SQLException {
             opened = transaction.run(Transaction.Phase.OPEN);
             isFinished = opened.isDone();
+            if (!isFinished && scope != null) {
+                leave = scope.enter(transaction);
+            }
             return !isFinished;
         }
 
@@ -168,6 +268,7 @@ public final class SpringWork {
          * @throws SQLException if the database fails
          */
         public Object close(Object value) throws SQLException {
+            leave.run();
             ResultFormat.Encoded<Object> result = call == null ? null : format.encode(lease(), value);
             transaction.close(result);
             isFinished = true;
@@ -180,7 +281,19 @@ public final class SpringWork {
          * @param failure its exception
          */
         public void abort(Throwable failure) {
+            leave.run();
             transaction.abort(failure);
+        }
+
+        /**
+         * Makes sure that the transaction still has the work and can commit it. Call it just before the commit.
+         *
+         * @throws SQLException if the database fails
+         */
+        public void verify() throws SQLException {
+            if (isFinished) {
+                transaction.run(Transaction.Phase.VERIFY);
+            }
         }
 
         /** Reads the work's record back, just before the transaction ends. */

@@ -20,15 +20,23 @@ final class Transaction {
     private final Boundaries boundaries;
     private final List<Exception> failures = new ArrayList<>();
 
-    enum Phase { OPEN, CLOSE, ABORT, CONFIRM, COMMITTED, ROLLED_BACK, SWEEP }
+    enum Phase { LOOK, OPEN, CLOSE, ABORT, VERIFY, CONFIRM, COMMITTED, ROLLED_BACK, SWEEP, FORGET }
 
     /** Begins, commits or rolls back, as a step of that kind asks. */
     @FunctionalInterface
-    interface Boundaries {
-        /** For a transaction that a framework begins and ends. */
-        Boundaries JOINED = step -> { };
-
+    interface Crossing {
         void cross(Step step) throws SQLException;
+    }
+
+    /** Whether other code begins and ends the transaction, and what marks the start and the end of the work in it. */
+    record Boundaries(boolean isJoined, Crossing crossing) {
+        /** For a framework that rolls its transaction back if the work fails. */
+        static final Boundaries JOINED = new Boundaries(true, step -> { });
+
+        /** For work whose failure leaves the enclosing transaction usable. */
+        static Boundaries savepoints(Connection connection) {
+            return new Boundaries(true, step -> Connections.execute(connection, step.text()));
+        }
     }
 
     /** What the engine wants next, or how a phase has ended. */
@@ -48,6 +56,10 @@ final class Transaction {
         Subject(Lease lease, Duration maxIdle, Duration waitFor) {
             this(lease, maxIdle, waitFor, null);
         }
+
+        Duration connectionWait() {
+            return Native.invoke(Native::connectionWait, lease.handle(), new Request().duration(waitFor)).duration();
+        }
     }
 
     private Transaction(Reply created, Connection connection, Boundaries boundaries) {
@@ -58,7 +70,7 @@ final class Transaction {
 
     static Transaction of(Subject subject, Connection connection, Boundaries boundaries) throws SQLException {
         IdempotentCall.Options again = subject.again();
-        Request request = describe(connection).flag(boundaries == Boundaries.JOINED).duration(subject.maxIdle())
+        Request request = describe(connection).flag(boundaries.isJoined()).duration(subject.maxIdle())
                 .duration(subject.waitFor()).flag(again != null).text(again == null ? null : again.fingerprint())
                 .text(again == null ? null : again.canonical());
         Reply created = Native.invoke(Native::newTransaction, subject.lease().handle(), request);
@@ -68,6 +80,22 @@ final class Transaction {
     static Transaction ofSweep(Connection connection, Boundaries boundaries) throws SQLException {
         Reply created = Native.invoke(Native::newSweep, Native.NO_HANDLE, describe(connection));
         return new Transaction(created, connection, boundaries);
+    }
+
+    static Transaction ofLookup(long lookup, Connection connection, Boundaries boundaries) throws SQLException {
+        Reply created = Native.invoke(Native::newLookupTransaction, lookup, describe(connection));
+        return new Transaction(created, connection, boundaries);
+    }
+
+    static Transaction ofForget(IdempotentCall call, Connection connection, Boundaries boundaries) throws SQLException {
+        Request request = call.request().text(Connections.dialect(connection).name()).text(PLACEHOLDER);
+        Reply created = call.client().invoke(Native::newForget, request.flag(boundaries.isJoined()));
+        return new Transaction(created, connection, boundaries);
+    }
+
+    /** Makes a loss of this lease stop the commit. The caller still releases it. */
+    void keep(Lease lease) {
+        Native.invoke(Native::keepLease, handle, new Request().number(lease.handle()));
     }
 
     /** Runs a phase to its last step. After an exception, the engine has asked for the rollback. */
@@ -145,7 +173,7 @@ final class Transaction {
             if (step.kind().equals("query") || step.kind().equals("change")) {
                 return execute(step);
             }
-            boundaries.cross(step);
+            boundaries.crossing().cross(step);
             return new Request().text("changed").number(0);
         } catch (SQLException | RuntimeException failure) {
             failures.add(failure);

@@ -18,6 +18,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** What work in a database does beyond the shared scenarios. */
 class DatabaseTest extends WithClients {
@@ -38,7 +39,7 @@ class DatabaseTest extends WithClients {
                 throw failure.getCause();
             }
         });
-        return (DataSource) Proxy.newProxyInstance(loader, new Class<?>[] {DataSource.class}, (pool, get, no) -> lent);
+        return new SingleConnectionDataSource((Connection) lent, false);
     }
 
     @ParameterizedTest

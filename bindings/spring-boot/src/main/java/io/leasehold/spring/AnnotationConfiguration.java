@@ -3,8 +3,10 @@ package io.leasehold.spring;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -77,6 +79,15 @@ final class AnnotationConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockedValidator leaseholdLockedValidator(ConfigurableListableBeanFactory beans) {
         return new LockedValidator(beans);
+    }
+
+    /** The declared type needs no spring-tx, which the application may not have. */
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    @ConditionalOnClass(name = {"org.springframework.transaction.TransactionExecutionListener",
+        "org.springframework.jdbc.datasource.ConnectionHolder"})
+    static BeanPostProcessor leaseholdTransactionWatch() {
+        return new TransactionWatch();
     }
 
     /** Turns proxies on, even with {@code spring.aop.auto=false}. */

@@ -2,15 +2,10 @@ package io.leasehold.spring;
 
 import io.leasehold.BusyException;
 import io.leasehold.SpringWork;
-import java.sql.SQLException;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
-import org.springframework.dao.DataAccessException;
-import org.springframework.jdbc.UncategorizedSQLException;
-import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
-import org.springframework.transaction.support.TransactionSynchronization;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** The work of one annotation with {@code db}, from its lease to the end of the outermost transaction. */
 final class DatabaseRun {
@@ -18,23 +13,22 @@ final class DatabaseRun {
     private static final ThreadLocal<Map<Key, Object>> HELD = ThreadLocal.withInitial(ConcurrentHashMap::new);
 
     private final String title;
+    private final Kind kind;
     private final SpringWork work;
     private final Consumer<Boolean> onOutcome;
     private int openParts;
-    private Runnable end = () -> { };
+    private Runnable release = () -> { };
     private Throwable busy;
 
     private record Key(Class<?> type, String name) {
     }
 
-    @FunctionalInterface
-    private interface Statements<T> {
-        T run() throws SQLException;
-    }
+    enum Kind { LOCK, JOB, CALL }
 
     /** {@code onOutcome} is told after each transaction whether the work has taken effect. */
-    DatabaseRun(String title, SpringWork work, Consumer<Boolean> onOutcome) {
+    DatabaseRun(String title, Kind kind, SpringWork work, Consumer<Boolean> onOutcome) {
         this.title = title;
+        this.kind = kind;
         this.work = work;
         this.onOutcome = onOutcome;
     }
@@ -46,14 +40,14 @@ final class DatabaseRun {
 
     /** Does the work in the method's transaction. Any exception rolls that back, also a checked one. */
     Object transact(Body body) throws Throwable {
-        BoundConnection bound = translated(() -> BoundConnection.current(title));
+        BoundConnection bound = Statements.get(title, () -> BoundConnection.current(title));
         try {
-            SpringWork.Part part = translated(() -> work.join(bound.connection()));
-            // Later work ends first, since each restores the session's settings as it found them.
-            int order = -TransactionSynchronizationManager.getSynchronizations().size();
-            TransactionSynchronizationManager.registerSynchronization(new Completion(part, order));
+            SpringWork.Part part = Statements.get(title, () -> JoinedTransaction.of(bound).add(title, work, this::end));
             openParts++;
-            return open(part) ? perform(part, body) : part.replay();
+            if (kind != Kind.LOCK) {
+                BegunTransactions.noteSafeToRepeat(bound.holder());
+            }
+            return open(part) ? perform(bound, part, body) : part.replay();
         } catch (Throwable failure) {
             bound.status().setRollbackOnly();
             throw failure;
@@ -71,73 +65,67 @@ final class DatabaseRun {
     }
 
     /** Leaves the release to the end of the open transaction. Until then, {@link #held} returns {@code holder}. */
-    void holdUntilEnd(String name, Object holder, Runnable release) {
+    void holdUntilEnd(String name, Object holder, Runnable onEnd) {
         Map<Key, Object> held = HELD.get();
         Key key = new Key(holder.getClass(), name);
         held.put(key, holder);
-        end = () -> {
+        release = () -> {
             held.remove(key);
-            release.run();
+            onEnd.run();
         };
     }
 
     private boolean open(SpringWork.Part part) {
         try {
-            return translated(part::open);
+            return Statements.get(title, part::open);
         } catch (BusyException blocked) {
             busy = blocked;
             throw blocked;
         }
     }
 
-    private Object perform(SpringWork.Part part, Body body) throws Throwable {
+    private Object perform(BoundConnection bound, SpringWork.Part part, Body body) throws Throwable {
         Object value;
         try {
-            value = LockedCall.finished(body.proceed());
+            value = proceedWatched(bound, body);
+            // The flush sets versions and generated values, which the stored result must have.
+            if (kind == Kind.CALL && !SpringWork.isFailure(value) && !bound.status().isRollbackOnly()) {
+                bound.flush();
+            }
         } catch (Throwable failure) {
             part.abort(failure);
             throw failure;
         }
-        return translated(() -> part.close(value));
+        if (SpringWork.isFailure(value)) {
+            part.abort(new IllegalStateException(title + " has returned a failure"));
+            bound.status().setRollbackOnly();
+            return value;
+        }
+        return Statements.get(title, () -> part.close(value));
     }
 
-    private <T> T translated(Statements<T> statements) {
+    /** Runs the method, and warns if Spring has given it a connection outside its transaction. */
+    private Object proceedWatched(BoundConnection bound, Body body) throws Throwable {
+        boolean isBesideAnother = Statements.get(title, bound::isBesideAnother);
+        Set<Object> earlier = BoundConnection.boundSources();
         try {
-            return statements.run();
-        } catch (SQLException failure) {
-            DataAccessException known = new SQLExceptionSubclassTranslator().translate(title, null, failure);
-            throw known == null ? new UncategorizedSQLException(title, null, failure) : known;
+            return LockedCall.finished(body.proceed());
+        } finally {
+            if (isBesideAnother || !earlier.containsAll(BoundConnection.boundSources())) {
+                Transactions.warnOnce(title + " with another connection", () -> title + " has db, and also has a"
+                        + " connection of another DataSource. What it writes there does not commit together with its"
+                        + " work, so it can be lost or repeated. Name the transaction manager of the DataSource that"
+                        + " it writes to in @Transactional.");
+            }
         }
     }
 
-    private final class Completion implements TransactionSynchronization {
-        private final SpringWork.Part part;
-        private final int order;
-
-        Completion(SpringWork.Part part, int order) {
-            this.part = part;
-            this.order = order;
-        }
-
-        @Override
-        public int getOrder() {
-            return order;
-        }
-
-        /** This follows every {@code beforeCommit}, in which a listener can still spoil the transaction. */
-        @Override
-        public void beforeCompletion() {
-            part.confirm();
-        }
-
-        @Override
-        public void afterCompletion(int status) {
-            try {
-                onOutcome.accept(part.complete(status == STATUS_COMMITTED));
-            } finally {
-                if (--openParts == 0) {
-                    end.run();
-                }
+    private void end(boolean hasEffect) {
+        try {
+            onOutcome.accept(hasEffect);
+        } finally {
+            if (--openParts == 0) {
+                release.run();
             }
         }
     }

@@ -8,8 +8,11 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.annotation.AnnotationTransactionAttributeSource;
 import org.springframework.util.ClassUtils;
 
-/** The checked attributes {@code db} and {@code maxIdle}. The latter is {@code null} unless it is set. */
-record DatabaseUse(Duration maxIdle) {
+/**
+ * The checked attributes {@code db} and {@code maxIdle}, which is {@code null} unless it is set. {@code isAlwaysNew}
+ * says that the method never joins its caller's transaction.
+ */
+record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
     /** Returns nothing without {@code db}. Throws {@link IllegalArgumentException} if the method cannot use that. */
     static Optional<DatabaseUse> of(boolean db, String maxIdle, Method method, Class<?> beanClass) {
         Optional<Duration> limit = Declarations.duration("maxIdle", maxIdle);
@@ -26,8 +29,7 @@ record DatabaseUse(Duration maxIdle) {
             throw new IllegalArgumentException("db cannot cover the work of a future, a Mono or a Flux, which goes on"
                     + " outside the transaction. Annotate a method that returns the finished value.");
         }
-        Transactional.require(method, beanClass);
-        return Optional.of(new DatabaseUse(limit.orElse(null)));
+        return Optional.of(Transactional.require(limit.orElse(null), method, beanClass));
     }
 
     /** This class is loaded only if the application has spring-tx. */
@@ -36,7 +38,7 @@ record DatabaseUse(Duration maxIdle) {
                 TransactionDefinition.PROPAGATION_REQUIRED, TransactionDefinition.PROPAGATION_REQUIRES_NEW,
                 TransactionDefinition.PROPAGATION_NESTED, TransactionDefinition.PROPAGATION_MANDATORY);
 
-        static void require(Method method, Class<?> beanClass) {
+        static DatabaseUse require(Duration maxIdle, Method method, Class<?> beanClass) {
             TransactionDefinition definition =
                     new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, beanClass);
             if (definition == null) {
@@ -46,6 +48,8 @@ record DatabaseUse(Duration maxIdle) {
                 throw new IllegalArgumentException("db needs a transaction that can write. Remove readOnly, and use"
                         + " the propagation REQUIRED, REQUIRES_NEW, NESTED or MANDATORY.");
             }
+            return new DatabaseUse(
+                    maxIdle, definition.getPropagationBehavior() == TransactionDefinition.PROPAGATION_REQUIRES_NEW);
         }
     }
 }

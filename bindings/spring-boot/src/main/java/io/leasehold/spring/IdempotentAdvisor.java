@@ -78,15 +78,17 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         }
     }
 
-    private static Object runInDatabase(IdempotentMethod method, String key, IdempotentCall call,
+    private Object runInDatabase(IdempotentMethod method, String key, IdempotentCall call,
             JsonCodec<Object> codec, MethodInvocation invocation) throws Exception {
         Lease held = DatabaseRun.held(Lease.class, key);
-        SpringWork.Begun begun = SpringWork.begin(call, codec, method.db().orElseThrow().maxIdle(), held);
+        DatabaseUse db = method.db().orElseThrow();
+        SpringWork.Begun begun = held != null ? SpringWork.begin(call, codec, db.maxIdle(), held)
+                : SpringWork.beginIn(call, codec, db.maxIdle(), new MethodRoute(method.title(), db, this, invocation));
         SpringWork work = begun.work();
         if (work == null) {
             return begun.result();
         }
-        DatabaseRun run = new DatabaseRun(method.title(), work, isCommitted -> { });
+        DatabaseRun run = new DatabaseRun(method.title(), DatabaseRun.Kind.CALL, work, isCommitted -> { });
         MethodCall.of(invocation).add(run);
         if (held != null) {
             return proceed(method, held, invocation);

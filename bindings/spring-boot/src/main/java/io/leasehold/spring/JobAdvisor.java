@@ -73,7 +73,8 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
         MethodCall call = MethodCall.of(invocation);
         call.add(run);
         Optional<DatabaseRun> inDatabase = method.db().map(db -> new DatabaseRun(
-                method.title(), SpringWork.under(run.lease(), db.maxIdle(), null), isCommitted -> {
+                method.title(), DatabaseRun.Kind.JOB, SpringWork.under(run.lease(), db.maxIdle(), null),
+                isCommitted -> {
                     call.setUndone(isCommitted ? null : CommitCheckAdvisor.ROLLED_BACK);
                     if (isCommitted) {
                         SpringJobs.noteCommit(run);

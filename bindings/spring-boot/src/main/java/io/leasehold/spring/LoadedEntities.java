@@ -24,6 +24,12 @@ final class LoadedEntities {
         }
     }
 
+    /** Returns whether this thread has an entity manager, as a request does with open-in-view. */
+    static boolean hasManager() {
+        return HOLDER_CLASS != null && TransactionSynchronizationManager.getResourceMap().values().stream()
+                .anyMatch(HOLDER_CLASS::isInstance);
+    }
+
     static boolean areBound() {
         return HOLDER_CLASS != null && TransactionSynchronizationManager.getResourceMap().values().stream()
                 .filter(HOLDER_CLASS::isInstance).anyMatch(LoadedEntities::hasEntities);

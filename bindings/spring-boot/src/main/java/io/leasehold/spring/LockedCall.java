@@ -4,7 +4,9 @@ import io.leasehold.BusyException;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
 import io.leasehold.ReentrantLeaseLock;
+import io.leasehold.SpringScope;
 import io.leasehold.SpringWork;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
@@ -81,7 +83,7 @@ final class LockedCall {
             return entered.lease();
         });
         return lease == null ? request.skippedValue() : runThen(lease, entered.getHoldCount() == 1, () -> {
-            if (entered.getHoldCount() == 1 && caller.isJoined()) {
+            if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
                 Transactions.holdUntilEnd(request.method(), lease, entered::unlock);
                 lease.check();
             } else {
@@ -93,13 +95,22 @@ final class LockedCall {
     private Object runWithOwnLease() throws Throwable {
         Lease lease = acquire(() -> request.lock().acquire(request.waitFor()));
         return lease == null ? request.skippedValue() : runThen(lease, true, () -> {
-            if (caller.isJoined()) {
+            if (!keepInWork(lease) && caller.isJoined()) {
                 Transactions.keepUntilEnd(request.method(), request.holding(lease));
                 lease.check();
             } else {
                 lease.close();
             }
         });
+    }
+
+    /** Returns whether the transaction of enclosing work with {@code db} has taken over the lease. */
+    private boolean keepInWork(Lease lease) {
+        // The work of in(dataSource) may end before a transaction of Spring in which the method has written.
+        if (Transactions.isOpen() && !(caller.isJoined() && SpringScope.isWorking())) {
+            return false;
+        }
+        return request.method().db().isEmpty() && SpringScope.keep(request.lock(), lease);
     }
 
     private Object runThen(Lease lease, boolean isNew, Release release) throws Throwable {
@@ -114,26 +125,32 @@ final class LockedCall {
         if (isNew) {
             call.noteNewLease(request.method().title());
         }
-        Optional<DatabaseRun> run = request.method().db().map(db -> databaseRun(db, holding.lease(), isNew));
-        run.ifPresent(call::add);
+        List<DatabaseRun> runs = databaseRuns(holding.lease(), isNew);
+        runs.forEach(call::add);
         try {
             return finished(CurrentLease.proceedWith(holding, invocation::proceed));
         } catch (BusyException busy) {
             // A caller's transaction can only roll back now, which a skip would hide.
-            if (run.isPresent() && run.get().isBlockedBy(busy) && !caller.isJoined() && isSkippedBy(busy)) {
+            if (runs.stream().anyMatch(run -> run.isBlockedBy(busy)) && !caller.isJoined() && isSkippedBy(busy)) {
                 return request.skippedValue();
             }
             throw busy;
         }
     }
 
-    private DatabaseRun databaseRun(DatabaseUse db, Lease lease, boolean isNew) {
-        SpringWork work = SpringWork.under(lease, db.maxIdle(), request.waitFor());
-        return new DatabaseRun(request.method().title(), work, isCommitted -> {
-            if (isCommitted && isNew) {
-                SpringWork.noteSettled(lease);
+    private List<DatabaseRun> databaseRuns(Lease lease, boolean isNew) {
+        List<DatabaseRun> runs = new ArrayList<>();
+        request.method().db().ifPresent(db -> {
+            for (Lease part : SpringWork.partsOf(lease)) {
+                SpringWork work = SpringWork.under(part, db.maxIdle(), request.waitFor());
+                runs.add(new DatabaseRun(request.method().title(), DatabaseRun.Kind.LOCK, work, isCommitted -> {
+                    if (isCommitted && isNew) {
+                        SpringWork.noteSettled(lease);
+                    }
+                }));
             }
         });
+        return runs;
     }
 
     private boolean isSkippedBy(BusyException busy) {

@@ -193,12 +193,12 @@ class DatabaseTest extends WithLedger {
             assertThatThrownBy(() -> inTransaction(true, () ->
                     assertThatThrownBy(() -> bank.pay(1, 10, this::bookAndThrow)).isInstanceOf(IOException.class)))
                     .isInstanceOf(UnexpectedRollbackException.class);
-            // PostgreSQL turns this commit into a rollback.
-            inTransaction(true, () -> {
+            // PostgreSQL would turn this commit into a rollback.
+            assertThatThrownBy(() -> inTransaction(true, () -> {
                 bank.pay(1, 10, this::book);
                 assertThatThrownBy(() -> new JdbcTemplate(pool).execute("SELECT 1 / 0"))
                         .isInstanceOf(DataAccessException.class);
-            });
+            })).hasStackTraceContaining("aborted");
             inTransaction(true, () -> bank.nested(this::bookAndRollBack));
             assertThat(isMarked("pay:1") || isMarked("nested")).isFalse();
             assertThat(ledger.effects()).isZero();

@@ -4,6 +4,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.zaxxer.hikari.HikariDataSource;
+import io.leasehold.Lease;
+import io.leasehold.support.Await;
 import io.leasehold.support.Warnings;
 import jakarta.persistence.Column;
 import jakarta.persistence.Entity;
@@ -11,6 +14,8 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.Id;
 import jakarta.persistence.PersistenceContext;
+import jakarta.persistence.Version;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -35,6 +40,15 @@ class JpaTest extends WithLedger {
         public String pin;
     }
 
+    @Entity(name = "account")
+    public static class Account {
+        @Id
+        public long id;
+        public long cents;
+        @Version
+        public long version;
+    }
+
     @Transactional
     static class Cards {
         @PersistenceContext
@@ -49,6 +63,13 @@ class JpaTest extends WithLedger {
             return card;
         }
 
+        @Idempotent(value = "'deposit:' + #id", db = true)
+        public Account deposit(long id) {
+            Account account = entities.find(Account.class, id);
+            account.cents += 10;
+            return account;
+        }
+
         @Locked("'card:' + #id")
         public Card read(long id) {
             return entities.find(Card.class, id);
@@ -56,7 +77,7 @@ class JpaTest extends WithLedger {
     }
 
     private void withCards(String kind, Check check) throws Exception {
-        PersistenceManagedTypes entities = PersistenceManagedTypes.of(Card.class.getName());
+        PersistenceManagedTypes entities = PersistenceManagedTypes.of(Card.class.getName(), Account.class.getName());
         run(kind, application(Jpa.class, Cards.class).withBean(PersistenceManagedTypes.class, () -> entities), () -> {
             cards = context.getBean(Cards.class);
             check.run();
@@ -81,6 +102,35 @@ class JpaTest extends WithLedger {
         });
         assertThat(warnings.contain("without the ignored fields of its entity")).isTrue();
         assertThat(output).doesNotContain("loaded earlier");
+    }
+
+    @Test
+    void aRepeatHasWhatTheFlushHasSet() throws Exception {
+        withCards("postgres", () -> {
+            ledger.execute("INSERT INTO account (id, cents, version) VALUES (1, 0, 0)");
+            Account first = cards.deposit(1);
+            assertThat(first.version).isEqualTo(1);
+            assertThat(cards.deposit(1)).usingRecursiveComparison().isEqualTo(first);
+        });
+    }
+
+    @Test
+    void aRequestWithOpenInViewHoldsNoConnectionWhileItWaits() throws Exception {
+        withCards("postgres", () -> {
+            EntityManagerFactory factory = context.getBean(EntityManagerFactory.class);
+            Future<Card> waiting;
+            try (Lease busy = other.lock("issue:2").acquire()) {
+                waiting = Await.inThread(() -> {
+                    try (EntityManager request = factory.createEntityManager()) {
+                        TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(request));
+                        return cards.issue(2, "1234");
+                    }
+                });
+                awaitWaiters(busy.name(), 1);
+                assertThat(((HikariDataSource) pool).getHikariPoolMXBean().getActiveConnections()).isZero();
+            }
+            assertThat(Await.result(waiting).id).isEqualTo(2);
+        });
     }
 
     @Test

@@ -1,0 +1,174 @@
+package io.leasehold;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+import javax.sql.DataSource;
+
+/**
+ * An open database transaction that has work with {@code db}, as the locks and calls on its thread find it. Only that
+ * thread uses it.
+ */
+final class WorkScope {
+    private static final ThreadLocal<List<WorkScope>> OPEN = new ThreadLocal<>();
+    private static final ThreadLocal<WorkScope> WORKING = new ThreadLocal<>();
+
+    /** It is {@code null} if Spring does not show where the connection is from. */
+    private final DataSource source;
+    private final Connection connection;
+    private final boolean isSprings;
+    private final KeptLeases kept = new KeptLeases();
+    /** The leases whose loss must stop the commit. An enclosing transaction may keep some of them. */
+    private final Set<Lease> watched = new HashSet<>();
+    /** The leases whose fences or rows this transaction has locked. */
+    private final Set<Lease> claimed = new HashSet<>();
+    private Transaction outermostWork;
+    private boolean isSuspended;
+    private boolean isSpoiled;
+    private boolean isEnding;
+
+    WorkScope(DataSource source, Connection connection, boolean isSprings) {
+        this.source = source;
+        this.connection = connection;
+        this.isSprings = isSprings;
+        if (OPEN.get() == null) {
+            OPEN.set(new ArrayList<>());
+        }
+        OPEN.get().add(this);
+    }
+
+    /** Returns the open transactions of this thread, including suspended ones. */
+    static List<WorkScope> open() {
+        List<WorkScope> open = OPEN.get();
+        return open == null ? List.of() : open;
+    }
+
+    /** Returns the transaction whose work this thread is doing, or {@code null} if there is none or it is suspended. */
+    static WorkScope working() {
+        WorkScope scope = WORKING.get();
+        return scope == null || scope.isSuspended ? null : scope;
+    }
+
+    /** Like {@link #working}, and also returns a transaction of Spring that goes on after its work has returned. */
+    static WorkScope innermost() {
+        List<WorkScope> open = open();
+        WorkScope scope = open.isEmpty() ? null : open.get(open.size() - 1);
+        return scope == null || scope.isSuspended || scope.isEnding ? null : scope;
+    }
+
+    /** Returns whether this thread is inside any work, even that of a suspended transaction. */
+    static boolean isInsideWork() {
+        return WORKING.get() != null;
+    }
+
+    static boolean keepsAnyLease() {
+        return open().stream().anyMatch(scope -> !scope.kept.isEmpty());
+    }
+
+    Connection connection() {
+        return connection;
+    }
+
+    KeptLeases kept() {
+        return kept;
+    }
+
+    boolean isOf(DataSource other) {
+        return source != null && source.equals(other);
+    }
+
+    boolean isSprings() {
+        return isSprings;
+    }
+
+    void setSuspended(boolean suspended) {
+        isSuspended = suspended;
+    }
+
+    /** Notes that this thread begins a piece of work. The result notes its end. */
+    Runnable enter(Transaction work) {
+        WorkScope enclosing = WORKING.get();
+        Transaction outermost = outermostWork;
+        WORKING.set(this);
+        if (outermost == null) {
+            outermostWork = work;
+        }
+        return () -> {
+            outermostWork = outermost;
+            WORKING.set(enclosing);
+        };
+    }
+
+    /** Takes over the lease of a lock with {@code db}, until the transaction ends. */
+    void keep(ClientHandle client, Lease lease) {
+        for (Lease part : lease.parts()) {
+            watched.add(part);
+            if (!part.isKept()) {
+                kept.add(client, part);
+            }
+        }
+    }
+
+    /** Like {@link #keep}, for a lock without {@code db} whose block ends inside the work. */
+    void keepPlain(ClientHandle client, Lease lease) {
+        for (Lease part : lease.parts()) {
+            if (!claimed.contains(part)) {
+                outermostWork.keep(part);
+            }
+        }
+        keep(client, lease);
+    }
+
+    /** Notes that the failed work of a joined lock could not be undone. */
+    void spoil() {
+        isSpoiled = true;
+    }
+
+    /** Throws if the transaction must not commit. */
+    void check() {
+        watched.forEach(Lease::check);
+        if (isSpoiled) {
+            throw ConfigException.ofDatabase("the transaction has failed under a lock that had joined it",
+                    "let database errors through, and do not commit or roll back inside the work");
+        }
+    }
+
+    /** Notes that a lease's work locks its rows here. Throws if that would wait for this thread's own transaction. */
+    void claim(Lease lease) throws SQLException {
+        for (WorkScope other : open()) {
+            if (other != this && other.claimed.contains(lease) && isSameDatabase(other.connection)) {
+                throw ConfigException.ofDatabase(
+                        "an enclosing transaction of this thread already uses " + lease.name() + " with db, so a second"
+                                + " transaction would wait for it forever",
+                        "let the inner work join that transaction, as with the propagation REQUIRED instead of"
+                                + " REQUIRES_NEW, or do it after the commit");
+            }
+        }
+        claimed.add(lease);
+    }
+
+    /** Notes that the transaction is ending, so that work in a callback after its commit does not wait for it. */
+    void noteEnding() {
+        isEnding = true;
+        claimed.clear();
+    }
+
+    /** Releases the kept leases. It throws nothing, because the work may be committed. */
+    void end() {
+        List<WorkScope> open = OPEN.get();
+        if (open != null && open.remove(this) && open.isEmpty()) {
+            OPEN.remove();
+        }
+        kept.end();
+    }
+
+    private boolean isSameDatabase(Connection other) throws SQLException {
+        return Objects.equals(connection.getMetaData().getURL(), other.getMetaData().getURL())
+                && Objects.equals(connection.getCatalog(), other.getCatalog())
+                && Objects.equals(connection.getSchema(), other.getSchema());
+    }
+}

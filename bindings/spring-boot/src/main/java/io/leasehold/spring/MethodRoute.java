@@ -1,0 +1,132 @@
+package io.leasehold.spring;
+
+import io.leasehold.SpringWork;
+import java.lang.reflect.AccessibleObject;
+import java.lang.reflect.Method;
+import java.lang.reflect.UndeclaredThrowableException;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.PointcutAdvisor;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
+
+/**
+ * Reaches the database of an {@link Idempotent} method without calling the method, so that a repeat needs no lock.
+ *
+ * <p>Only the method's transaction advice knows its manager, so this runs that advice alone. Advice of the application
+ * between the annotation and the method may choose a tenant's database or schema. With such advice, the call reads its
+ * row under its lease, inside all advice, like a first call.
+ */
+final class MethodRoute implements SpringWork.Route {
+    private final String title;
+    private final MethodInvocation invocation;
+    private final boolean isJoined;
+    /** It is {@code null} if only a call of the method would reach the right database. */
+    private final TransactionInterceptor advice;
+
+    MethodRoute(String title, DatabaseUse db, Advisor own, MethodInvocation invocation) {
+        this.title = title;
+        this.invocation = invocation;
+        advice = transactionAdvice(own, invocation);
+        // The entity manager of open-in-view would keep the connection of a read while the call waits.
+        boolean usesCallersConnection = Transactions.isActive() ? !db.isAlwaysNew() : LoadedEntities.hasManager();
+        isJoined = advice == null || usesCallersConnection;
+    }
+
+    @Override
+    public boolean isJoined() {
+        return isJoined;
+    }
+
+    /** Without the advice, this is asked only while the store is down. The call then fails with the store's error. */
+    @Override
+    public void lend(SpringWork.Look look) {
+        if (advice == null) {
+            return;
+        }
+        try {
+            advice.invoke(new Replacement(invocation, () -> Statements.run(title, () -> {
+                BoundConnection bound = BoundConnection.current(title);
+                look.on(bound.connection());
+                if (bound.status().isNewTransaction()) {
+                    BegunTransactions.noteSafeToRepeat(bound.holder());
+                    // A committed read could conflict at SERIALIZABLE, and Spring's rollback would detach entities.
+                    bound.connection().rollback();
+                }
+            })));
+        } catch (RuntimeException | Error failure) {
+            throw failure;
+        } catch (Throwable failure) {
+            throw new UndeclaredThrowableException(failure);
+        }
+    }
+
+    private static TransactionInterceptor transactionAdvice(Advisor own, MethodInvocation invocation) {
+        if (!(((ProxyMethodInvocation) invocation).getProxy() instanceof Advised proxy) || invocation.getThis() == null
+                || AopUtils.isAopProxy(invocation.getThis())) {
+            return null;
+        }
+        Advisor[] advisors = proxy.getAdvisors();
+        TransactionInterceptor found = null;
+        for (int index = proxy.indexOf(own) + 1; index < advisors.length; index++) {
+            Advisor advisor = advisors[index];
+            if (advisor.getAdvice() instanceof TransactionInterceptor interceptor) {
+                if (applies(advisor, invocation)) {
+                    found = interceptor;
+                }
+            } else if (isOfApplication(advisor) && applies(advisor, invocation)) {
+                return null;
+            }
+        }
+        return found;
+    }
+
+    private static boolean isOfApplication(Advisor advisor) {
+        Class<?> type = advisor.getAdvice().getClass();
+        if (type.getProtectionDomain() == MethodRoute.class.getProtectionDomain()) {
+            return false;
+        }
+        String name = type.getName();
+        // The advice of spring-aop calls the application's aspects.
+        return !name.startsWith("org.springframework.") || name.startsWith("org.springframework.aop.");
+    }
+
+    private static boolean applies(Advisor advisor, MethodInvocation invocation) {
+        if (!(advisor instanceof PointcutAdvisor selective)) {
+            return true;
+        }
+        return selective.getPointcut().getMethodMatcher()
+                .matches(invocation.getMethod(), invocation.getThis().getClass());
+    }
+
+    /** A call of the method that runs other code instead. */
+    private record Replacement(MethodInvocation original, Runnable code) implements MethodInvocation {
+        @Override
+        public Method getMethod() {
+            return original.getMethod();
+        }
+
+        @Override
+        public Object[] getArguments() {
+            return original.getArguments();
+        }
+
+        @Override
+        public Object proceed() {
+            code.run();
+            return null;
+        }
+
+        @Override
+        public Object getThis() {
+            return original.getThis();
+        }
+
+        @Override
+        public AccessibleObject getStaticPart() {
+            return original.getStaticPart();
+        }
+    }
+}

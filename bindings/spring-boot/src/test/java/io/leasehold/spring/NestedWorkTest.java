@@ -1,0 +1,175 @@
+package io.leasehold.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.leasehold.ConfigException;
+import io.leasehold.Lease;
+import io.leasehold.LeaseLostException;
+import io.leasehold.Leasehold;
+import io.leasehold.support.Ledger;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.Callable;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.Transactional;
+
+/** Locks, transactions and other connections inside work with {@code db}. */
+class NestedWorkTest extends WithLedger {
+    private Bank bank;
+    private Leasehold own;
+
+    static class Bank {
+        @Transactional
+        @Idempotent(value = "'pay:' + #id", db = true)
+        public String pay(int id, Callable<String> work) throws Exception {
+            return work.call();
+        }
+
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @Idempotent(value = "'pay:' + #id", db = true)
+        public String payAlone(int id, Callable<String> work) throws Exception {
+            return work.call();
+        }
+
+        @Transactional
+        @Idempotent(value = "'export'", db = true)
+        public String export(Callable<String> work) throws Exception {
+            return work.call();
+        }
+
+        @Locked("#name")
+        public Lease plain(String name) {
+            return CurrentLease.get();
+        }
+
+        @Transactional
+        @Locked(value = "'a'", db = true)
+        public String fenced(Callable<String> work) throws Exception {
+            return work.call();
+        }
+
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @Locked(value = "'a'", db = true)
+        public String fencedAlone(Callable<String> work) throws Exception {
+            return work.call();
+        }
+    }
+
+    private void withBank(String kind, Check check) throws Exception {
+        run(kind, application(Jdbc.class, Bank.class), () -> {
+            bank = context.getBean(Bank.class);
+            own = context.getBean(Leasehold.class);
+            check.run();
+        });
+    }
+
+    private String lockInBothWays() throws Exception {
+        for (int round = 0; round < 2; round++) {
+            own.lock("a").run(Lease::check);
+            bank.plain("a");
+            bank.plain("b");
+            own.lock("b").run(Lease::check);
+        }
+        assertThat(List.of("a", "b")).noneMatch(this::isFree);
+        return book();
+    }
+
+    @Test
+    void aPlainLockLastsUntilTheOutermostCommit() throws Exception {
+        withBank("postgres", () -> {
+            inTransaction(true, () -> {
+                bank.pay(1, this::lockInBothWays);
+                assertThat(List.of("a", "b")).noneMatch(this::isFree);
+                own.lock("a").run(Lease::check);
+                bank.fenced(this::book);
+            });
+            assertThat(List.of("a", "b")).allMatch(this::isFree);
+            own.idempotent("programmatic").in(pool).run((lease, connection) -> lockInBothWays());
+            assertThat(List.of("a", "b")).allMatch(this::isFree);
+            assertThat(ledger.effects()).isEqualTo(3);
+
+            assertThatThrownBy(() -> inTransaction(true, () -> {
+                Lease[] kept = new Lease[1];
+                bank.pay(2, () -> {
+                    kept[0] = own.lock("a").run(lease -> lease);
+                    return book();
+                });
+                kept[0].setDeadline(Duration.ZERO);
+            })).isInstanceOf(LeaseLostException.class);
+            assertThat(ledger.effects()).isEqualTo(3);
+        });
+    }
+
+    @Test
+    void aLockedMethodKeepsItsLockForACallersTransactionThatOutlastsTheWork() throws Exception {
+        withBank("postgres", () -> {
+            inTransaction(true, () -> {
+                own.idempotent("programmatic").in(pool).run((lease, connection) -> bank.plain("a").name());
+                assertThat(isFree("a")).isFalse();
+            });
+            assertThat(isFree("a")).isTrue();
+        });
+    }
+
+    @ParameterizedTest
+    @MethodSource("io.leasehold.support.Ledger#kinds")
+    void aProgrammaticLockWithTheSameDatabaseJoins(String kind) throws Exception {
+        withBank(kind, () -> {
+            Callable<String> locked = () -> own.lock("a").in(pool).run((lease, joined) -> Ledger.book(joined));
+            assertThatThrownBy(() -> bank.pay(1, () -> {
+                locked.call();
+                throw new IOException("declined");
+            })).isInstanceOf(IOException.class);
+            bank.pay(1, locked);
+            assertThat(ledger.effects()).isEqualTo(1);
+            assertThat(isFree("a")).isTrue();
+        });
+    }
+
+    @Test
+    void aNewTransactionThatWouldWaitForItsCallerIsRefused() throws Exception {
+        withBank("postgres", () -> {
+            assertThatThrownBy(() -> bank.fenced(() -> bank.fencedAlone(this::book)))
+                    .isInstanceOf(ConfigException.class).hasMessageContainingAll("enclosing", "REQUIRES_NEW");
+            assertThatThrownBy(() -> inTransaction(true, () -> {
+                bank.pay(1, this::book);
+                bank.payAlone(1, this::book);
+            })).isInstanceOf(ConfigException.class).hasMessageContaining("enclosing");
+            assertThat(ledger.effects()).isZero();
+        });
+    }
+
+    @Test
+    void workOnAnotherConnectionIsReportedUnlessItIsSafe(CapturedOutput output) throws Exception {
+        withBank("postgres", () -> {
+            transaction.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
+            transaction.setReadOnly(true);
+            bank.pay(1, () -> {
+                inTransaction(true, () -> new JdbcTemplate(pool).execute("SELECT 1"));
+                bank.payAlone(2, this::book);
+                return bank.payAlone(2, this::book);
+            });
+            own.job("batch").in(pool).run((run, connection) -> bank.pay(3, this::book));
+            assertThat(output).doesNotContain("separate transaction", "another DataSource");
+
+            transaction.setReadOnly(false);
+            own.idempotent("programmatic").in(pool).run((lease, connection) -> {
+                inTransaction(true, this::book);
+                return null;
+            });
+            assertThat(output).contains("commits a separate transaction");
+            try (Ledger elsewhere = new Ledger("sqlite")) {
+                bank.export(() -> "" + new JdbcTemplate(elsewhere.source()).update("INSERT INTO effects VALUES (1)"));
+            }
+            assertThat(output).contains("Bank.export has db, and also has a connection of another DataSource");
+        });
+    }
+}
