@@ -1,5 +1,6 @@
 //! The parts of `cargo xtask test` and `cargo xtask lint`, in the order in which they run.
 
+mod applications;
 mod dependents;
 mod frameworks;
 mod http;
@@ -74,7 +75,7 @@ pub(crate) fn names(parts: &[Part]) -> PossibleValuesParser {
 pub(crate) fn print(parts: &[Part]) {
     for Part { name, tier, about, .. } in parts {
         let tier = tier.map_or("by name".to_owned(), |tier| format!("{tier:?}").to_lowercase());
-        println!("{name:<11} {tier:<8} {about}");
+        println!("{name:<12} {tier:<8} {about}");
     }
 }
 
@@ -126,6 +127,7 @@ pub(crate) const TESTS: &[Part] = &[
     part("scenarios", Tier::Default, scenarios::run, "The front ends behave alike, and jobs on every store")
         .per_store()
         .portable(),
+    part("applications", Tier::Default, applications::run, "Generated applications keep the promise of `db`"),
     part(
         "adapters",
         Tier::Full,

@@ -50,6 +50,12 @@ pub(super) fn install(session: &mut Session<'_>, tools: &[&str]) -> Result<bool>
     Ok(build(session, "install", tools)? && session.run_checked(&starter)?)
 }
 
+/// Compiles a project that uses what [`install`] has installed. Returns whether that succeeded.
+pub(super) fn compile(session: &mut Session<'_>, project: &str) -> Result<bool> {
+    let maven = maven(CommandLine::new("mvn"), project, session.context.target());
+    session.run_checked(&maven.args(["compile"]).timeout(TIME_LIMIT))
+}
+
 /// Lints all Java, which the core's configuration lists.
 pub(super) fn checkstyle(session: &mut Session<'_>) -> Result<()> {
     if !on_path("mvn") {

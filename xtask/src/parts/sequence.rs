@@ -30,7 +30,7 @@ pub(crate) fn run(parts: &[&Part], context: &Context, strict: bool) -> Result<bo
                 continue;
             };
             // The name appears before the result, since a part may take minutes.
-            print!("{:<11} ", part.name);
+            print!("{:<12} ", part.name);
             std::io::stdout().flush()?;
             if !show(part, run_part(part, context)?, &mut report) && part.name == "build" {
                 break;
@@ -53,7 +53,7 @@ fn run_concurrently(parts: &[&Part], context: &Context, report: &mut Report) -> 
         for (lane, thread) in threads {
             let results = thread.join().map_err(|_| "a part panicked")??;
             for (part, finished) in lane.iter().zip(results) {
-                print!("{:<11} ", part.name);
+                print!("{:<12} ", part.name);
                 show(part, finished, report);
             }
         }

@@ -1,0 +1,35 @@
+//! The part that runs generated applications with `db`, on the frameworks of every language.
+
+use std::time::Duration;
+
+use super::programs::text;
+use super::python::{Staged, run_tests};
+use super::{java, node};
+use crate::Result;
+use crate::context::{Session, Tier};
+
+const TESTS: &str = "testing/applications";
+const JAVA_INTERPRETERS: &str = "testing/applications/interpreters/java";
+/// The locks are in Redis, and the applications' data is in the others.
+const STORES: &str = "redis postgres mariadb mysql";
+const FULL_TIME_LIMIT: Duration = Duration::from_secs(3600);
+
+/// This rebuilds files of the parts `python`, `java` and `node`, so it cannot run beside them.
+pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
+    let context = session.context;
+    let Some(staged) = Staged::new(session)? else { return Ok(()) };
+    if !(java::install(session, &[])? && java::compile(session, JAVA_INTERPRETERS)? && node::build(session)?)
+    {
+        return Ok(());
+    }
+    // The tests print their counts.
+    let mut pytest = staged
+        .pytest(session)
+        .args([TESTS, "--numprocesses=2", "--dist=worksteal", "-rP", "-k", &context.filter.join(" or ")])
+        .env("LEASEHOLD_TEST_STORES", STORES)
+        .env("LEASEHOLD_TEST_JAVA_INTERPRETERS", text(&context.target().join("java/applications")));
+    if context.tier == Tier::Full {
+        pytest = pytest.env("LEASEHOLD_TEST_FULL", "1").timeout(FULL_TIME_LIMIT);
+    }
+    run_tests(session, &pytest)
+}
