@@ -265,15 +265,18 @@ async def test_a_commit_inside_the_work_is_refused(way):
     assert way.server.effects == 1
 
 
-@on("driver-sqlite", "driver-postgres")
-async def test_a_commit_inside_the_work_on_a_bare_connection_warns_and_is_still_recorded(way, caplog):
-    async def work(lease):
-        await way.execute(EFFECT)
-        way.db.commit()
-        return "paid"
+@on("session-sqlite", "session-mysql")
+async def test_a_savepoint_that_the_work_leaves_open_commits_with_it(way):
+    shop = Shop(way)
 
-    assert [await Shop(way).pay(work), await Shop(way).pay(work), way.server.effects] == ["paid", "paid", 1]
-    assert "remove its commit" in caplog.text
+    async def work(lease):
+        way.db.begin_nested()
+        await shop.book()
+
+    await shop.pay(work)
+    async with way.transaction():
+        await shop.report(work)
+    assert way.server.effects == 2
 
 
 @on("session-sqlite")

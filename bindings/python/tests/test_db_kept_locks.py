@@ -225,6 +225,23 @@ async def test_a_task_that_outlives_the_work_holds_its_lock_for_its_own_block(wa
     assert await tasks[0] == []
 
 
+@on("async_session-sqlite")
+async def test_work_whose_coroutine_is_closed_releases_its_kept_locks(way):
+    shop = Shop(way)
+
+    async def work(lease):
+        async with shop.client.lock("stock"):
+            pass
+        raise GeneratorExit
+
+    with pytest.raises(GeneratorExit):
+        await shop.pay(work)
+    await way.until(lambda: shop.sim.advance("1ms") or not shop.held)
+    with refused("remove the commit"):
+        await way.db.commit()
+    await way.db.invalidate()
+
+
 @on("async_session-postgres")
 async def test_nested_calls_with_their_own_sessions_wait_for_each_others_commit(way):
     shop = Shop(way)

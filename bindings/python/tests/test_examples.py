@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 from pathlib import Path
@@ -184,7 +185,7 @@ def test_preloaded_gunicorn_workers_exclude_each_other(start, balance, monkeypat
     output(master)
 
 
-def test_fifty_requests_with_one_key_on_two_instances_charge_once(start, balance, name, monkeypatch):
+def test_fifty_requests_with_one_key_on_two_instances_charge_once(start, tmp_path, name, monkeypatch):
     monkeypatch.setenv("LEASEHOLD_STORE", REDIS)
     monkeypatch.setenv("LEASEHOLD_NAMESPACE", name)
     with contextlib.ExitStack() as stack:
@@ -207,7 +208,9 @@ def test_fifty_requests_with_one_key_on_two_instances_charge_once(start, balance
             until(lambda: len(waiters(client, LOCK) | waiters(client, "charge:17:order-1")) == len(instances))
         responses = [request.getresponse() for request in requests]
         [(status, body)] = {(response.status, response.read()) for response in responses}
-        assert (status, json.loads(body)["balance"], balance.read_text()) == (200, -5, "-5")
+        assert (status, json.loads(body)["balance"]) == (200, -5)
+        with contextlib.closing(sqlite3.connect(tmp_path / "shop.db")) as db:
+            assert db.execute("SELECT id, balance FROM account").fetchall() == [(17, -5)]
         assert post(0, amount=6).getresponse().status == 422
 
 

@@ -53,7 +53,7 @@ def _on_statement(
     writes.on_statement(connection, statement)
     if not getattr(context, "is_crud", False) and not writes.is_write(statement):
         return
-    owners.check_write(connection.connection.dbapi_connection)
+    owners.check_write(getattr(connection.connection, "dbapi_connection", None))
     # In autocommit mode, SQLAlchemy's transaction is only an object.
     if not getattr(connection, "_is_autocommit_isolation", bool)():
         _follow(connection.get_transaction())

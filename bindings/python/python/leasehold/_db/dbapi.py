@@ -9,7 +9,6 @@ from typing import Any
 
 from leasehold._db.failures import describe
 from leasehold._db.link import Link, Outer, refusal
-from leasehold._process import warn_at_caller
 from leasehold.errors import ConfigError
 
 DIALECTS = {
@@ -181,7 +180,3 @@ class DbApi(Link):
         else:
             method()
         self._has_begun = False
-
-    def after_work(self) -> None:
-        if self._is_in_transaction() is False:
-            warn_at_caller("work with `db` has ended its own transaction, so a crash can repeat it; remove its commit")

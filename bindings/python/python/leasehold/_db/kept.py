@@ -97,15 +97,22 @@ class KeptLocks:
                 self.by_outer[outer] = []
                 outer.lease_ends.append(partial(self._end, outer, link))
 
-    def _end(self, outer: Outer, link: Link, is_committed: bool) -> None:
+    def _drop(self, outer: Outer) -> list[_native.Lease]:
         with self.mutex:
-            ended = self.by_outer.pop(outer)
+            ended = self.by_outer.pop(outer, [])
             for kept in ended:
                 kept.outers.discard(outer)
-            leases = self.settle(ended)
+            return self.settle(ended)
+
+    def _end(self, outer: Outer, link: Link, is_committed: bool) -> None:
         with contextlib.ExitStack() as stack:
-            for lease in leases:
+            for lease in self._drop(outer):
                 stack.callback(only_logged, partial(release, link, lease), is_committed)
+
+    def abandon(self, outer: Outer) -> None:
+        """Releases the leases of a transaction that can no longer commit, in the background."""
+        for lease in self._drop(outer):
+            lease.release().cancel()
 
     def settle(self, changed: list[_Kept]) -> list[_native.Lease]:
         """Wakes the waiting blocks, and returns the leases that nobody needs any more. The caller holds the mutex."""
@@ -188,7 +195,7 @@ class Block:
             yield
         finally:
             if not self._is_entered:
-                # The engine releases a dropped lease in the background.
+                # A cancelled release continues in the background.
                 for lease in self.leave():
                     lease.release().cancel()
 

@@ -266,13 +266,24 @@ class Orm(Alchemy):
 
     def commit(self, sql: str) -> None:
         transaction = self._transaction
-        with despite_callbacks(lambda: self._state.has_committed):
-            super().commit(sql)
-        if self._session.get_transaction() is transaction:
-            # A listener that raises leaves it open.
-            transaction.close()
-        while (transaction := transaction.parent) is not None:
-            self._state.with_work.add(transaction)
+        if transaction.nested:
+            self._release(transaction)
+        try:
+            with despite_callbacks(lambda: self._state.has_committed):
+                super().commit(sql)
+        finally:
+            if self._session.get_transaction() is transaction:
+                # A listener that raises leaves it open.
+                transaction.close()
+
+    def _release(self, nested: Any) -> None:
+        """Releases a savepoint. Its `commit` would call the user's `after_commit` listeners, before the real commit."""
+        for _, savepoint, _, _ in set(nested._connections.values()):
+            savepoint.commit()
+        nested._remove_snapshot()
+        nested.close()
+        while (nested := nested.parent) is not None:
+            self._state.with_work.add(nested)
 
     def commit_automatic(self) -> None:
         self._enter(self._joined_root)
@@ -283,4 +294,7 @@ class Orm(Alchemy):
 
     def after_work(self) -> None:
         super().after_work()
+        # Our next statement may release a savepoint, and with it those that the work has left open.
+        while (nested := self._session.get_nested_transaction()) not in (None, self._transaction):
+            nested.commit()
         self._session.flush()

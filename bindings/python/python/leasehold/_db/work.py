@@ -209,6 +209,7 @@ class Work:
     def abandon(self) -> None:
         """Gives up work whose coroutine is being closed, and so cannot wait. Its session now refuses to commit."""
         self.is_running = False
+        self.locks.abandon(self.outer)
         owners.release(self)
 
     def keep(self, lease: _native.Lease) -> None:
