@@ -54,6 +54,28 @@ def test_waiters_and_later_requests_on_any_server_get_the_result(serve, store, n
     until(lambda: status(server, name)["state"] == "free")
 
 
+def test_a_lease_and_its_result_are_refused_for_another_key(serve):
+    server = serve()
+    lease = begin(server, "pay:1")
+    for body in [{"result": RECEIPT}, {"succeeded": True}, {"succeeded": False}]:
+        problem(release(server, {**lease, "name": "pay:2"}, body), 410)
+    expect(release(server, lease, {"result": RECEIPT}), 204)
+    # A released lease still works for its own key, and for no other.
+    expect(release(server, lease, {"result": RECEIPT}), 204)
+    problem(release(server, {**lease, "name": "pay:2"}, {"result": RECEIPT}), 410)
+    begin(server, "pay:2")
+
+
+def test_a_job_is_not_marked_with_the_lease_of_another(serve):
+    server = serve()
+    job = {"once_key": "1", "standby": "1m"}
+    lease = acquire(server, "a", **job)
+    acquire(server, "b", ttl=SHORT, **job)
+    until(lambda: status(server, "b")["state"] == "free")
+    problem(release(server, {**lease, "name": "b"}, {"succeeded": True}), 410)
+    assert acquire(server, "b", **job)["attempt"] == 2
+
+
 def test_a_result_is_returned_as_it_was_sent(serve):
     server = serve()
     largest = json.dumps("x" * (LIMIT - 2))

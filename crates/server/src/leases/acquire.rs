@@ -11,7 +11,7 @@ use leasehold::{Busy, Error, Owner, Unsupported};
 use leasehold_query::pauses;
 
 use super::Leases;
-use super::handle::Handle;
+use super::handle::{Handle, lock_digest};
 use super::request::Request;
 use crate::problem::{Problem, Refusal, Result};
 
@@ -149,6 +149,7 @@ impl Leases {
             token: lease.token(),
             job: job.map(|job| Box::new(job.save())),
             idempotent: request.idempotent.clone(),
+            lock: job.is_some().then(|| lock_digest(&self.client, &request.name)),
         };
         if handle.at_most().is_some_and(|limit| request.ttl >= limit) {
             self.expect_limit(&request.name, &handle, &request.owner).await;

@@ -2,15 +2,17 @@
 //!
 //! A client can edit it, so only the id has any authority. The token is for metrics, and the job has the options that
 //! the client asked for. An idempotent key can be marked after its lease has ended, which needs only the right to lock it.
+//! The store then cannot tell that a handle was sent to the wrong lock by mistake, so `JOB` has a digest of its own lock's name.
 
 use std::fmt;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use leasehold::Token;
 use leasehold::bindings::detached::ClaimId;
 use leasehold::jobs::SavedAttempt;
+use leasehold::{Leasehold, LockName, Token};
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::idempotent::Idempotent;
@@ -22,15 +24,25 @@ pub(crate) struct Handle {
     pub(crate) token: Token,
     pub(super) job: Option<Box<SavedAttempt>>,
     pub(super) idempotent: Option<Idempotent>,
+    /// The [digest](lock_digest) of its lock. The handles of plain leases and of older versions have none.
+    pub(super) lock: Option<String>,
 }
 
-/// The part `JOB`. Older versions ignore `idempotent`, and so can still renew the lease.
+/// The part `JOB`. Older versions ignore `idempotent` and `lock`, and so can still renew the lease.
 #[derive(Serialize, Deserialize)]
 struct JobPart {
     #[serde(flatten)]
     job: Box<SavedAttempt>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     idempotent: Option<Idempotent>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lock: Option<String>,
+}
+
+/// Returns a short digest of a lock's name and namespace.
+pub(super) fn lock_digest(client: &Leasehold, name: &LockName) -> String {
+    let hash = digest(&SHA256, format!("{}\n{name}", client.namespace()).as_bytes());
+    BASE64.encode(&hash.as_ref()[..9])
 }
 
 impl Handle {
@@ -45,9 +57,16 @@ impl Handle {
         let mut parts = text.strip_prefix("v1.")?.splitn(3, '.');
         let id = ClaimId::from_bytes(BASE64.decode(parts.next()?).ok()?.try_into().ok()?);
         let token = Token::new(parts.next()?.parse().ok()?)?;
-        let Some(part) = parts.next() else { return Some(Self { id, token, job: None, idempotent: None }) };
-        let JobPart { job, idempotent } = serde_json::from_slice(&BASE64.decode(part).ok()?).ok()?;
-        Some(Self { id, token, job: Some(job), idempotent })
+        let Some(part) = parts.next() else {
+            return Some(Self { id, token, job: None, idempotent: None, lock: None });
+        };
+        let JobPart { job, idempotent, lock } = serde_json::from_slice(&BASE64.decode(part).ok()?).ok()?;
+        Some(Self { id, token, job: Some(job), idempotent, lock })
+    }
+
+    /// Returns whether it is known to belong to another lock than this.
+    pub(super) fn is_for_other_lock(&self, client: &Leasehold, name: &LockName) -> bool {
+        self.lock.as_ref().is_some_and(|own| *own != lock_digest(client, name))
     }
 
     /// Returns whether its release takes a result.
@@ -66,7 +85,11 @@ impl Handle {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let part = self.job.clone().map(|job| JobPart { job, idempotent: self.idempotent.clone() });
+        let part = self.job.clone().map(|job| JobPart {
+            job,
+            idempotent: self.idempotent.clone(),
+            lock: self.lock.clone(),
+        });
         let job = part.and_then(|part| serde_json::to_vec(&part).ok());
         let job = job.map_or_else(String::new, |job| format!(".{}", BASE64.encode(job)));
         format!("v1.{}.{}{job}", BASE64.encode(self.id.to_bytes()), self.token)

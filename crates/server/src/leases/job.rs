@@ -158,6 +158,10 @@ impl Leases {
         name: &LockName,
         handle: &Handle,
     ) -> leasehold::Result<(SavedAttempt, Attempt)> {
+        if handle.is_for_other_lock(&self.client, name) {
+            // The store says the same of a plain lease.
+            return Err(Lost::new(LostReason::StoreForgot).into());
+        }
         let saved = handle.job.as_deref().cloned().unwrap_or_default();
         let rules = if handle.is_idempotent() { Rules::HttpIdempotent } else { Rules::Http };
         let job = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), rules)?;
