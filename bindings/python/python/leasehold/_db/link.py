@@ -244,6 +244,10 @@ class Link(ABC):
         """Returns the error for work that another transaction has kept from beginning."""
         return busy
 
+    def translated_schemas(self) -> list[str]:
+        """Returns the schemas into which the framework moves the user's tables, but not ours."""
+        return []
+
     def after_fence(self) -> None:  # noqa: B027
         """Drops what was read before the lock was held."""
 

@@ -63,6 +63,10 @@ class Alchemy(Link):
     def driver_connection(self) -> object:
         return self._connection.connection.dbapi_connection
 
+    def translated_schemas(self) -> list[str]:
+        translation = self._connection.get_execution_options().get("schema_translate_map") or {}
+        return [schema for schema in translation.values() if schema is not None]
+
     def _watch(self, outer: Outer) -> None:
         """Shows the connection's statements to `outer`, and checks its commit."""
 

@@ -13,6 +13,7 @@ from leasehold._db.link import Link, only_logged, refusal
 from leasehold._db.option import Database
 from leasehold._db.work import Work
 from leasehold._names import Named
+from leasehold._process import warn_at_caller
 from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped
 
@@ -161,6 +162,7 @@ def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentR
         is_again = key in held and not held[key][1].is_running
         begun: _native.IdempotentRun | str = held[key][0] if is_again else _begin_call(work, request)
         if isinstance(begun, str):
+            _warn_of_shared_keys(link, request.name)
             return begun
         run = begun
         again = (request.fingerprint, request.canonical) if is_again else None
@@ -172,7 +174,19 @@ def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentR
         )
         if stored is None or work.awaits_commit:
             work.outer.leases[key] = (run, work)
+        _warn_of_shared_keys(link, request.name)
         return run if stored is None else stored
+
+
+def _warn_of_shared_keys(link: Link, key: str) -> None:
+    """Tenants of `schema_translate_map` share one `leasehold_done`, so each needs keys of its own."""
+    schemas = link.translated_schemas()
+    if schemas and not any(schema in key for schema in schemas):
+        warn_at_caller(
+            "`schema_translate_map` does not apply to leasehold_done, so a tenant that repeats another's key gets "
+            "that one's result, and its work does not run; put the tenant's schema into the key",
+            ("sqlalchemy",),
+        )
 
 
 def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:
