@@ -22,7 +22,7 @@ export class LeaseholdError extends Error {
 
   constructor(message = "", options: LeaseholdErrorOptions = {}) {
     const { code, hint, ...rest } = options;
-    super(hint ? `${message} (hint: ${hint})` : message, rest);
+    super(hint && !message.endsWith(hint) ? `${message} (hint: ${hint})` : message, rest);
     this.code = code ?? new.target.defaultCode;
     this.hint = hint === "" ? undefined : hint;
   }
