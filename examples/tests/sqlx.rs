@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold::db::{self, Dialect};
-use leasehold::{Code, Lease, Leasehold};
+use leasehold::{Code, Error, Lease, Leasehold};
 use leasehold_examples::sqlx_database::SqlxDatabase;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, url};
 use leasehold_testbed::servers::or_skip;
@@ -62,6 +62,66 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
     assert_eq!(number(&pool, payments).await, 2);
     assert_eq!(number(&pool, idle_limit).await, usual_limit);
 
+    let payment = Leasehold::memory().idempotent("charge:1");
+    assert!(payment.forget_in(&mut database).await.unwrap().unwrap());
+    assert_ne!(pay(pool.clone()).await.unwrap(), receipt);
+
     sqlx::raw_sql("UPDATE leasehold_done SET expires_ms = 1").execute(&pool).await.unwrap();
     assert_eq!(db::sweep(&mut database).await.unwrap().unwrap(), 1);
+
+    Box::pin(inner_locks_lose_no_debit(&url(&server))).await;
+    Box::pin(early_read_ignores_an_open_transaction(&url(&server))).await;
+}
+
+async fn debit(db: &mut SqlxDatabase) -> sqlx::Result<()> {
+    let connection = db.connection().await?;
+    let balance: i64 = sqlx::query_scalar("SELECT balance FROM account").fetch_one(&mut *connection).await?;
+    sqlx::query("UPDATE account SET balance = ?").bind(balance - 1).execute(connection).await.map(drop)
+}
+
+/// Calls with different keys debit one account, each under a lock inside its work. There are more than connections.
+async fn inner_locks_lose_no_debit(url: &str) {
+    let pool = MySqlPoolOptions::new().max_connections(4).connect(url).await.unwrap();
+    sqlx::raw_sql("CREATE TABLE account AS SELECT CAST(100 AS SIGNED) AS balance")
+        .execute(&pool)
+        .await
+        .unwrap();
+    let client = Leasehold::memory();
+    for (has_db, balance) in [(false, 91), (true, 82)] {
+        let mut calls = tokio::task::JoinSet::new();
+        for order in 0..9 {
+            let call = client.idempotent(format!("debit:{has_db}:{order}"));
+            let lock = client.lock("account");
+            let mut database = SqlxDatabase::new(pool.clone());
+            let work = async move |_: &Lease, db: &mut SqlxDatabase| {
+                if has_db {
+                    lock.run_in(Duration::from_secs(60), db, async |_, db| debit(db).await).await.unwrap()
+                } else {
+                    lock.run(async |_| debit(db).await).await.unwrap()
+                }
+            };
+            calls.spawn(async move { call.run_in(&mut database, work).await.unwrap().unwrap() });
+        }
+        calls.join_all().await;
+        assert_eq!(number(&pool, "SELECT balance FROM account").await, balance);
+    }
+}
+
+/// The read of a busy key neither replays an uncommitted result nor waits for it, and leaves the session's level alone.
+async fn early_read_ignores_an_open_transaction(url: &str) {
+    let mut writer = MySqlPool::connect(url).await.unwrap().begin().await.unwrap();
+    let insert = r#"INSERT INTO leasehold_done (name, slot, run, result, expires_ms)
+                    VALUES ('open', 'done', 'run', '{"idempotent":1,"result":7}', 9000000000000)"#;
+    sqlx::raw_sql(insert).execute(&mut *writer).await.unwrap();
+    let client = Leasehold::memory();
+    let _holder = client.lock("open").acquire().await.unwrap();
+    let call = client.idempotent("open").wait(Duration::ZERO);
+    let pool = MySqlPoolOptions::new().max_connections(1).connect(url).await.unwrap();
+    sqlx::raw_sql("SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED").execute(&pool).await.unwrap();
+    let mut database = SqlxDatabase::new(pool.clone());
+    let early = call.run_in(&mut database, async |_, db| book(db).await).await;
+    assert!(matches!(early, Err(Error::Busy(_))), "{early:?}");
+    assert_eq!(number(&pool, "SELECT COUNT(*) FROM leasehold_done WHERE name = 'open'").await, 1);
+    writer.commit().await.unwrap();
+    assert_eq!(call.run_in(&mut database, async |_, db| book(db).await).await.unwrap().unwrap(), 7);
 }

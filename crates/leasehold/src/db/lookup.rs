@@ -138,7 +138,7 @@ pub(crate) fn access(call: &Idempotent, placeholders: Placeholders, is_joined: b
     Ok(RowAccess::new(key, placeholders, is_joined))
 }
 
-/// Expires the row in this database, and removes the marker. Returns whether the key was done.
+/// Removes the marker, and expires the row in this database. Returns whether the key was done.
 ///
 /// The marker may name the row of another database, so no row is recorded as forgotten.
 pub(crate) async fn forget<D: Database>(
@@ -146,8 +146,9 @@ pub(crate) async fn forget<D: Database>(
     access: &mut RowAccess,
     database: &mut D,
 ) -> Result<bool, Stop<D::Error>> {
-    let had_row = access.expire(database).await?;
+    // The row comes last, because it decides. An error after its expiry would lead to a second `forget`, and a second run.
     let remove = async { markers::forget_hint(call.client(), call.full_name()?, &call.slot()?).await };
     let was_done_without_row = Box::pin(remove).await.map_err(Stop::Refused)?;
+    let had_row = access.expire(database).await?;
     Ok(had_row || was_done_without_row)
 }

@@ -3,9 +3,9 @@
 use std::any::type_name;
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Result};
@@ -80,13 +80,14 @@ impl Place {
     }
 
     /// Polls work, so that the locks, calls and jobs inside it find the transaction.
-    pub(super) async fn enclose<T>(&self, work: impl Future<Output = T>) -> T {
-        let mut work = pin!(self.open.kept.enclose(work));
-        poll_fn(|context| {
-            let _entered = Entered::new(self.open.clone());
-            work.as_mut().poll(context)
+    pub(super) fn enclose<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        let open = self.open.clone();
+        // Each async function around the work would otherwise have room for two copies of it.
+        let mut work = open.kept.clone().enclose(Box::pin(work));
+        poll_fn(move |context| {
+            let _entered = Entered::new(open.clone());
+            work.poll_unpin(context)
         })
-        .await
     }
 
     /// Takes the run that an earlier call with the same key has left in the transaction. It still has the key's lease.

@@ -194,7 +194,7 @@ impl Idempotent {
     ///
     /// # Errors
     ///
-    /// - The errors of [`forget`](Self::forget). The row may then have expired already.
+    /// - The errors of [`forget`](Self::forget). The row is then unchanged.
     /// - An error with [`Code::DATABASE`](crate::Code::DATABASE) if the table or a grant is missing.
     ///
     /// # Cancel safety
@@ -336,7 +336,7 @@ impl Lock {
     ) -> Result<Result<T, E>> {
         let place = &Place::of(db);
         let lease = if place.is_joined {
-            Box::pin(place.enclose(self.acquire_with(Purpose::Joined, Some(wait), false, true))).await?
+            place.enclose(self.acquire_with(Purpose::Joined, Some(wait), false, true)).await?
         } else {
             self.acquire_within(wait).await?
         };
@@ -362,7 +362,7 @@ impl LockAll {
     ) -> Result<Result<T, E>> {
         let place = &Place::of(db);
         let leases = if place.is_joined {
-            Box::pin(place.enclose(self.acquire_for(Purpose::Joined, wait))).await?
+            place.enclose(self.acquire_for(Purpose::Joined, wait)).await?
         } else {
             self.acquire_within(wait).await?
         };

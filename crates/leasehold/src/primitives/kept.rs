@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Busy, Error, LockMode, LockName, Lost, QueuePolicy, Result};
@@ -42,7 +43,7 @@ pub(crate) enum Purpose {
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
     /// The transaction on another connection inside whose work this one runs.
-    outer: Option<Arc<Kept>>,
+    outer: Option<Arc<Self>>,
     state: Mutex<State>,
 }
 
@@ -69,13 +70,14 @@ impl Kept {
     }
 
     /// Polls the transaction's work, so that an acquire inside it finds the transaction.
-    pub(crate) async fn enclose<T>(self: &Arc<Self>, work: impl Future<Output = T>) -> T {
-        let mut work = pin!(work);
-        poll_fn(|context| {
+    pub(crate) fn enclose<F: Future + Unpin>(
+        self: Arc<Self>,
+        mut work: F,
+    ) -> impl Future<Output = F::Output> + Unpin {
+        poll_fn(move |context| {
             let _entered = Entered::new(self.clone());
-            work.as_mut().poll(context)
+            work.poll_unpin(context)
         })
-        .await
     }
 
     /// Makes the commit depend on a lease that somebody else releases.

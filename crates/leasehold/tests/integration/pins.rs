@@ -322,6 +322,7 @@ const _: fn(&Leasehold, &mut crate::jobs::db::Shop) = |client, shop| {
     drop(send(client.job("a").schedule_in(shop, async |_, shop| shop.book())));
     drop(send(client.lock("a").run_in(Duration::ZERO, shop, async |_, shop| shop.book())));
     drop(send(client.lock_all(["a"]).run_in(Duration::ZERO, shop, async |_, shop| shop.book())));
+    drop(send(client.idempotent("a").forget_in(shop)));
     drop(send(leasehold::db::sweep(shop)));
 };
 

@@ -10,6 +10,7 @@ pub(crate) mod paused;
 pub(crate) mod real_time;
 pub(crate) mod simulated;
 pub(crate) mod spy;
+pub(crate) mod warnings;
 
 use std::time::Duration;
 

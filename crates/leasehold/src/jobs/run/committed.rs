@@ -34,6 +34,12 @@ impl Attempt {
         matches!(self.state().commit, Some(Commit::Done(_)))
     }
 
+    /// Returns whether its claim has found the very row that the key's marker names.
+    pub(super) fn has_replayed_marked_row(&self) -> bool {
+        let row = self.state().commit.as_ref().and_then(Commit::row);
+        row.is_some() && row == self.overruled_row()
+    }
+
     /// Returns the text that committed work has left to remember.
     pub(crate) fn committed_text(&self) -> Option<Remembered> {
         if let Some(Commit::Done(committed)) = &self.state().commit {

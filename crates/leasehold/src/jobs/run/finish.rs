@@ -215,6 +215,10 @@ impl Attempt {
         (remembered, settlement): (Option<String>, Settlement),
         lease: &impl HeldLease,
     ) -> Result<Option<Warning>> {
+        if self.has_replayed_marked_row() {
+            // Writing that marker again could undo a `forget` since the replay.
+            return Ok(None);
+        }
         let usual_end = client.clock().now().after(runner.retry_for);
         let limit = settle::marker_retry_time(runner.retry_for, &self.settings);
         let warning = Once::new();

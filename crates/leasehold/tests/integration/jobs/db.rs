@@ -1,5 +1,9 @@
 //! Work that commits exactly once, with its data in SQLite.
 
+mod nested;
+mod rows;
+
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::db::{self, Database, Dialect, Failure, Reply, Statement, StatementKind};
@@ -15,6 +19,10 @@ pub(crate) struct Shop {
     connection: Connection,
     /// Makes the next commit fail after it has taken effect, as if its reply were lost.
     loses_commit_reply: bool,
+    /// The SQL that Leasehold has sent.
+    statements: Vec<String>,
+    /// Whether Leasehold has used it since its last release.
+    is_borrowed: Arc<Mutex<bool>>,
 }
 
 impl Shop {
@@ -25,7 +33,11 @@ impl Shop {
         {
             connection.execute_batch(table).unwrap();
         }
-        Self { connection, loses_commit_reply: false }
+        Self::on(connection)
+    }
+
+    fn on(connection: Connection) -> Self {
+        Self { connection, loses_commit_reply: false, statements: Vec::new(), is_borrowed: Arc::default() }
     }
 
     pub(crate) fn book(&self) -> rusqlite::Result<i64> {
@@ -38,6 +50,8 @@ impl Shop {
     }
 
     fn run(&mut self, statement: &Statement) -> rusqlite::Result<Reply> {
+        self.statements.push(statement.sql.clone());
+        *self.is_borrowed.lock().unwrap() = true;
         let mut prepared = self.connection.prepare(&statement.sql)?;
         let params = params_from_iter(&statement.params);
         if statement.kind == StatementKind::Query {
@@ -70,6 +84,7 @@ impl Database for Shop {
     }
 
     fn release(&mut self, is_clean: bool) {
+        *self.is_borrowed.lock().unwrap() = false;
         if !self.connection.is_autocommit() {
             assert!(!is_clean, "a connection with an open transaction counts as clean");
             self.connection.execute_batch("ROLLBACK").unwrap();
@@ -273,7 +288,7 @@ async fn file_of_a_lock_store_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("locks.db");
     let client = Leasehold::connect(&format!("sqlite:{}", file.display())).await.unwrap();
-    let mut shop = Shop { connection: Connection::open(&file).unwrap(), loses_commit_reply: false };
+    let mut shop = Shop::on(Connection::open(&file).unwrap());
     let refused = client.idempotent("charge:1").run_in(&mut shop, async |_, shop| shop.book()).await;
     assert!(refused.unwrap_err().to_string().contains("the lock store's own file"));
 }
