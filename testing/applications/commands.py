@@ -1,15 +1,33 @@
 """The command that starts each framework's interpreter."""
 
-import importlib
+import os
 import sys
 from pathlib import Path
 
 from frameworks import Framework
 
-INTERPRETERS = Path(__file__).with_name("interpreters")
+_INTERPRETERS = Path(__file__).with_name("interpreters")
+_ROOT = Path(__file__).parents[2]
+_QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
 
 
 def command_of(framework: Framework) -> list[str]:
-    if framework.language == "python":
-        return [sys.executable, str(INTERPRETERS / "python/main.py"), framework.name]
-    return list(importlib.import_module(f"command_{framework.language}").command(framework.name))
+    harness = os.environ["LEASEHOLD_TEST_HARNESS"]
+    match framework.language:
+        case "python":
+            return [sys.executable, str(_INTERPRETERS / "python/main.py"), framework.name]
+        case "node":
+            # The variable selects another build of the package, such as that of a release.
+            package = os.environ.get("LEASEHOLD_TEST_NODE_PACKAGE", str(_ROOT / "bindings/node"))
+            return ["node", str(_INTERPRETERS / "node.cjs"), package]
+        case "java":
+            return [*_java(Path(harness).with_name("libleasehold_java.so")), "applications.Main", framework.name]
+    return [harness, "application"]
+
+
+def _java(library: Path) -> list[str]:
+    """Maven has built the interpreters, and has listed their dependencies."""
+    build = Path(os.environ["LEASEHOLD_TEST_JAVA_INTERPRETERS"])
+    class_path = f"{build / 'classes'}:{(build / 'classpath').read_text()}"
+    # Each JVM would otherwise unpack its own copy of the library.
+    return ["java", *_QUICK_START, f"-Dleasehold.library={library}", "-cp", class_path]
