@@ -77,9 +77,22 @@ async def test_threads_that_race_for_one_connection_book_exactly_what_they_are_t
 async def test_a_second_task_with_the_same_session_is_refused(way, is_joined):
     shop = Shop(way)
     other = shop.client.idempotent("other", db=way.db)
+    is_working = asyncio.Event()
+
+    async def second():
+        await is_working.wait()
+        with refused("its own connection"):
+            await other.run(shop.book)
+
+    async def work(lease):
+        is_working.set()
+        await task
+        return await shop.book()
+
+    task = asyncio.create_task(second())
     async with way.transaction() if is_joined else contextlib.nullcontext():
-        first, second = await asyncio.gather(shop.pay(), other.run(shop.book), return_exceptions=True)
-    assert (first, type(second), way.server.effects) == (1, leasehold.ConfigError, 1)
+        assert await shop.pay(work) == 1
+    assert way.server.effects == 1
     assert await asyncio.create_task(other.run(shop.book)) == 2
 
 
