@@ -1,8 +1,8 @@
 """Sends payments to two instances of an application, and injects faults at exact points of its work.
 
 Each application answers `POST /pay?payment=NAME` with the receipt that it has put into `bookings`, or with 503 for an
-error of Leasehold. With `pause=FILE`, its work creates that file before it ends, and waits until the file is removed.
-With `rollback`, the request then rolls back and answers 409.
+error of Leasehold or a serialization failure. With `pause=FILE`, its work creates that file before it ends, and waits
+until the file is removed. With `rollback`, the request then rolls back and answers 409.
 """
 
 import http.client
@@ -98,6 +98,7 @@ class Traffic:
         self.store = store
         self.responses = defaultdict(list)
         self.statuses = []
+        self.answered_without_row = set()
         self.callers = ThreadPoolExecutor(6)
         self.victims = ThreadPoolExecutor(2)
         self.paused = set()
@@ -127,16 +128,19 @@ class Traffic:
                 sending.result()
         finally:
             self.is_over = True
-        assert [len(it) for it in self.responses.values()] == [SENDS] * PAYMENTS
+        assert len(self.responses) == PAYMENTS
+        assert min(len(it) for it in self.responses.values()) >= SENDS
         print(len(plan), "faults; statuses:", Counter(self.statuses))
 
     def wrong_payments(self):
-        """Returns those that are not booked exactly once, with the receipt of all their responses."""
+        """Returns those that are not booked exactly once, with the receipt of each response and before it."""
         booked = {payment: self.ledger.receipts(payment) for payment in self.responses}
         return {
             payment: {"booked": receipts, "responses": self.responses[payment]}
             for payment, receipts in booked.items()
-            if len(receipts) != 1 or set(self.responses[payment]) != set(receipts)
+            if len(receipts) != 1
+            or set(self.responses[payment]) != set(receipts)
+            or payment in self.answered_without_row
         }
 
     def inject(self, fault, instance, group, earlier):
@@ -159,7 +163,14 @@ class Traffic:
             sending.result()
         while len(self.responses[victim]) < SENDS - 1:
             self.send(victim, self.other_than(instance))
-        until(lambda: fault == self.flush or self.store.has_marker(f"payment:{victim}"))
+        until(lambda: fault == self.flush or self.restore_marker(victim))
+
+    def restore_marker(self, payment):
+        """Returns whether the payment has its marker. A repeat writes a missing one only if it finds the lock free."""
+        name = f"payment:{payment}"
+        if not self.store.is_held(name) and not self.store.has_marker(name):
+            self.send(payment, self.instances[0])
+        return self.store.has_marker(name)
 
     def kill_before_commit(self, instance, payment, resume, request):
         instance.kill()
@@ -219,6 +230,8 @@ class Traffic:
         assert status in (200, BROKEN, 503, 409), f"{status} {body}\n{instance.log.read_text()[-5000:]}"
         if status == 200:
             self.responses[payment].append(body)
+            if body not in self.ledger.receipts(payment):
+                self.answered_without_row.add(payment)
         return status, body
 
     def send(self, payment, instance, is_sticky=False):

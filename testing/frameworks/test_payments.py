@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from contextlib import ExitStack, closing
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
@@ -53,9 +54,10 @@ class Ledger:
     def __init__(self, url, connection):
         self.url = url
         self.connection = connection
+        self.lock = threading.Lock()
 
     def execute(self, sql, *params):
-        with self.connection.cursor() as cursor:
+        with self.lock, self.connection.cursor() as cursor:
             cursor.execute(sql, params or None)
             return [row[0] for row in cursor.fetchall()] if cursor.description else []
 
@@ -110,6 +112,13 @@ def open_ledger(stack, database):
     return ledger
 
 
+def set_isolation(stack, ledger, level):
+    """Gives the applications' sessions on PostgreSQL this level. A booking at any other level fails."""
+    ledger.execute(f"ALTER ROLE CURRENT_USER SET default_transaction_isolation = '{level}'")
+    stack.callback(ledger.execute, "ALTER ROLE CURRENT_USER RESET default_transaction_isolation")
+    ledger.execute(f"ALTER TABLE bookings ADD CHECK (current_setting('transaction_isolation') = '{level}')")
+
+
 @pytest.fixture
 def stack():
     with ExitStack() as stack:
@@ -136,11 +145,13 @@ def spring_app(tmp_path_factory):
 
 @pytest.fixture
 def take_payments(request, stack, store):
-    def take_payments(kind, database, uses_db):
+    def take_payments(kind, database, uses_db, isolation=None):
         """Returns the payments that went wrong."""
         directory = request.getfixturevalue(DIRECTORIES[kind])
         ledger = open_ledger(stack, database)
-        names = [f"{kind.__name__}-{database}-{uses_db}-{number}" for number in (1, 2)]
+        if isolation:
+            set_isolation(stack, ledger, isolation)
+        names = [f"{kind.__name__}-{database}-{uses_db}-{isolation}-{number}" for number in (1, 2)]
         instances = [kind(name, directory, ledger.url, STORE, uses_db) for name in names]
         for instance in instances:
             stack.enter_context(instance.relay)
@@ -153,10 +164,14 @@ def take_payments(request, stack, store):
     return take_payments
 
 
-@pytest.mark.parametrize(
-    ("kind", "database"), [*((kind, "postgres") for kind in DIRECTORIES), (Express, "mysql"), (Django, "pgbouncer")]
-)
-def test_each_payment_is_booked_exactly_once(take_payments, kind, database):
+@pytest.mark.parametrize("isolation", ["read committed", "serializable"])
+@pytest.mark.parametrize("kind", DIRECTORIES)
+def test_each_payment_is_booked_exactly_once(take_payments, kind, isolation):
+    assert take_payments(kind, "postgres", uses_db=True, isolation=isolation) == {}
+
+
+@pytest.mark.parametrize(("kind", "database"), [(Express, "mysql"), (Django, "pgbouncer")])
+def test_each_payment_is_booked_exactly_once_on_other_servers(take_payments, kind, database):
     assert take_payments(kind, database, uses_db=True) == {}
 
 

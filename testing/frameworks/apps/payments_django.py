@@ -12,6 +12,7 @@ from django.db import connection, models
 from django.http import HttpResponse
 from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
+from psycopg.errors import SerializationFailure
 
 import leasehold
 
@@ -43,8 +44,10 @@ class Declined(Exception):
 
 class Errors(MiddlewareMixin):
     def process_exception(self, request, error):
-        if isinstance(error, Declined | leasehold.LeaseholdError):
-            return HttpResponse(str(error), status=409 if isinstance(error, Declined) else 503)
+        if isinstance(error, Declined):
+            return HttpResponse(status=409)
+        if isinstance(error, leasehold.LeaseholdError) or isinstance(error.__cause__, SerializationFailure):
+            return HttpResponse(str(error), status=503)
         return None
 
 

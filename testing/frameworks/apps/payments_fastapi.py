@@ -7,10 +7,13 @@ from pathlib import Path
 
 from fastapi import FastAPI, HTTPException
 from fastapi.responses import PlainTextResponse
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 import leasehold
+
+SERIALIZATION_FAILURE = "40001"
 
 app = FastAPI(default_response_class=PlainTextResponse)
 locks = leasehold.aio.Client(os.environ["STORE_URL"])
@@ -52,3 +55,9 @@ async def pay(payment: str, pause: str = "", rollback: bool = False):
 @app.exception_handler(leasehold.LeaseholdError)
 def try_later(request, error):
     return PlainTextResponse(str(error), status_code=503)
+
+
+@app.exception_handler(DBAPIError)
+def try_again_after_a_conflict(request, error):
+    is_conflict = getattr(error.orig, "sqlstate", None) == SERIALIZATION_FAILURE
+    return PlainTextResponse(str(error), status_code=503 if is_conflict else 500)

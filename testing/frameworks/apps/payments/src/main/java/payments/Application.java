@@ -4,6 +4,7 @@ import io.leasehold.LeaseholdException;
 import java.io.IOException;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.dao.ConcurrencyFailureException;
 import org.springframework.http.HttpStatus;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.ExceptionHandler;
@@ -41,9 +42,9 @@ public class Application {
         throw new ResponseStatusException(HttpStatus.CONFLICT);
     }
 
-    @ExceptionHandler
+    @ExceptionHandler({LeaseholdException.class, ConcurrencyFailureException.class})
     @ResponseStatus(HttpStatus.SERVICE_UNAVAILABLE)
-    String tryLater(LeaseholdException error) {
+    String tryLater(RuntimeException error) {
         return error.getMessage();
     }
 }
