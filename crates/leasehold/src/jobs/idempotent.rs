@@ -208,7 +208,7 @@ impl Idempotent {
 
     /// Returns the stored result, or takes the key's lock.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
-        match self.begin_with(None).await? {
+        match Box::pin(self.begin_with(None)).await? {
             ControlFlow::Continue(run) => Ok(ControlFlow::Continue(run)),
             ControlFlow::Break(remembered) => self.replay(remembered.as_deref()).map(ControlFlow::Break),
         }
