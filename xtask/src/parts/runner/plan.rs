@@ -156,7 +156,8 @@ impl Plan {
         STORES.into_iter().filter(|store| stores.contains(store)).enumerate().map(for_store).collect()
     }
 
-    /// Reports the attributes that have no effect, such as one on a helper, or `core` without `each_store`.
+    /// Reports the attributes that have no effect, such as one on a helper, or `core` without `each_store`. It leaves out
+    /// the packages that the tier does not build.
     pub(super) fn unused_attributes(&self, tests: &[Test]) -> Vec<String> {
         let affects = |attribute: &Attribute, test: &Test| {
             let (id, store) = test.id.split_once('@').unwrap_or((&test.id, ""));
@@ -171,7 +172,10 @@ impl Plan {
                     Setting::Tier(Tier::Default | Tier::Full) | Setting::EachStore | Setting::Heavy => true,
                 }
         };
-        let unused = self.0.iter().filter(|attribute| !tests.iter().any(|test| affects(attribute, test)));
+        let directory = |id: &str| id.split('/').next().unwrap_or_default().to_owned();
+        let built: BTreeSet<String> = tests.iter().map(|test| directory(&test.id)).collect();
+        let checked = self.0.iter().filter(|attribute| built.contains(&directory(&attribute.scope)));
+        let unused = checked.filter(|attribute| !tests.iter().any(|test| affects(attribute, test)));
         unused.map(|Attribute { scope, setting }| format!("{scope}: {setting:?} affects no test")).collect()
     }
 }
@@ -244,6 +248,12 @@ mod tests {
     fn a_test_can_run_alone_on_one_store() {
         let alone: Vec<_> = all().into_iter().filter(|test| test.is_alone).map(|test| test.id).collect();
         assert_eq!(alone, ["cli/command::any::core@etcd"]);
+    }
+
+    #[test]
+    fn the_attributes_of_a_package_that_is_not_built_are_not_reported() {
+        let plan = Plan::new(attributes::read("bench/lib", SOURCE).unwrap());
+        assert_eq!(plan.unused_attributes(&all()), [""; 0]);
     }
 
     #[test]
