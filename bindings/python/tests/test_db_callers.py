@@ -77,10 +77,10 @@ async def test_a_key_without_the_translated_schema_warns(way, key, warnings, cap
 @on("session-postgres")
 async def test_a_write_after_failed_work_is_still_refused_and_stays_the_callers(way):
     shop = Shop(way)
-    await way.execute("SELECT pg_advisory_xact_lock(88)")
+    await way.execute("SELECT pg_advisory_xact_lock(17)")
     with pytest.raises(Failed):
         await shop.pay(shop.fail)
-    assert way.server.sql("SELECT pg_try_advisory_xact_lock(88)") == [(False,)]
+    assert way.server.sql("SELECT pg_try_advisory_xact_lock(17)") == [(False,)]
     await way.execute(EFFECT)
     with refused("session.begin()"):
         await shop.pay()

@@ -5,8 +5,14 @@ use super::failure::{Cause, Fault};
 use super::session::{Outcome, Session};
 
 /// Returns the [`Writer`] of a row that the statement has just written. `xmin` has only the lower 32 bits of that id.
-pub(super) const WRITER: &str =
-    "CAST(txid_current() + ((CAST(CAST(xmin AS text) AS bigint) - txid_current()) & 4294967295) AS text)";
+///
+/// A partitioned table cannot return `xmin`. There, the id is the newest that this session has a lock on. That query is
+/// a string, so that other tables need neither its plan nor the right to read `pg_locks`.
+pub(super) const WRITER: &str = "\
+CAST(txid_current() + ((CAST(CASE WHEN pg_get_partition_constraintdef(tableoid) IS NULL THEN CAST(xmin AS text) \
+ELSE substring(CAST(query_to_xml('SELECT transactionid AS id FROM pg_locks WHERE pid = pg_backend_pid() \
+AND transactionid IS NOT NULL ORDER BY age(transactionid) LIMIT 1', false, true, '') AS text) FROM '<id>([0-9]+)') \
+END AS bigint) - txid_current()) & 4294967295) AS text)";
 
 /// What has become of our writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -46,6 +46,22 @@ async fn postgres() {
 }
 
 #[tokio::test]
+async fn postgres_with_partitioned_tables() {
+    let Some(place) = &Place::postgres() else { return };
+    let db = &mut Db::connect(place).await;
+    for (table, key) in [("leasehold_done", "name"), ("leasehold_fence", "resource")] {
+        db.run(&format!("CREATE TABLE new (LIKE {table} INCLUDING ALL) PARTITION BY HASH ({key})")).await;
+        db.run(&format!("ALTER TABLE {table} RENAME TO old_{table}")).await;
+        db.run(&format!("ALTER TABLE new RENAME TO {table}")).await;
+        for part in 0..2 {
+            let values = format!("FOR VALUES WITH (MODULUS 2, REMAINDER {part})");
+            db.run(&format!("CREATE TABLE {table}_{part} PARTITION OF {table} {values}")).await;
+        }
+    }
+    check_any_database(place, &mut Keys::default()).await;
+}
+
+#[tokio::test]
 async fn mysql() {
     let Some(place) = &Place::innodb(Flavor::MySql) else { return };
     check_any_database(place, &mut Keys::default()).await;
