@@ -12,7 +12,7 @@ use super::session::{Outcome, Session};
 
 const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
 const CLAIMED: &str = "{text}, {text}, {text}, NULL, {now} + {number}";
-const READ: &str = "\
+pub(super) const READ: &str = "\
 SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
 WHERE name = {text} AND slot = {text}";
 const TAKE: &str = "\

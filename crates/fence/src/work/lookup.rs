@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use super::database::{Database, Dialect, StatementKind};
-use super::done::{Row, RowKey};
+use super::done::{READ, Row, RowKey};
 use super::failure::{Cause, Fault, Stop};
 use super::session::{Outcome, Session};
 use super::sql::Placeholders;
 
-const READ: &str = "\
-SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
-WHERE name = {text} AND slot = {text}";
 /// An update, because the released grants do not allow a `DELETE`.
 const EXPIRE: &str = "\
 UPDATE leasehold_done SET expires_ms = 0 WHERE name = {text} AND slot = {text} AND result IS NOT NULL AND expires_ms > {now}";
