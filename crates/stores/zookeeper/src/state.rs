@@ -2,6 +2,7 @@
 
 pub(crate) mod claims;
 pub(crate) mod cooldown;
+pub(crate) mod leftovers;
 pub(crate) mod listing;
 pub(crate) mod queue;
 pub(crate) mod relocate;
@@ -22,6 +23,7 @@ use crate::conn::pool::SessionPool;
 use crate::error::Failure;
 use crate::schema::paths::Paths;
 use crate::state::claims::LocalClaims;
+use crate::state::leftovers::Leftovers;
 use crate::state::listing::Candidates;
 use crate::state::size::CheckedSizes;
 use crate::state::surveys::Surveys;
@@ -34,6 +36,7 @@ pub(crate) struct Context {
     pub(crate) sessions: SessionPool,
     pub(crate) multi_read: MultiRead,
     pub(crate) claims: LocalClaims,
+    pub(crate) leftovers: Leftovers,
     pub(crate) listings: Listings<Candidates>,
     /// The nodes that unfinished sweeps have yet to examine.
     pub(crate) sweeps: Listings<VecDeque<String>>,
@@ -59,6 +62,7 @@ impl Context {
             sessions,
             multi_read: MultiRead::default(),
             claims: LocalClaims::default(),
+            leftovers: Leftovers::default(),
             listings: Listings::default(),
             sweeps: Listings::default(),
             checked: CheckedSizes::default(),

@@ -477,7 +477,7 @@ async fn record_grant(
 }
 
 fn grant_until(cx: &Context, claim: &Claim, node: &Node, until: BootTime, started: BootTime) -> Step {
-    if !cx.claims.grant(claim.id, LocalGrant { until, tenure: 1, note: claim.note.clone() }) {
+    if !cx.claims.grant(claim.id, LocalGrant { until, tenure: 1, note: Some(claim.note.clone()) }) {
         return Step::Retry;
     }
     let grant = Grant { token: node.token, tokens: 1, ttl: until.since(started) };

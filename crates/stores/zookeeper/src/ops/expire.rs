@@ -2,7 +2,8 @@
 //!
 //! The client keeps a session alive whether or not its claims are in use. An unrenewed lease, or the queue
 //! entry of a future that is no longer polled, would therefore last as long as the process. A background task
-//! deletes them when they expire. It also [confirms](crate::ops::confirm) grants.
+//! deletes them when they expire. It also deletes [leftovers](crate::state::leftovers), and
+//! [confirms](crate::ops::confirm) grants.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -25,7 +26,7 @@ pub(crate) fn start_expiry_task(cx: &Arc<Context>) {
         loop {
             sleep(CHECK_INTERVAL).await;
             let Some(cx) = weak.upgrade() else { return };
-            tokio::join!(remove_expired(&cx), confirm_due(&cx, cx.clock.now()));
+            tokio::join!(remove_expired(&cx), remove_leftovers(&cx), confirm_due(&cx, cx.clock.now()));
         }
     };
     cx.expiry_task.get_or_init(|| tokio::spawn(task(Arc::downgrade(cx))).abort_handle());
@@ -38,6 +39,14 @@ async fn remove_expired(cx: &Context) {
     for (id, local) in cx.claims.expired(cx.clock.now()) {
         // A failed deletion is retried in the next round.
         drop(remove_claim(cx, id, local).await);
+    }
+}
+
+async fn remove_leftovers(cx: &Context) {
+    for leftover in cx.leftovers.take_due(cx.clock.now()) {
+        if delete_own_nodes(cx, leftover.id, &leftover.local).await.is_err() {
+            cx.leftovers.push(leftover);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::LocalClaim;
 use crate::state::cooldown::server_time;
+use crate::state::leftovers::PendingWrite;
 use crate::state::queue::{QueueView, read_queue, read_queue_after_write, read_queue_synced};
 
 const MAX_ATTEMPTS: usize = 8;
@@ -40,7 +41,9 @@ pub(crate) async fn release_claim(
     };
     let ttl = session.lifetime.max(TOMBSTONE_TTL);
     cx.claims.end(id, cx.clock.now(), ttl + ENDED_ID_TTL);
-    let ended = match local {
+    // The claim no longer expires, and the caller may give up on this release.
+    let pending = local.as_ref().map(|local| PendingWrite::begin(cx, id, local, Duration::ZERO));
+    let ended = match &local {
         Some(local) if known => {
             let held = local.granted.is_some();
             let deferred = local.has_deferred.then(|| cx.paths.deferred_cooldown(name, id));
@@ -59,6 +62,9 @@ pub(crate) async fn release_claim(
         }
         local => release_by_lookup(cx, &session, name, id, local.is_some(), release_mode).await?,
     };
+    if let Some(pending) = pending {
+        pending.settle();
+    }
     cx.sessions.forget(id);
     Ok(ended)
 }

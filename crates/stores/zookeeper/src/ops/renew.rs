@@ -14,11 +14,13 @@ use crate::error::{Failure, Result};
 use crate::ops::cooldown::write_deferred_cooldown;
 use crate::ops::expire::start_expiry_task;
 use crate::ops::short_grant::move_short_grant;
+use crate::schema::node::moved_path;
 use crate::schema::value::ClaimValue;
 use crate::state::Context;
 use crate::state::claims::{LocalClaim, LocalGrant, Node};
+use crate::state::leftovers::PendingWrite;
 use crate::state::queue::{read_queue_after_write, token_of};
-use crate::state::relocate::replace_node;
+use crate::state::relocate::replace_node_with;
 
 /// How many times a takeover is retried when the node moves concurrently.
 const MAX_ATTEMPTS: usize = 8;
@@ -68,12 +70,13 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
     if !claim.aftermath.delay.is_zero() {
         write_deferred_cooldown(cx, &session, claim).await?;
     }
-    let unchanged = granted.tenure == tenure.count && granted.note == tenure.note;
+    let unchanged = granted.tenure == tenure.count && granted.note.as_ref() == Some(&tenure.note);
     let exists = if fault!("zookeeper_renewed_by_reading") {
         session.call(session.client().check_stat(&node.path)).await?.is_some()
     } else if unchanged {
         session.quorum_exists(&node.path).await?
     } else {
+        cx.claims.begin_rewrite(claim.id);
         // Update the node's data, which also proves that the node exists.
         session.write(&node.path, &session.claim_value(claim).renewed(tenure).to_bytes()).await?
     };
@@ -85,13 +88,15 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
     if ttl.is_zero() {
         return Err(Failure::session_may_have_expired());
     }
-    let grant = LocalGrant { until: started.after(ttl), tenure: tenure.count, note: tenure.note.clone() };
+    let grant =
+        LocalGrant { until: started.after(ttl), tenure: tenure.count, note: Some(tenure.note.clone()) };
     let kept = cx.claims.grant(claim.id, grant);
     Ok(kept.then_some(ttl))
 }
 
 /// Handles a lease whose node is gone. Either its session expired, or another process took it over by
-/// renewing it, as a guard does while its run is stopped. In the second case, takes it back.
+/// renewing it, as a guard does while its run is stopped. In the second case, takes it back. An earlier attempt
+/// may have done so already, without getting a response.
 async fn take_back_or_lose(
     cx: &Arc<Context>,
     renew: &Renew,
@@ -99,7 +104,7 @@ async fn take_back_or_lose(
     old: &Session,
 ) -> Result<Option<Duration>> {
     let Renew { claim, .. } = renew;
-    let taken = take_over(cx, renew, started, Some(old.id())).await?;
+    let taken = take_over(cx, renew, started, Some(old)).await?;
     if taken.is_none() {
         cx.claims.end(claim.id, cx.clock.now(), claim.ttl + TOMBSTONE_TTL);
     }
@@ -107,13 +112,16 @@ async fn take_back_or_lose(
 }
 
 /// Renews a lease that belongs to another session, by atomically moving its node to this client's
-/// session. The lease keeps its position and token, and the lock is never free in between. A node of
-/// session `excluded_session` is not taken over, because it must end with that session.
+/// session. The lease keeps its position and token, and the lock is never free in between. If `old`, the
+/// lease's previous session in this client, has ended, its node is not taken over, because it must end too.
+///
+/// After a lost response, the node may already be in this client's session. It is then moved again. The new name
+/// keeps it from being deleted as a leftover of the earlier attempt.
 async fn take_over(
     cx: &Arc<Context>,
     renew: &Renew,
     started: BootTime,
-    excluded_session: Option<i64>,
+    old: Option<&Session>,
 ) -> Result<Option<Duration>> {
     let Renew { claim, tenure, .. } = renew;
     let session = cx.sessions.for_claim(claim.id, claim.ttl).await?;
@@ -131,12 +139,10 @@ async fn take_over(
         let Some(value) = ClaimValue::parse(&data) else { return Ok(None) };
         let token = token_of(Some(&value), &stat)?;
         if (token != tenure.token && !fault!("zookeeper_takeover_ignores_token"))
-            || excluded_session == Some(stat.ephemeral_owner)
+            || old.is_some_and(|old| old.has_ended() && old.owns(&stat))
         {
             return Ok(None);
         }
-        let count = tenure.count;
-        let note = tenure.note.clone();
         let kept = Some(token).filter(|_| !fault!("zookeeper_takeover_changes_token"));
         let ttl = session.effective_ttl(claim.ttl);
         // After this process was stopped, its session may be alive but have no recent proof of that. The lease is safer
@@ -144,22 +150,32 @@ async fn take_over(
         if session.remaining_after_write(written, written, claim.ttl) < ttl / 2 {
             return Err(Failure::session_may_have_expired());
         }
+        // If this client gives up on the move, the previous holder relies on the new node until its own lease ends.
+        let keep_for = value.ttl.max(session.lifetime);
         let value = ClaimValue { token: kept, ttl, ..value.renewed(tenure) };
+        let Some(next) = moved_path(&path) else { return Ok(None) };
+        let local = LocalClaim {
+            node: Some(Node { path: next.clone(), token }),
+            sent: true,
+            has_deferred: claim.aftermath != LockDelay::NONE,
+            ..LocalClaim::new(session.clone(), queue.clone(), entry.mode, started)
+        };
+        start_expiry_task(cx);
+        let pending = PendingWrite::begin(cx, claim.id, &local, keep_for);
         let sent = cx.clock.now();
-        // The node has moved again or is gone.
-        let Some(next) = replace_node(&session, &path, &value).await? else { continue };
+        if !replace_node_with(&session, &path, &next, &value).await? {
+            // The node has moved again or is gone.
+            pending.settle();
+            continue;
+        }
         let ttl = session.remaining_after_write(sent, started, claim.ttl);
         if ttl.is_zero() {
             return Err(Failure::session_may_have_expired());
         }
-        let node = Node { path: next, token };
-        let granted = LocalGrant { until: started.after(ttl), tenure: count, note };
-        let local = LocalClaim::new(session.clone(), queue, entry.mode, started);
-        let has_deferred = claim.aftermath != LockDelay::NONE;
-        let local =
-            LocalClaim { node: Some(node), granted: Some(granted), sent: true, has_deferred, ..local };
-        cx.claims.adopt(claim.id, local);
-        start_expiry_task(cx);
+        pending.settle();
+        let note = Some(tenure.note.clone());
+        let granted = LocalGrant { until: started.after(ttl), tenure: tenure.count, note };
+        cx.claims.adopt(claim.id, LocalClaim { granted: Some(granted), ..local });
         return Ok(Some(ttl));
     }
     Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())

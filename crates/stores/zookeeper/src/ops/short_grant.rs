@@ -79,7 +79,7 @@ pub(crate) async fn move_short_grant(
         return Err(overtaken());
     }
     let count = tenure.count;
-    let note = tenure.note.clone();
+    let note = Some(tenure.note.clone());
     let value = to.claim_value(claim).renewed(tenure);
     let sent = cx.clock.now();
     if !replace_node_with(&to, &node.path, &next, &value).await?

@@ -117,9 +117,10 @@ pub(crate) struct Node {
 pub(crate) struct LocalGrant {
     /// When the lease expires unless it is renewed.
     pub(crate) until: BootTime,
-    /// The tenure count stored in the node. `note` is likewise the stored note.
+    /// The tenure count stored in the node.
     pub(crate) tenure: u32,
-    pub(crate) note: Note,
+    /// The stored note, or `None` while a write of the count and the note has an unknown outcome.
+    pub(crate) note: Option<Note>,
 }
 
 #[derive(Debug, Default)]
@@ -179,6 +180,13 @@ impl LocalClaims {
     #[must_use]
     pub(crate) fn grant(&self, id: ClaimId, granted: LocalGrant) -> bool {
         self.update(id, |local| local.granted = Some(granted))
+    }
+
+    /// Records that a granted claim's data is about to be rewritten.
+    pub(crate) fn begin_rewrite(&self, id: ClaimId) {
+        if let Some(LocalClaim { granted: Some(granted), .. }) = self.lock().active.get_mut(&id) {
+            granted.note = None;
+        }
     }
 
     /// Restarts the timer of a claim's queue entry.

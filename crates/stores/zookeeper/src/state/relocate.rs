@@ -20,11 +20,7 @@ use crate::state::claims::{LocalClaim, Node};
 
 /// Atomically replaces a node with one in `session` at the same position. Returns the new path, or `None`
 /// if the node is gone.
-pub(crate) async fn replace_node(
-    session: &Session,
-    path: &str,
-    value: &ClaimValue,
-) -> Result<Option<String>> {
+async fn replace_node(session: &Session, path: &str, value: &ClaimValue) -> Result<Option<String>> {
     let Some(next) = moved_path(path) else { return Ok(None) };
     Ok(replace_node_with(session, path, &next, value).await?.then_some(next))
 }

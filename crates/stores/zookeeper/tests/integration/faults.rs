@@ -8,6 +8,7 @@ mod provisional;
 mod short_grant;
 mod shortened;
 mod takeover;
+mod unknown_outcome;
 mod waiter_session;
 mod watches;
 

@@ -70,7 +70,7 @@ async fn log_requests(target: SocketAddr, old: bool) -> (SocketAddr, Log) {
 }
 
 /// Repeats a request until the connection is back.
-async fn answered<T>(request: impl AsyncFn() -> Result<T>) -> T {
+pub(super) async fn answered<T>(request: impl AsyncFn() -> Result<T>) -> T {
     soon("a response", async {
         loop {
             match request().await {
