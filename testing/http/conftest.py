@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-pytest.register_assert_rewrite("support", "api")
+pytest.register_assert_rewrite("support", "api", "recipes")
 
 from support import Processes  # noqa: E402
 from webhooks import Webhook  # noqa: E402

@@ -18,6 +18,7 @@ const fn tool(tool: &'static str, package: &'static str, purpose: &'static str) 
 const CLIENTS: &[Requirement] = &[
     tool("curl", "curl", "runs the guide's samples"),
     tool("jq", "jq", "runs the guide's samples"),
+    tool("make", "make", "runs a recipe"),
     tool("openssl", "openssl", "makes a certificate"),
     tool("pgrep", "procps", "runs the tutorial"),
 ];
