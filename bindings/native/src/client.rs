@@ -51,6 +51,10 @@ fn open(builder: Builder, password_source: Handle, mut request: Request<'_>) -> 
     let builder = if password_source == 0 { builder } else { password::ask(builder, password_source) };
     let meter = request.flag().then(Meter::new);
     let builder = meter.iter().fold(builder, |builder, meter| builder.observer(meter.clone()));
+    let builder = match request.duration() {
+        Some(interval) => builder.circuit_breaker(interval),
+        None => builder,
+    };
     call::start(async move {
         let client = if let Some(url) = url {
             let builder = builder.namespace(namespace.unwrap_or_default());

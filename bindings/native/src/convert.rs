@@ -7,13 +7,13 @@ use leasehold::{Busy, Code, Cooldown, Entry, Error, Holder, Snapshot, Token};
 
 use crate::message::{Reply, Status};
 
-fn failure(class: &str, code: Code, message: &str, hint: &str) -> Reply {
-    Reply::new(Status::Failed).text(class).text(&code.to_string()).text(message).text(hint)
+fn failure(reply: Reply, class: &str, code: Code, message: &str, hint: &str) -> Reply {
+    reply.text(class).text(&code.to_string()).text(message).text(hint)
 }
 
 fn hint(error: &Error, own_holder_hint: &str) -> String {
     match error {
-        // The library's advice is to use a scope, which these bindings do not have.
+        // The library's advice names Rust's scopes, and each binding has its own way to re-enter a lock.
         Error::Busy(busy) | Error::TimedOut { busy, .. }
             if busy.holder.as_ref().is_some_and(|it| it.is_you) =>
         {
@@ -24,7 +24,12 @@ fn hint(error: &Error, own_holder_hint: &str) -> String {
 }
 
 pub(crate) fn error_reply(error: &Error, own_holder_hint: &str) -> Reply {
-    let reply = |class| failure(class, error.code(), &error.to_string(), &hint(error, own_holder_hint));
+    describe_error(Reply::new(Status::Failed), error, own_holder_hint)
+}
+
+pub(crate) fn describe_error(start: Reply, error: &Error, own_holder_hint: &str) -> Reply {
+    let reply =
+        |class| failure(start, class, error.code(), &error.to_string(), &hint(error, own_holder_hint));
     match error {
         Error::Busy(details) => busy(reply("busy"), details),
         Error::TimedOut { busy: details, .. } => busy(reply("timed_out"), details),
@@ -42,7 +47,13 @@ pub(crate) fn error_reply(error: &Error, own_holder_hint: &str) -> Reply {
 pub(crate) fn panic_reply(panic: &(dyn Any + Send)) -> Reply {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     let message = format!("internal error: {}", text.unwrap_or("a panic"));
-    failure("other", Code::BUG, &message, "this is a bug in Leasehold; please report it")
+    failure(
+        Reply::new(Status::Failed),
+        "other",
+        Code::BUG,
+        &message,
+        "this is a bug in Leasehold; please report it",
+    )
 }
 
 pub(crate) fn token(reply: Reply, token: Token) -> Reply {

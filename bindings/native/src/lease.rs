@@ -6,12 +6,12 @@ use std::task::{Poll, Waker};
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
 use leasehold::bindings::{self, idempotent, job, leases};
 use leasehold::jobs::Ending;
-use leasehold::{Lease, Lost, LostReason, Result};
+use leasehold::{Error, Lease, Lost, LostReason, Result};
 
 use crate::handles::Table;
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
-use crate::{call, client, convert};
+use crate::{call, client, convert, scope};
 
 /// What one acquire returned. Dropping it releases the locks.
 #[derive(Debug)]
@@ -87,7 +87,24 @@ fn read_description(request: &mut Request<'_>) -> Description {
     Description::new(names, kind, settings.into_iter().flatten().collect())
 }
 
-/// The result says whether there is a lease, and then describes it.
+/// The first number in the result of an acquire.
+#[derive(Debug, Clone, Copy)]
+enum Acquired {
+    /// A try has found the lock busy.
+    Busy = 0,
+    /// The lease follows.
+    Lease = 1,
+    /// The lock has failed open. The store's error follows.
+    Unprotected = 2,
+}
+
+impl Acquired {
+    fn reply(self) -> Reply {
+        Reply::done().number(self as i64)
+    }
+}
+
+/// The result says whether there is a lease, and then describes it, or the outage that the caller may ignore.
 pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request);
@@ -96,10 +113,24 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
         ("JOINED", None) => Wait::Within(description.joined_wait(&client)?),
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
     };
+    let fails_open = request.flag();
+    let scope = scope::get(request.number());
     call::start(async move {
-        Ok(match description.acquire(&client, None, wait).await? {
-            Some(leases) => hold(Reply::done().flag(true), description.names(), leases, None).await,
-            None => Reply::done().flag(false),
+        let leases = if fails_open {
+            match Box::pin(description.acquire_or_fail_open(&client, scope.as_ref(), wait)).await {
+                Ok(leasehold::Held::Lease(lease)) => Some(vec![lease]),
+                Ok(leasehold::Held::Open(run)) => {
+                    return Ok(convert::describe_error(Acquired::Unprotected.reply(), run.why(), ""));
+                }
+                Err(Error::Busy(_)) if matches!(wait, Wait::Try) => None,
+                Err(error) => return Err(error),
+            }
+        } else {
+            description.acquire(&client, scope.as_ref(), wait).await?
+        };
+        Ok(match leases {
+            Some(leases) => hold(Acquired::Lease.reply(), description.names(), leases, None).await,
+            None => Acquired::Busy.reply(),
         })
     })
 }

@@ -17,6 +17,8 @@ pub mod job;
 
 pub mod lease;
 
+pub mod scope;
+
 pub mod client;
 
 pub mod password;

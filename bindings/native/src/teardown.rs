@@ -1,7 +1,7 @@
 //! The end of a worker, whose code can no longer end what it has begun.
 
 use crate::worker::Worker;
-use crate::{call, client, db, election, idempotent, job, lease, log, password, schedule};
+use crate::{call, client, db, election, idempotent, job, lease, log, password, schedule, scope};
 
 /// Cancels the worker's calls and stops its schedules. Its leases end with their TTL, as if its process had died, because
 /// requests that it has sent under them may still be on their way.
@@ -14,6 +14,7 @@ pub fn end_worker(worker: &Worker) {
     job::end_worker(worker);
     lease::end_worker(worker);
     election::end_worker(worker);
+    scope::end_worker(worker);
     password::end_worker(worker);
     client::end_worker(worker);
 }

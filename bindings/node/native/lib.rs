@@ -11,15 +11,14 @@ use leasehold_native::message::Status;
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::worker::Worker;
 use leasehold_native::{
-    call, client, db, election, idempotent, job, lease, log, parse, password, schedule, teardown,
+    call, client, db, election, idempotent, job, lease, log, parse, password, schedule, scope, teardown,
 };
 use napi::bindgen_prelude::{BufferSlice, Either, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
 use napi::{CleanupEnvHook, Env};
 use napi_derive::napi;
 
-const OWN_HOLDER_HINT: &str =
-    "this client holds it; locks are not reentrant, so pass the lease to nested code, or else wait longer";
+const OWN_HOLDER_HINT: &str = "this client holds it; plain locks are not reentrant, so pass the lease to nested code, use client.scope(), or else wait longer";
 
 /// `native.ts` has the same names.
 const OPERATIONS: &[(&str, Operation)] = &[
@@ -35,6 +34,8 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("newPasswordSource", password::new_source),
     ("answerPassword", password::answer),
     ("inspect", client::inspect),
+    ("newScope", scope::new),
+    ("forgetScope", scope::forget),
     ("acquire", lease::acquire),
     ("check", lease::check),
     ("lost", lease::lost),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::Held;
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::{Error, Held, Result};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -13,16 +13,6 @@ use crate::call::Call;
 use crate::client::{Client, Scope};
 use crate::convert::{check_name, duration, optional_duration};
 use crate::lease::{Lease, holder};
-
-async fn acquire_or_fail_open(lock: leasehold::Lock, wait: Wait) -> Result<Option<leasehold::Lease>, Error> {
-    let lock = lock.fail_open();
-    let held = match wait {
-        Wait::Forever => lock.acquire().await,
-        Wait::Within(Duration::ZERO) | Wait::Try => lock.attempt().await,
-        Wait::Within(wait) => lock.acquire_within(wait).await,
-    };
-    Ok(if let Held::Lease(lease) = held? { Some(lease) } else { None })
-}
 
 #[pyclass(frozen, module = "leasehold._native")]
 #[derive(Debug)]
@@ -45,8 +35,10 @@ impl Lock {
             let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));
             let wait = wait.map_or_else(|| description.joined_wait(client).map(Wait::Within), Ok)?;
             let leases = if fails_open {
-                let lease = Box::pin(acquire_or_fail_open(description.lock(client, scope), wait)).await?;
-                lease.map(|lease| vec![lease])
+                match Box::pin(description.acquire_or_fail_open(client, scope, wait)).await? {
+                    Held::Lease(lease) => Some(vec![lease]),
+                    Held::Open(_) => None,
+                }
             } else {
                 description.acquire(client, scope, wait).await?
             };

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use leasehold_core::{LockName, Result};
+use leasehold_core::{ConfigError, LockName, Result};
 
 use crate::client::Leasehold;
 use crate::engine::ops::acquire;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
+use crate::primitives::fallback::Held;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
 use crate::primitives::reentrant::Scope;
@@ -139,6 +140,25 @@ impl Description {
         }
         let lock = self.lock(client, scope);
         Ok(acquired!(lock, wait)?.map(|lease| vec![lease]))
+    }
+
+    /// Acquires the lock as [`Lock::fail_open`] does. A busy lock is an error, also for [`Wait::Try`].
+    pub async fn acquire_or_fail_open(
+        &self,
+        client: &Leasehold,
+        scope: Option<&Scope>,
+        wait: Wait,
+    ) -> Result<Held> {
+        if self.kind == Kind::All {
+            let error = ConfigError::new("a multi-lock cannot fail open");
+            return Err(error.help("lock one name, or let the lock fail closed").into());
+        }
+        let lock = self.lock(client, scope).fail_open();
+        match wait {
+            Wait::Forever => lock.acquire().await,
+            Wait::Within(Duration::ZERO) | Wait::Try => lock.attempt().await,
+            Wait::Within(wait) => lock.acquire_within(wait).await,
+        }
     }
 }
 
