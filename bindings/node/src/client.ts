@@ -1,31 +1,27 @@
 // The client, from which every lock and job is made.
 
 import { Connection, type PasswordCallback } from "./connection";
-import {
-  type Database,
-  DATABASE_OPTIONS,
-  type DatabaseOptions,
-  type JoinOptions,
-  type OpenTransaction,
-  refuseDatabase,
-  targetOf,
-  type TransactionOf,
-} from "./database";
+import type { Database, DatabaseOptions, JoinOptions, OpenTransaction, TransactionOf } from "./database";
 import { Election, type ElectionOptions } from "./election";
 import { type DatabaseCall, IdempotentCall, type IdempotentOptions } from "./idempotent";
+import { currentLockScope } from "./identity";
 import { readSnapshot, type Snapshot } from "./info";
 import * as input from "./input";
 import type { Duration } from "./input";
 import { type DatabaseJob, Job, type JobOptions } from "./job";
-import { type DatabaseLock, Lock, LOCK_OPTIONS, type LockOptions, type ReadWriteLock } from "./lock";
+import type { DatabaseLock, Lock, LockOptions, ReadWriteLock } from "./lock";
+import { LockFactory, lockName } from "./lock-factory";
 import { Request } from "./message";
 import { invoke, NO_HANDLE } from "./native";
+import { LockScope } from "./reentrant";
 
 export interface ConnectOptions {
   /** A prefix for every name, so that several applications can share one store. */
   namespace?: string | undefined;
   /** How long a call tries to reach the store before it rejects with a `StoreError`. */
   timeout?: Duration | undefined;
+  /** Once a fail-open lock has found the store unreachable, later ones skip it. One tries it again after this long. */
+  circuitBreaker?: Duration | undefined;
   /** The user, if the URL has none. */
   user?: string | undefined;
   /** The password, if the URL has none. A function is called for new connections and after a refused login. */
@@ -41,8 +37,13 @@ function password(value: unknown, label: string): string | PasswordCallback {
   return typeof value === "function" ? (value as PasswordCallback) : input.text(value, label);
 }
 
-const CONNECT_OPTIONS = { namespace: input.text, timeout: input.duration, user: input.text, password };
-const EXCLUSIVE_OPTIONS = { ...LOCK_OPTIONS, ...DATABASE_OPTIONS };
+const CONNECT_OPTIONS = {
+  namespace: input.text,
+  timeout: input.duration,
+  circuitBreaker: input.duration,
+  user: input.text,
+  password,
+};
 const EXAMPLE = 'such as connect("redis://cache-1:6379")';
 
 function parseUrl(value: unknown): string {
@@ -79,17 +80,15 @@ export function connect(...args: unknown[]): Client {
   return new Client(new Connection({ url, ...options }));
 }
 
-function lockName(name: unknown): string {
-  return input.text(name, "the lock's name");
-}
-
 /** A connection to a store. Make one per process or worker, and share it. An idle client does not keep the process alive. */
 export class Client implements AsyncDisposable {
   readonly #connection: Connection;
+  readonly #locks: LockFactory;
 
   /** @internal */
   constructor(connection: Connection) {
     this.#connection = connection;
+    this.#locks = new LockFactory(connection);
   }
 
   /** Returns an exclusive lock whose work runs in a transaction, which cannot commit after a later holder's. */
@@ -108,37 +107,26 @@ export class Client implements AsyncDisposable {
    */
   lock(name: string | readonly string[], options?: LockOptions): Lock;
   lock(name: string | readonly string[], options?: LockOptions): Lock | DatabaseLock<unknown> {
-    const { db, maxIdle, ...parsed } = input.parseOptions(options, "lock", EXCLUSIVE_OPTIONS);
-    const target = targetOf(db, maxIdle);
-    if (!Array.isArray(name)) {
-      return new Lock(this.#connection, { kind: "mutex", names: [lockName(name)], options: parsed, target });
-    }
-    if (name.length === 0) {
-      throw new TypeError("lock() needs at least one name, but the array is empty");
-    }
-    return new Lock(this.#connection, { kind: "all", names: Array.from(name, lockName), options: parsed, target });
+    return this.#locks.exclusive(name, options);
   }
 
   /** Returns a lock that many readers or one writer may hold. */
   readWriteLock(name: string, options?: LockOptions): ReadWriteLock {
-    refuseDatabase(options, "readWriteLock");
-    const names = [lockName(name)];
-    const parsed = input.parseOptions(options, "readWriteLock", LOCK_OPTIONS);
-    return {
-      read: new Lock(this.#connection, { kind: "read", names, options: parsed }),
-      write: new Lock(this.#connection, { kind: "write", names, options: parsed }),
-    };
+    return this.#locks.readWrite(name, options);
   }
 
   /** Returns a lock that up to `permits` callers may hold. Every caller must give the same number. */
   semaphore(name: string, permits: number, options?: LockOptions): Lock {
-    refuseDatabase(options, "semaphore");
-    return new Lock(this.#connection, {
-      kind: "semaphore",
-      names: [lockName(name)],
-      permits: input.permits(permits, "permits"),
-      options: input.parseOptions(options, "semaphore", LOCK_OPTIONS),
-    });
+    return this.#locks.semaphore(name, permits, options);
+  }
+
+  /**
+   * Returns a scope, whose locks are reentrant. Inside the work of a scope's `run`, it is that scope, and otherwise a new
+   * one. `label` names a new scope in warnings.
+   */
+  scope(label = "scope"): LockScope {
+    const checked = input.text(label, "the scope's label");
+    return currentLockScope(this.#connection) ?? new LockScope(this.#connection, checked);
   }
 
   /** Returns an election, in which one process at a time leads. */

@@ -16,6 +16,7 @@ export interface Settings {
   readonly url: string | undefined;
   readonly namespace?: string;
   readonly timeout?: number;
+  readonly circuitBreaker?: number;
   readonly user?: string;
   readonly password?: string | PasswordCallback;
 }
@@ -53,7 +54,8 @@ interface Opened {
 }
 
 /** `inContext` is for the password's callback. */
-async function open({ url, namespace, timeout, user, password }: Settings, inContext: Context): Promise<Opened> {
+async function open(settings: Settings, inContext: Context): Promise<Opened> {
+  const { url, namespace, timeout, circuitBreaker, user, password } = settings;
   const request = describeVariables()
     .text(url)
     .text(namespace)
@@ -62,6 +64,7 @@ async function open({ url, namespace, timeout, user, password }: Settings, inCon
   request.text(user).text(typeof password === "string" ? password : undefined);
   // The JVM's trust store, its two warnings and its metrics do not apply.
   request.text(undefined).text(undefined).text(undefined).flag(false);
+  request.duration(circuitBreaker);
   const stops: (() => unknown)[] = [listenToLog()];
   const forget = (): void => {
     stops.splice(0).forEach((stop) => stop());

@@ -37,6 +37,8 @@ export interface GrantOptions {
   readonly signal: AbortSignal | undefined;
   /** Whether work that waits for the grant's signal keeps the event loop alive. */
   readonly keepsAlive: boolean;
+  /** Whether other calls of a scope may have the same lease. */
+  readonly isReentrant?: boolean;
 }
 
 /** What work holds: a grant, or its part of the grants that a transaction keeps. */
@@ -105,7 +107,12 @@ export class Grant {
       this.#options.signal?.throwIfAborted();
       this.check();
     } catch (error) {
-      invoke("discard", this.handle);
+      if (this.#options.isReentrant) {
+        // A discard would also waive the `atLeast` of the other calls. They report a loss, and the engine logs the rest.
+        call("releaseAfterWork", this.handle).catch(() => undefined);
+      } else {
+        invoke("discard", this.handle);
+      }
       throw error;
     }
   }

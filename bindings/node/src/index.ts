@@ -26,6 +26,7 @@ export {
   StaleTokenError,
   StoreError,
 } from "./errors";
+export type { AcquiredUnprotected, FailOpenLock, Unprotected } from "./fail-open";
 export type { DatabaseCall, IdempotentCall, IdempotentOptions } from "./idempotent";
 export type { Holder, Snapshot } from "./info";
 export type { Duration, Work } from "./input";
@@ -35,5 +36,6 @@ export type { AcquiredLease, Lease } from "./lease";
 export type { AcquireOptions, DatabaseLock, Lock, LockBusy, LockOptions, LockOutcome, ReadWriteLock } from "./lock";
 export { type Logger, setLogger } from "./log";
 export type { Dialect } from "./pool";
+export type { LockScope } from "./reentrant";
 export type { Schedule } from "./schedule";
 export { sweep } from "./transaction";

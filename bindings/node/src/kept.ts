@@ -4,6 +4,7 @@ import { follow } from "./abort";
 import { Block } from "./block";
 import { LeaseLostError } from "./errors";
 import type { Grant, Held } from "./grant";
+import type { Identity } from "./identity";
 import { log } from "./log";
 
 /**
@@ -11,13 +12,42 @@ import { log } from "./log";
  * take turns, so one that still has the lock is the caller of the next.
  * @internal
  */
-export type User = "plain" | "reader" | "joined";
+export type UserKind = "plain" | "reader" | "joined";
+
+/** A block. Those of one scope may share a lock, whatever their kinds. */
+interface User {
+  readonly kind: UserKind;
+  readonly identity: Identity | undefined;
+}
+
+function mayOverlap(first: User, second: User): boolean {
+  if (first.identity !== undefined && first.identity === second.identity) {
+    return true;
+  }
+  return first.kind === second.kind && first.kind !== "plain";
+}
+
+/** What a block must ask the store for. */
+interface Need {
+  readonly names: readonly string[];
+  readonly isLimited: boolean;
+  /** The scope to ask in. */
+  readonly identity: Identity | undefined;
+}
+
+function isSameNeed(first: Need, second: Need): boolean {
+  return (
+    first.names.join("\n") === second.names.join("\n") &&
+    first.isLimited === second.isLimited &&
+    first.identity === second.identity
+  );
+}
 
 /**
  * Takes locks in the store.
  * @internal
  */
-export type Acquire = (names: readonly string[], isLimited: boolean, signal: AbortSignal) => Promise<Grant>;
+export type Acquire = (need: Need, signal: AbortSignal) => Promise<Grant>;
 
 /** What a block needs. */
 interface Claim {
@@ -34,15 +64,14 @@ interface KeptLock {
   readonly name: string;
   readonly token: number;
   readonly grant: Grant;
-  /** The blocks that are inside, which are all of one kind. */
+  /** The blocks that are inside. */
   readonly users: User[];
 }
 
 /** A claim that waits in the store. */
 interface Waiter {
   readonly claim: Claim;
-  readonly names: readonly string[];
-  readonly isLimited: boolean;
+  readonly need: Need;
   /** Ends that wait, because the claim has been served or must ask for something else. */
   readonly wait: AbortController;
   block?: Block;
@@ -54,6 +83,8 @@ export class KeptLocks {
   /** The grants to release, each with its locks. */
   readonly #grants = new Map<Grant, KeptLock[]>();
   readonly #waiters = new Set<Waiter>();
+  /** The locks whose fence the transaction has passed, or is about to. */
+  readonly #fenced = new Set<string>();
   #hasEnded = false;
 
   get isEmpty(): boolean {
@@ -66,10 +97,15 @@ export class KeptLocks {
     return names.some((name) => this.#locks.has(name) || awaited.includes(name));
   }
 
+  hasFenced(names: readonly string[]): boolean {
+    return names.some((name) => this.#fenced.has(name));
+  }
+
   /** Adds the grant of the lock that has begun the transaction. That lock releases it. */
-  addOwn(grant: Grant): void {
+  addOwn(grant: Grant, identity: Identity | undefined): void {
     for (const { name, token } of grant.locks) {
-      this.#locks.set(name, { name, token, grant, users: ["joined"] });
+      this.#locks.set(name, { name, token, grant, users: [{ kind: "joined", identity }] });
+      this.#fenced.add(name);
     }
   }
 
@@ -80,16 +116,16 @@ export class KeptLocks {
   async enter(claim: Claim, signal: AbortSignal | undefined): Promise<Block> {
     for (;;) {
       signal?.throwIfAborted();
-      const names = this.#lacking(claim);
-      if (names.length === 0) {
+      const need = this.#needOf(claim);
+      if (need.names.length === 0) {
         return this.#admit(claim);
       }
-      const waiter: Waiter = { claim, names, isLimited: claim.isLimited(), wait: new AbortController() };
+      const waiter: Waiter = { claim, need, wait: new AbortController() };
       const stopFollowing = follow(waiter.wait, [signal]);
       this.#waiters.add(waiter);
       try {
-        this.#add(await claim.acquire(names, waiter.isLimited, waiter.wait.signal));
-        if (!waiter.block && this.#lacking(claim).length === 0) {
+        this.#add(await claim.acquire(need, waiter.wait.signal), need.identity !== undefined);
+        if (!waiter.block && this.#needOf(claim).names.length === 0) {
           waiter.block = this.#admit(claim);
         }
       } catch (error) {
@@ -118,15 +154,22 @@ export class KeptLocks {
     await this.#releaseUnused();
   }
 
-  /** Returns the locks that other blocks are using, or else those that the transaction does not have. */
-  #lacking({ names, user }: Claim): string[] {
-    const excludes = (other: User): boolean => other !== user || user === "plain";
-    const used = names.filter((name) => this.#locks.get(name)?.users.some(excludes));
-    return used.length > 0 ? used : names.filter((name) => !this.#locks.has(name));
+  /** Asks for the locks that other blocks are using, or else for those that the transaction does not have. */
+  #needOf({ names, user, isLimited }: Claim): Need {
+    const used = names.filter((name) => this.#locks.get(name)?.users.some((other) => !mayOverlap(user, other)));
+    if (used.length > 0) {
+      // The other block may be using a lease that this scope has taken, which the engine would grant again at once.
+      return { names: used, isLimited: isLimited(), identity: undefined };
+    }
+    return { names: names.filter((name) => !this.#locks.has(name)), isLimited: isLimited(), identity: user.identity };
   }
 
-  #add(grant: Grant): void {
-    const locks = grant.locks.map(({ name, token }) => ({ name, token, grant, users: [] }));
+  #add(grant: Grant, isReentrant: boolean): void {
+    const locks = grant.locks.map(({ name, token }) => {
+      // Two blocks of a scope that ask at the same time get the same lease, which must have one list of users.
+      const known = this.#locks.get(name);
+      return { name, token, grant, users: isReentrant && known?.token === token ? known.users : [] };
+    });
     this.#grants.set(grant, locks);
     for (const lock of locks) {
       this.#locks.set(lock.name, lock);
@@ -135,12 +178,15 @@ export class KeptLocks {
 
   #admit({ names, user, signal }: Claim): Block {
     const locks = [...new Set(names)].sort().flatMap((name) => this.#locks.get(name) ?? []);
-    for (const { users } of locks) {
+    for (const { name, users } of locks) {
       users.push(user);
+      if (user.kind === "joined") {
+        this.#fenced.add(name);
+      }
     }
     const leave = async (): Promise<void> => {
       for (const { users } of locks) {
-        users.pop();
+        users.splice(users.indexOf(user), 1);
       }
       if (this.#hasEnded) {
         await this.#releaseUnused();
@@ -153,15 +199,15 @@ export class KeptLocks {
 
   #serveWaiters(): void {
     for (const waiter of this.#waiters) {
-      const { claim, names, isLimited, wait } = waiter;
+      const { claim, wait } = waiter;
       if (wait.signal.aborted) {
         continue;
       }
-      const lacking = this.#lacking(claim);
-      if (lacking.length === 0) {
+      const need = this.#needOf(claim);
+      if (need.names.length === 0) {
         waiter.block = this.#admit(claim);
       }
-      if (lacking.join("\n") !== names.join("\n") || claim.isLimited() !== isLimited) {
+      if (!isSameNeed(need, waiter.need)) {
         wait.abort();
       }
     }

@@ -4,17 +4,20 @@ import { onAbort } from "./abort";
 import type { Block } from "./block";
 import type { Connection } from "./connection";
 import type { DatabaseWork, Target, Use } from "./database";
-import { BusyError, databaseError } from "./errors";
+import { BusyError, ConfigError, databaseError, readError, type StoreError } from "./errors";
+import { FailedOpen, FailOpenLock } from "./fail-open";
 import { Grant } from "./grant";
+import type { Identity } from "./identity";
 import type { Holder } from "./info";
 import * as input from "./input";
 import type { AnyWork, Duration, Work } from "./input";
 import type { Ran } from "./job";
-import type { Acquire, User } from "./kept";
+import type { Acquire, UserKind } from "./kept";
 import { AcquiredLease, Lease, withoutCooldown } from "./lease";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
 import { CallSite } from "./mistakes";
+import { NO_HANDLE } from "./native";
 import type { Outer } from "./outer";
 import { isLeftOver, openScopes, type Scope, scopeOn } from "./scope";
 import { join, type Outcome, type Plan, transact } from "./transaction";
@@ -75,6 +78,10 @@ export interface LockDescription {
   readonly permits?: number;
   readonly options: input.Parsed<typeof LOCK_OPTIONS>;
   readonly target?: Target | undefined;
+  /** The scope within which the lock is reentrant. */
+  readonly identity?: Identity | undefined;
+  /** If set, a call that finds the store unreachable throws a `FailedOpen`. */
+  readonly failsOpen?: boolean;
 }
 
 /** @internal */
@@ -86,6 +93,8 @@ export const LOCK_OPTIONS = {
   fair: input.flag,
 };
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
+/** Starts the reply to an acquire that has failed open. See `Acquired` in `bindings/native`. */
+const UNPROTECTED = 2;
 
 interface Waiting {
   readonly wait: number | undefined;
@@ -111,7 +120,7 @@ async function joinAll<T>(parent: Scope, block: Block, grants: Grant[], use: Use
   return valueOf(await join(parent, grant, use, { work: others.length === 0 ? work : rest, held: block }));
 }
 
-/** A lock and its options. It holds no state, so it can be kept and shared. It is not reentrant. */
+/** A lock and its options. It holds no state, so it can be kept and shared. Only the lock of a scope is reentrant. */
 export class Lock {
   readonly #connection: Connection;
   readonly #description: LockDescription;
@@ -177,11 +186,28 @@ export class Lock {
     }
   }
 
+  /** Returns the same lock, for work that goes on without it if the store is unreachable. */
+  failOpen(): FailOpenLock {
+    const { kind, names, target } = this.#description;
+    if (target) {
+      throw databaseError("failOpen() does not work with db, whose fence needs a lease", "remove one of the two");
+    }
+    if (kind === "all") {
+      throw new ConfigError("a lock of several names cannot fail open", { hint: "give one name, not an array" });
+    }
+    const [name] = names as [string];
+    return new FailOpenLock(new Lock(this.#connection, { ...this.#description, failsOpen: true }), name);
+  }
+
   /** `given` is the application's own function, which warnings name. */
   async #run<T>(waiting: Waiting, work: AnyWork<Lease, T>, given: AnyWork<Lease, T>): Promise<T> {
     const { kind, names, target } = this.#description;
     if (target) {
-      return await this.#runInDatabase({ ...target, site: new CallSite(given), wait: waiting.wait }, waiting, work);
+      const use = { ...target, site: new CallSite(given), wait: waiting.wait };
+      if (this.#isFencedElsewhere(target)) {
+        return await this.#runBehindOwnFence(use, waiting, work);
+      }
+      return await this.#runInDatabase(use, waiting, work);
     }
     const outer = openScopes()[0]?.outer;
     if (outer && kind !== "semaphore") {
@@ -229,10 +255,44 @@ export class Lock {
     }
   }
 
+  /** Returns whether the lock is reentrant, and its caller has passed its fence in a transaction that it will not join. */
+  #isFencedElsewhere({ owner, pool }: Target): boolean {
+    const { names, identity } = this.#description;
+    if (!identity) {
+      return false;
+    }
+    const joined = (owner ?? scopeOn(pool))?.outer;
+    return openScopes().some(({ outer }) => outer !== joined && outer.locksOf(this.#connection).hasFenced(names));
+  }
+
+  /**
+   * The scope gets its lease again at once, but the caller's transaction has locked the row of the fence. Only the
+   * database knows whether this connection needs the same row, so the call makes one attempt at it.
+   */
+  async #runBehindOwnFence<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
+    let hasStarted = false as boolean;
+    const start: AnyWork<Lease, T> = (...given) => {
+      hasStarted = true;
+      return work(...given);
+    };
+    try {
+      return await this.#runInDatabase({ ...use, wait: 0 }, waiting, start);
+    } catch (error) {
+      if (hasStarted || !(error instanceof BusyError)) {
+        throw error;
+      }
+      const refusal = databaseError(
+        `the caller holds the lock ${error.lockName} in a transaction on another connection, and would wait for itself`,
+        "give both locks the same db, or take the inner one after that transaction has ended",
+      );
+      throw Object.assign(refusal, { cause: error });
+    }
+  }
+
   async #commit<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
     const grant = await this.#take(waiting, true);
     const start = (tx: unknown, { outer }: Scope): T | PromiseLike<T> => {
-      outer.locksOf(this.#connection).addOwn(grant);
+      outer.locksOf(this.#connection).addOwn(grant, this.#description.identity);
       return work(new Lease(grant), tx);
     };
     let value: T;
@@ -268,33 +328,35 @@ export class Lock {
   }
 
   /** Takes the locks for a transaction, unless it has them. `signal` is the one that the block's own follows. */
-  async #enter(outer: Outer, user: User, waiting: Waiting, signal: AbortSignal | undefined): Promise<Block> {
-    const { kind, names } = this.#description;
-    const acquire: Acquire = async (missing, isLimited, waitSignal) => {
+  async #enter(outer: Outer, userKind: UserKind, waiting: Waiting, signal: AbortSignal | undefined): Promise<Block> {
+    const { kind, names, identity } = this.#description;
+    const acquire: Acquire = async (need, waitSignal) => {
       // Whatever the transaction keeps must be exclusive.
-      const locks = { kind: kind === "read" ? "write" : kind, names: missing } as const;
-      const reply = await this.#request(locks, isLimited, { wait: waiting.wait, signal: waitSignal });
+      const locks = { kind: kind === "read" ? "write" : kind, names: need.names, identity: need.identity } as const;
+      const reply = await this.#request(locks, need.isLimited, { wait: waiting.wait, signal: waitSignal });
       return Grant.read(reply, { signal: undefined, keepsAlive: true });
     };
     const scopes = openScopes();
-    const isLimited = (): boolean => waiting.wait !== undefined || user === "joined" || keepsLeases(scopes);
+    const isLimited = (): boolean => waiting.wait !== undefined || userKind === "joined" || keepsLeases(scopes);
+    const user = { kind: userKind, identity };
     return await outer.locksOf(this.#connection).enter({ names, user, acquire, isLimited, signal }, waiting.signal);
   }
 
   async #take(waiting: Waiting, keepsAlive: boolean): Promise<Grant> {
     const reply = await this.#request(this.#description, keepsLeases(), waiting);
-    const grant = Grant.read(reply, { signal: waiting.signal, keepsAlive });
+    const isReentrant = this.#description.identity !== undefined;
+    const grant = Grant.read(reply, { signal: waiting.signal, keepsAlive, isReentrant });
     grant.deliver();
     return grant;
   }
 
   /** With `isLimited`, a call without a wait waits for two TTLs. Returns the reply that has the lease. */
   async #request(
-    { kind, names }: Pick<LockDescription, "kind" | "names">,
+    { kind, names, identity }: Pick<LockDescription, "kind" | "names" | "identity">,
     isLimited: boolean,
     { wait, signal }: Waiting,
   ): Promise<Reply> {
-    const { permits = 0, options } = this.#description;
+    const { permits = 0, options, failsOpen = false } = this.#description;
     const request = new Request().number(names.length);
     for (const name of names) {
       request.text(name);
@@ -304,9 +366,13 @@ export class Lock {
     // Every release is awaited.
     request.flag(options.fair ?? false).flag(false);
     request.text(isLimited ? "JOINED" : "WAIT").duration(wait);
+    signal?.throwIfAborted();
+    request.flag(failsOpen).number(identity ? await identity.handle() : NO_HANDLE);
     const reply = await this.#connection.call("acquire", request, signal);
-    // Only a plain try can end without a lease.
-    reply.flag();
+    // A busy lock is an error, because this is never a plain try.
+    if (reply.number() === UNPROTECTED) {
+      throw new FailedOpen(readError(reply) as StoreError);
+    }
     return reply;
   }
 }

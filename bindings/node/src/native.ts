@@ -22,6 +22,8 @@ export type Operation =
   | "newPasswordSource"
   | "answerPassword"
   | "inspect"
+  | "newScope"
+  | "forgetScope"
   | "acquire"
   | "check"
   | "lost"

@@ -5,6 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { follow, unlessAborted } from "./abort";
 import { databaseError } from "./errors";
 import { workFailed } from "./grant";
+import { captureLockScopes, outsideLockScopes } from "./identity";
 import type { CallSite } from "./mistakes";
 import type { Outer } from "./outer";
 import type { Pool } from "./pool";
@@ -66,22 +67,24 @@ function inScope<T>(scope: Scope | undefined, callback: () => T): T {
  * @internal
  */
 export function outsideWork<T>(callback: () => T): T {
-  return inScope(undefined, callback);
+  return inScope(undefined, () => outsideLockScopes(callback));
 }
 
 /**
  * Makes the callbacks among a driver's arguments run in their caller's scope. A driver calls them in the context of
- * whoever has opened or released the connection, so one request's code could join another's transaction.
+ * whoever has opened or released the connection, so one request's code could join another's transaction,
+ * or re-enter its locks.
  * @internal
  */
 export function bindCallbacks(args: readonly unknown[]): unknown[] {
   const scope = storage.getStore();
+  const inLockScopes = captureLockScopes();
   return args.map((arg) => {
     if (typeof arg !== "function") {
       return arg;
     }
     return function (this: unknown, ...results: unknown[]): unknown {
-      return inScope(scope, (): unknown => Reflect.apply(arg, this, results));
+      return inScope(scope, () => inLockScopes((): unknown => Reflect.apply(arg, this, results)));
     };
   });
 }

@@ -10,6 +10,7 @@ import { addEffect, borrow, countEffects, fail, MISUSE, postgres, stepsOf, unexp
 import {
   breakLease,
   clientOf,
+  failingServer,
   gate,
   isFree,
   logged,
@@ -202,6 +203,88 @@ export function testNestingOnce() {
       assert.equal((await client.lock("stock").tryRun(unexpected)).ran, false);
       assert.equal((await client.lock("a").run(() => client.lock("a").tryRun(unexpected))).ran, false);
     });
+  });
+
+  test("a scope takes its lock again inside work, which keeps it until the commit", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const scope = client.scope();
+    const outer = await scope.lock("stock").acquire();
+    await client.idempotent("pay", { db }).run(async (_, tx) => {
+      const fenced = scope.lock("stock", { db: tx });
+      const plain = scope.lock("stock");
+      const token = await plain.run(() => fenced.run(() => plain.run((lease) => lease.token)));
+      assert.equal(token, outer.token);
+      await addEffect(tx);
+      await outer.release();
+      assert.ok(!(await isFree(client, "stock")));
+    });
+    assert.ok(await isFree(client, "stock"));
+    const lock = scope.lock("stock");
+    await lock.run(() => scope.lock("stock", { db }).run((_, tx) => lock.run(() => addEffect(tx))));
+    assert.equal(await countEffects(database), 2);
+  });
+
+  test("inside work, the blocks of a scope overlap, and exclude all others", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const mine = client.scope().lock("stock");
+    const others = [client.lock("stock"), client.scope().lock("stock")];
+    await client.idempotent("pay", { db }).run(async () => {
+      const leave = gate();
+      let inside = 0;
+      const blocks = times(2, () => mine.run(() => (inside++, leave.passed)));
+      await until(() => inside === 2);
+      await mine.run(() => {});
+      for (const other of others) {
+        assert.equal((await other.tryRun(unexpected)).ran, false);
+      }
+      leave.open();
+      await blocks;
+      for (const other of others) {
+        assert.equal((await other.run(() => mine.tryRun(unexpected))).ran, false);
+      }
+    });
+    assert.ok(await isFree(client, "stock"));
+  });
+
+  test("a scope does not wait for its own fence, and may pass that of another database", async (t) => {
+    const first = await postgres(t);
+    const second = await postgres(t);
+    const client = clientOf(t);
+    const scope = client.scope();
+    const lock = scope.lock("stock", { db: first.db });
+    await lock.run(async () => {
+      const inOwnTransaction = client.idempotent("pay", { db: first.db }).run(() => lock.run(unexpected));
+      await assert.rejects(inOwnTransaction, { ...MISUSE, message: /would wait for itself/ });
+      await scope.lock("stock", { db: second.db }).run((_, tx) => addEffect(tx));
+    });
+    assert.equal(await countEffects(second), 1);
+  });
+
+  test("a driver's callback has the scope of its caller", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const scopeInCallback = (tx) => new Promise((resolve) => tx.query("SELECT 1", () => resolve(client.scope())));
+    await client.scope().run(async (scope) => {
+      assert.equal(await client.lock("stock", { db }).run((_, tx) => scopeInCallback(tx)), scope);
+    });
+  });
+
+  test("fail-open is refused with db, and inside work it keeps its lease or goes without one", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const cutOff = clientOf(t, `redis://${await failingServer(t)}`, { timeout: "100ms" });
+    assert.throws(() => client.lock("stock", { db }).failOpen(), { ...MISUSE, message: /fence needs a lease/ });
+    await client.idempotent("pay", { db }).run(async (_, tx) => {
+      assert.throws(() => client.lock("stock", { db: tx }).failOpen(), MISUSE);
+      assert.ok(await client.lock("stock").failOpen().run((lease) => lease.token));
+      assert.ok(!(await isFree(client, "stock")));
+      await cutOff.lock("stock").failOpen().run((held) => addEffect(tx, held.token ?? 7));
+    });
+    assert.deepEqual(await stepsOf(database), [7]);
   });
 
   test("permits, read locks and handles are released as usual, and a kept write lock lets readers in", async (t) => {

@@ -44,3 +44,14 @@ await locks.lock("stock", { db: mysql.createPool({}) }).run(async (_, outer) => 
 await sweep(new pg.Client());
 // @ts-expect-error Without `db`, there is no transaction.
 await locks.lock("stock").run((_: unknown, tx: pg.PoolClient) => tx);
+
+await locks.scope().lock("stock", { db: new pg.Pool() }).run((_, tx) => {
+  const isClient: Same<typeof tx, pg.PoolClient> = true;
+  return [isClient, tx];
+});
+
+// @ts-expect-error A lock with `db` cannot fail open.
+locks.lock("stock", { db: new pg.Pool() }).failOpen();
+// @ts-expect-error Work that may be unprotected cannot count on a token.
+await locks.lock("stock").failOpen().run((held): number => held.check());
+await locks.lock("stock").failOpen().run((held) => (held.token === undefined ? held.error : held.tokens));

@@ -23,6 +23,7 @@ import ts from "typescript";
 import { postgres } from "./databases.mjs";
 import {
   clientOf,
+  failingServer,
   isFree,
   PACKAGE,
   REDIS,
@@ -152,6 +153,28 @@ test("the other kinds of lock", async (t) => {
   provide(t, { transfer: work, exportCatalogue: work, importCatalogue: work, renderReport: work });
   await runSample("readWriteLock");
   assert.equal(work.mock.callCount(), 4);
+});
+
+test("nested functions share one lease, and two requests do not", async (t) => {
+  const tokens = [];
+  const save = async () => tokens.push((await client.inspect("customer:7")).holders[0].token);
+  const client = provide(t, { saveAddress: save, saveTaxRegion: save });
+  const { relocate } = await runSample("withCustomer");
+  await Promise.all([relocate("7"), relocate("7")]);
+  assert.deepEqual(tokens, [tokens[0], tokens[0], tokens[2], tokens[2]]);
+  assert.ok(tokens[0] < tokens[2]);
+});
+
+test("fail-open work runs with and without its store", async (t) => {
+  const refreshThumbnails = t.mock.fn();
+  const warn = t.mock.fn();
+  provide(t, { refreshThumbnails, logger: { warn } });
+  await runSample("failOpen");
+  assert.equal(warn.mock.callCount(), 0);
+  provide(t, { client: clientOf(t, `redis://${await failingServer(t)}`, { timeout: "100ms" }) });
+  await runSample("failOpen");
+  assert.equal(warn.mock.callCount(), 1);
+  assert.equal(refreshThumbnails.mock.callCount(), 2);
 });
 
 test("a job runs once in its period", async (t) => {

@@ -1,0 +1,62 @@
+// Makes the locks of a client or a scope from the arguments of its methods.
+
+import type { Connection } from "./connection";
+import { DATABASE_OPTIONS, refuseDatabase, targetOf } from "./database";
+import type { Identity } from "./identity";
+import * as input from "./input";
+import { Lock, LOCK_OPTIONS, type LockDescription, type LockOptions, type ReadWriteLock } from "./lock";
+
+const EXCLUSIVE_OPTIONS = { ...LOCK_OPTIONS, ...DATABASE_OPTIONS };
+
+/** @internal */
+export function lockName(name: unknown): string {
+  return input.text(name, "the lock's name");
+}
+
+/** @internal */
+export class LockFactory {
+  readonly #connection: Connection;
+  readonly #identity: Identity | undefined;
+
+  /** With an `identity`, the locks are reentrant. */
+  constructor(connection: Connection, identity?: Identity) {
+    this.#connection = connection;
+    this.#identity = identity;
+  }
+
+  exclusive(name: string | readonly string[], options: LockOptions | undefined): Lock {
+    const { db, maxIdle, ...parsed } = input.parseOptions(options, "lock", EXCLUSIVE_OPTIONS);
+    const target = targetOf(db, maxIdle);
+    if (!Array.isArray(name)) {
+      return this.#lock({ kind: "mutex", names: [lockName(name)], options: parsed, target });
+    }
+    if (name.length === 0) {
+      throw new TypeError("lock() needs at least one name, but the array is empty");
+    }
+    return this.#lock({ kind: "all", names: Array.from(name, lockName), options: parsed, target });
+  }
+
+  readWrite(name: string, options: LockOptions | undefined): ReadWriteLock {
+    refuseDatabase(options, "readWriteLock");
+    const names = [lockName(name)];
+    const parsed = input.parseOptions(options, "readWriteLock", LOCK_OPTIONS);
+    return {
+      read: this.#lock({ kind: "read", names, options: parsed }),
+      write: this.#lock({ kind: "write", names, options: parsed }),
+    };
+  }
+
+  semaphore(name: string, permits: number, options: LockOptions | undefined): Lock {
+    refuseDatabase(options, "semaphore");
+    return this.#lock({
+      kind: "semaphore",
+      names: [lockName(name)],
+      permits: input.permits(permits, "permits"),
+      options: input.parseOptions(options, "semaphore", LOCK_OPTIONS),
+    });
+  }
+
+  #lock(description: LockDescription): Lock {
+    return new Lock(this.#connection, { ...description, identity: this.#identity });
+  }
+}

@@ -1,0 +1,55 @@
+// Scopes, within which locks are reentrant.
+
+import type { Connection } from "./connection";
+import type { Database, DatabaseOptions, JoinOptions, OpenTransaction, TransactionOf } from "./database";
+import { Identity, withLockScope } from "./identity";
+import * as input from "./input";
+import type { Work } from "./input";
+import type { DatabaseLock, Lock, LockOptions, ReadWriteLock } from "./lock";
+import { LockFactory } from "./lock-factory";
+
+/**
+ * One holder, which may take a lock that it already holds. Each such call gets a lease with the same token at once, and
+ * the lock is released with the last of them. Tasks that share a scope do not exclude each other.
+ */
+export class LockScope {
+  readonly #connection: Connection;
+  readonly #locks: LockFactory;
+
+  /** @internal */
+  constructor(connection: Connection, label: string) {
+    this.#connection = connection;
+    this.#locks = new LockFactory(connection, new Identity(connection, label));
+  }
+
+  /** Runs the work. Until that has settled, `client.scope()` returns this scope to all code that the work calls. */
+  async run<T>(work: Work<LockScope, T>): Promise<T> {
+    if (typeof work !== "function") {
+      throw new TypeError(`a scope's run() takes only a function, not ${input.describe(work)}`);
+    }
+    return await withLockScope(this.#connection, this, () => work(this));
+  }
+
+  /** Returns a reentrant lock whose work runs in a transaction. */
+  lock<D extends Database>(name: string, options: LockOptions & DatabaseOptions<D>): DatabaseLock<TransactionOf<D>>;
+  /** Returns a reentrant lock whose work joins the transaction of `tx`. */
+  lock<Tx extends OpenTransaction>(name: string, options: LockOptions & JoinOptions<Tx>): DatabaseLock<Tx>;
+  /** Returns an exclusive lock that this scope may take again. The options of its first call apply until its release. */
+  lock(name: string, options?: LockOptions): Lock;
+  lock(name: string, options?: LockOptions): Lock | DatabaseLock<unknown> {
+    if (Array.isArray(name)) {
+      throw new TypeError("a scope's lock() takes one name: use client.lock() for several, which is not reentrant");
+    }
+    return this.#locks.exclusive(name, options);
+  }
+
+  /** Returns a reentrant read-write lock. A writer may also read, but a reader that asks to write gets a `ConfigError`. */
+  readWriteLock(name: string, options?: LockOptions): ReadWriteLock {
+    return this.#locks.readWrite(name, options);
+  }
+
+  /** Returns a semaphore, of which all calls in this scope share one permit. */
+  semaphore(name: string, permits: number, options?: LockOptions): Lock {
+    return this.#locks.semaphore(name, permits, options);
+  }
+}
