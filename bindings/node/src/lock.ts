@@ -4,7 +4,7 @@ import { onAbort } from "./abort";
 import type { Block } from "./block";
 import type { Connection } from "./connection";
 import type { DatabaseWork, Target, Use } from "./database";
-import { BusyError, ConfigError, databaseError, readError, type StoreError } from "./errors";
+import { BusyError, ConfigError, databaseError, readError, StoreError } from "./errors";
 import { FailedOpen, FailOpenLock } from "./fail-open";
 import { Grant } from "./grant";
 import type { Identity } from "./identity";
@@ -371,7 +371,8 @@ export class Lock {
     const reply = await this.#connection.call("acquire", request, signal);
     // A busy lock is an error, because this is never a plain try.
     if (reply.number() === UNPROTECTED) {
-      throw new FailedOpen(readError(reply) as StoreError);
+      const error = readError(reply);
+      throw error instanceof StoreError ? new FailedOpen(error) : error;
     }
     return reply;
   }
