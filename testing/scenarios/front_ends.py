@@ -32,7 +32,7 @@ LIBRARIES = WITH_OLDER_FORMS + NODE
 SCHEDULERS = CLI + LIBRARIES
 FRONT_ENDS = SCHEDULERS + HTTP
 
-Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open", "schedule"]
+Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open", "reentrant", "schedule"]
 """`lock` waits, by default forever. `try` is a plain try. The jobs are skipped while the lock is held:
 
 | kind | libraries | HTTP |
@@ -43,6 +43,8 @@ Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open", "schedule"
 
 Node.js has one call for each purpose: `once` and `only_one` are `client.job` with and without a period, and `try` is a
 wait of 0.
+
+`fail_open` waits as `lock` does. `reentrant` takes its lock twice as one holder, and takes step 2 before each release.
 
 `schedule` is a `Scheduler`, whose period is its cron expression.
 """
@@ -219,7 +221,7 @@ class CliCall(_InProgram):
 
     def start(self) -> None:
         kind, fields = self._request.kind, self._request.fields()
-        if kind == "lock" and fields.setdefault("wait", "forever") == "0ms":
+        if kind in ("lock", "fail_open") and fields.setdefault("wait", "forever") == "0ms":
             del fields["wait"]
             fields["busy"] = "fail"
         if kind == "fail_open":

@@ -160,9 +160,9 @@ class Scene:
             timer.start()
             self._cleanup.callback(timer.cancel)
 
-    def enqueue(self, **options: Unpack[Options]) -> Call:
+    def enqueue(self, kind: Kind = "lock", **options: Unpack[Options]) -> Call:
         """Returns a call that waits in the store's queue, or has found the lock busy if there is none."""
-        call = self.start("lock", **options)
+        call = self.start(kind, **options)
         if not self._store.has("queue"):
             self.await_waiter()
             return call

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 
-from front_ends import CLI, HTTP, JAVA, LIBRARIES, NODE, Kind, Options
+from front_ends import CLI, HTTP, LIBRARIES, Kind, Options
 from rows import MINUTE, SECOND, Differs, row
 from scene import Scene
 from typing_extensions import Unpack
@@ -96,7 +96,7 @@ def a_try_on_a_silent_store_takes_one_timeout(scene: Scene) -> object:
 
 @row(
     ("unprotected", 1),
-    Differs(JAVA + NODE + HTTP, ("unreachable", 1), "They have no fail-open call: the caller decides."),
+    Differs(HTTP, ("unreachable", 1), "It has no fail-open call: the caller decides."),
 )
 def failing_open_on_a_silent_store_takes_one_timeout(scene: Scene) -> object:
     return call_silent_store(scene, "fail_open")

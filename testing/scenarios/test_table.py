@@ -15,7 +15,15 @@ from programs import library_drivers
 from rows import TABLE
 from scene import Scene
 
-for module in ("table_schedules", "table_lifecycle", "table", "table_jobs", "table_standby", "table_keys"):
+for module in (
+    "table_schedules",
+    "table_lifecycle",
+    "table",
+    "table_lock_choices",
+    "table_jobs",
+    "table_standby",
+    "table_keys",
+):
     importlib.import_module(module)
 
 # The front ends through which the rows of jobs run on every store.

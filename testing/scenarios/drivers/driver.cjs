@@ -74,21 +74,33 @@ async function runJob(client) {
   return ["held", "cooldown"].includes(outcome.reason) ? "skipped" : outcome.reason;
 }
 
-function makeLock(client) {
+/** `locks` is a client or a scope. */
+function makeLock(locks) {
   const options = { ttl: number("ttl"), atLeast: number("at_least"), note: OPTIONS.note };
   if ("slots" in OPTIONS) {
-    return client.semaphore(NAME, number("slots"), options);
+    return locks.semaphore(NAME, number("slots"), options);
   }
-  return "shared" in OPTIONS ? client.readWriteLock(NAME, options).read : client.lock(NAME, options);
+  return "shared" in OPTIONS ? locks.readWriteLock(NAME, options).read : locks.lock(NAME, options);
 }
 
-async function hold(client) {
-  const lease = await makeLock(client).acquire({ wait: KIND === "try" ? 0 : number("wait") });
-  if ((await ask("held")) === "await_loss") {
+async function hold(lease) {
+  if ((await ask(lease.token === undefined ? "unprotected" : "held")) === "await_loss") {
     await awaitLoss(lease);
   }
   await lease.release();
   return "released";
+}
+
+async function acquire(client) {
+  const lock = KIND === "fail_open" ? makeLock(client).failOpen() : makeLock(client);
+  return hold(await lock.acquire({ wait: KIND === "try" ? 0 : number("wait") }));
+}
+
+async function reentrant(client) {
+  const lock = makeLock(client.scope());
+  const outer = await lock.acquire({ wait: number("wait") });
+  await hold(await lock.acquire());
+  return hold(outer);
 }
 
 function describeError(error) {
@@ -115,7 +127,7 @@ async function main() {
     await client.inspect(NAME);
   }
   await ask("ready");
-  const call = { job: runJob, once: runJob, only_one: runJob, schedule }[KIND] ?? hold;
+  const call = { job: runJob, once: runJob, only_one: runJob, reentrant, schedule }[KIND] ?? acquire;
   console.log(await call(client).catch(describeError));
   INPUT.close();
 }

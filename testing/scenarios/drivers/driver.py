@@ -66,10 +66,12 @@ def call(client: leasehold.Client) -> str:
     options = leasehold.LockOptions(ttl=duration("ttl"), at_least=duration("at_least"), note=OPTIONS.get("note"))
     if KIND == "only_one":
         return "released" if client.only_one(NAME, **options)(user_code)() else "skipped"
+    options["wait"] = duration("wait")
+    locks = client.scope() if KIND == "reentrant" else client
     if "slots" in OPTIONS:
-        lock = client.semaphore(NAME, int(OPTIONS["slots"]), **options)
+        lock = locks.semaphore(NAME, int(OPTIONS["slots"]), **options)
     else:
-        lock = client.rwlock(NAME).read(**options) if "shared" in OPTIONS else client.lock(NAME, **options)
+        lock = locks.rwlock(NAME).read(**options) if "shared" in OPTIONS else locks.lock(NAME, **options)
     if KIND == "fail_open":
         with lock.fail_open() as lease:
             user_code("held" if lease else "unprotected")
@@ -77,6 +79,12 @@ def call(client: leasehold.Client) -> str:
     lease = lock.try_acquire() if KIND == "try" else lock.acquire(duration("wait"))
     if lease is None:
         return "busy"
+    if KIND == "reentrant":
+        hold(lock.acquire())
+    return hold(lease)
+
+
+def hold(lease: leasehold.Lease) -> str:
     if user_code() == "await_loss":
         lease.lost.wait()
     lease.release()

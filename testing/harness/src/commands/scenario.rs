@@ -33,6 +33,7 @@ enum Kind {
     Once,
     OnlyOne,
     FailOpen,
+    Reentrant,
     Schedule,
 }
 
@@ -106,17 +107,25 @@ fn prompt(event: &str) -> String {
 async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
     let lock = arguments.lock(client);
     let lease = match arguments.kind {
-        Kind::Lock => match arguments.duration("wait") {
-            None => lock.acquire().await?,
-            Some(Duration::ZERO) => lock.attempt().await?,
-            Some(wait) => lock.acquire_within(wait).await?,
-        },
+        Kind::Lock => acquire(&lock, arguments).await?,
+        Kind::Reentrant => {
+            let lock = lock.within(&client.scope("scenario"));
+            let outer = acquire(&lock, arguments).await?;
+            hold(acquire(&lock, arguments).await?).await?;
+            outer
+        }
         Kind::Try => match lock.try_acquire().await? {
             Some(lease) => lease,
             None => return Ok("busy"),
         },
         Kind::FailOpen => {
-            let Held::Lease(lease) = lock.fail_open().acquire().await? else {
+            let lock = lock.fail_open();
+            let held = match arguments.duration("wait") {
+                None => lock.acquire().await?,
+                Some(Duration::ZERO) => lock.attempt().await?,
+                Some(wait) => lock.acquire_within(wait).await?,
+            };
+            let Held::Lease(lease) = held else {
                 prompt("unprotected");
                 return Ok("released");
             };
@@ -133,6 +142,14 @@ async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str>
         Kind::Once => return once(client, arguments).await,
     };
     hold(lease).await
+}
+
+async fn acquire(lock: &Lock, arguments: &Arguments) -> Result<Lease> {
+    match arguments.duration("wait") {
+        None => lock.acquire().await,
+        Some(Duration::ZERO) => lock.attempt().await,
+        Some(wait) => lock.acquire_within(wait).await,
+    }
 }
 
 async fn hold(lease: Lease) -> Result<&'static str> {
