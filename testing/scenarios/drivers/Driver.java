@@ -1,4 +1,6 @@
 import io.leasehold.BusyException;
+import io.leasehold.FailOpenLock;
+import io.leasehold.Held;
 import io.leasehold.Job;
 import io.leasehold.JobResult;
 import io.leasehold.JobRun;
@@ -8,6 +10,7 @@ import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
 import io.leasehold.OnceResult;
+import io.leasehold.ReentrantLeaseLock;
 import io.leasehold.ShedLockRun;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -53,6 +56,8 @@ final class Driver {
                 case "job" -> job(client, name);
                 case "once" -> once(client, name);
                 case "only_one" -> onlyOne(client, name);
+                case "fail_open" -> failOpen(lock(client, name).failOpen());
+                case "reentrant" -> reentrant(lock(client, name));
                 default -> hold(kind, lock(client, name));
             });
         } catch (CancellationException failed) {
@@ -103,6 +108,31 @@ final class Driver {
             throw lost.join();
         }
         lease.get().release();
+        return "released";
+    }
+
+    private static String failOpen(FailOpenLock lock) throws IOException, InterruptedException {
+        Optional<Duration> wait = duration("wait");
+        try (Held held = wait.isPresent() ? lock.acquire(wait.get()) : lock.acquire()) {
+            System.out.println(held.lease().isPresent() ? "held" : "unprotected");
+            INPUT.readLine();
+        }
+        return "released";
+    }
+
+    private static String reentrant(LeaseLock options) throws IOException, InterruptedException {
+        ReentrantLeaseLock lock = options.reentrant();
+        Optional<Duration> wait = duration("wait");
+        if (wait.isPresent()) {
+            lock.lockWithin(wait.get());
+        } else {
+            lock.lock();
+        }
+        lock.lock();
+        while (lock.isHeldByCurrentThread()) {
+            userCode();
+            lock.unlock();
+        }
         return "released";
     }
 

@@ -87,7 +87,7 @@ public final class Lease implements AutoCloseable {
 
     /** Releases the grant of an unread reply to an acquire or a job, if it has one. */
     static void discardUnread(Reply reply) {
-        if (reply.flag()) {
+        if (Acquired.read(reply) == Acquired.LEASE) {
             new Lease(reply).discard();
         }
     }

@@ -28,6 +28,9 @@ import javax.sql.DataSource;
  * without running, as after a timeout or a rejection by their executor.
  */
 public final class LeaseLock {
+    /** Java counts a thread's entries itself, so it uses none of the engine's reentrant scopes. */
+    private static final long NO_SCOPE = 0;
+
     private final ClientHandle client;
     private final Target target;
     private final LockOptions options;
@@ -143,6 +146,19 @@ public final class LeaseLock {
      */
     public LeaseLock interruptOnLoss() {
         return with(options.withInterruptOnLoss());
+    }
+
+    /**
+     * Lets the caller go on without a lease if the store is unreachable. Set the other options first.
+     *
+     * @return a lock for work that is better done twice than not at all
+     * @throws IllegalStateException for several locks
+     */
+    public FailOpenLock failOpen() {
+        if (target.kind().equals("all")) {
+            throw new IllegalStateException("lockAll cannot fail open: use one lock, or remove failOpen()");
+        }
+        return new FailOpenLock(this);
     }
 
     /**
@@ -312,8 +328,7 @@ public final class LeaseLock {
         if (target.kind().equals("semaphore") || target.kind().equals("all")) {
             throw new IllegalStateException("only a mutex, a read lock or a write lock can be reentrant");
         }
-        return new ReentrantLeaseLock(
-                withoutWork(), client.state().holds(), target.names().get(0), target.kind().equals("read"));
+        return new ReentrantLeaseLock(withoutWork(), client.state().holds(), target.kind().equals("read"), false);
     }
 
     /**
@@ -334,7 +349,11 @@ public final class LeaseLock {
         return "LeaseLock[" + target.kind() + " " + String.join(", ", target.names()) + "]";
     }
 
-    private LeaseLock withoutWork() {
+    String name() {
+        return target.names().get(0);
+    }
+
+    LeaseLock withoutWork() {
         if (options.interruptOnLoss()) {
             throw new IllegalStateException("interruptOnLoss() works only with run and runAsync; or use lease.onLost");
         }
@@ -347,7 +366,7 @@ public final class LeaseLock {
                 Lease::isValid, Lease::discard);
     }
 
-    private Lease watch(Lease lease, Thread acquirer) {
+    Lease watch(Lease lease, Thread acquirer) {
         return lease == null ? null : asHandle(lease).watched(client.state(), acquirer);
     }
 
@@ -365,7 +384,11 @@ public final class LeaseLock {
 
     private <T, E extends Exception> T runHere(Mode mode, Duration wait, Work<T, E> work)
             throws E, InterruptedException {
-        Lease granted = take(mode, wait, Call::await);
+        return runBlock(take(mode, wait, Call::await), work);
+    }
+
+    /** Like {@link #runUnder}, but a transaction whose work this thread is doing takes over the lease. */
+    <T, E extends Exception> T runBlock(Lease granted, Work<T, E> work) throws E, InterruptedException {
         if (WorkScope.working() == null) {
             return runUnder(granted, work);
         }
@@ -448,19 +471,46 @@ public final class LeaseLock {
         }
     }
 
+    /** Returns the lease of a lock with one name if a transaction of this thread lends it, or else {@code null}. */
+    Lease borrowKept() {
+        if (target.kind().equals("semaphore")) {
+            return null;
+        }
+        Loan loan = new Loan(client, target.names());
+        if (loan.isEmpty()) {
+            return null;
+        }
+        try {
+            loan.check();
+        } catch (LeaseLostException lost) {
+            loan.giveBack();
+            throw lost;
+        }
+        return loan.complete(null);
+    }
+
     Call start(Mode mode, Duration wait) {
+        return start(mode, wait, false);
+    }
+
+    Call startFailingOpen(Mode mode, Duration wait) {
+        return start(mode, wait, true);
+    }
+
+    private Call start(Mode mode, Duration wait, boolean failsOpen) {
         Request request = new Request().number(target.names().size());
         target.names().forEach(request::text);
         options.write(request.text(target.kind()).number(target.permits()));
-        return client.call(Native::acquire, request.text(limited(mode).name()).duration(wait));
+        request.text(limited(mode).name()).duration(wait).flag(failsOpen).number(NO_SCOPE);
+        return client.call(Native::acquire, request);
     }
 
     /** Two transactions may each keep a lease that the other waits for, and the database cannot see that. */
-    private static Mode limited(Mode mode) {
+    static Mode limited(Mode mode) {
         return mode == Mode.WAIT && WorkScope.keepsAnyLease() ? Mode.JOINED : mode;
     }
 
-    private void warnIfInWork() {
+    void warnIfInWork() {
         if (isExclusive() && WorkScope.working() != null) {
             CallSites.warnOnce("runAsync", place -> "runAsync of " + String.join(", ", target.names()) + " is called"
                     + " inside work with db, at " + place + ". Its lock does not last until the commit, so it protects"
@@ -469,6 +519,6 @@ public final class LeaseLock {
     }
 
     static Lease read(Reply reply) {
-        return reply.flag() ? Lease.receive(reply) : null;
+        return Acquired.read(reply) == Acquired.LEASE ? Lease.receive(reply) : null;
     }
 }

@@ -286,6 +286,7 @@ public final class Leasehold implements AutoCloseable {
         private String url;
         private String namespace;
         private Duration timeout;
+        private Duration circuitBreaker;
         private String program = mainName();
         private String user;
         private String password;
@@ -326,6 +327,19 @@ public final class Leasehold implements AutoCloseable {
          */
         public Builder timeout(Duration value) {
             timeout = Arguments.duration(value, "timeout");
+            return this;
+        }
+
+        /**
+         * Makes {@linkplain LeaseLock#failOpen() fail-open} locks skip the store once one of them has found it
+         * unreachable. Without this, each waits for the {@link #timeout}. Other locks ignore it.
+         *
+         * @param interval the time after a failure until one call tries the store again; work can run without its lock
+         *     for that long after the store is back
+         * @return this builder
+         */
+        public Builder circuitBreaker(Duration interval) {
+            circuitBreaker = Arguments.duration(interval, "circuitBreaker");
             return this;
         }
 
@@ -424,7 +438,7 @@ public final class Leasehold implements AutoCloseable {
                     .text(user).text(password).text(trusted)
                     .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
                     .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"))
-                    .flag(collectsMetrics);
+                    .flag(collectsMetrics).duration(circuitBreaker);
             PasswordSource source = new PasswordSource(passwordSupplier);
             Background.retain();
             try {

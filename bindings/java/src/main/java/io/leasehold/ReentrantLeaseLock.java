@@ -1,6 +1,7 @@
 package io.leasehold;
 
 import io.leasehold.LeaseLock.Mode;
+import io.leasehold.LeaseLock.Waiter;
 import io.leasehold.ThreadHolds.Hold;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -21,12 +22,15 @@ public final class ReentrantLeaseLock implements Lock {
     private final ThreadHolds holds;
     private final String name;
     private final boolean isShared;
+    /** It is set only inside a {@link ReentrantFailOpenLock}. */
+    private final boolean failsOpen;
 
-    ReentrantLeaseLock(LeaseLock lock, ThreadHolds holds, String name, boolean isShared) {
+    ReentrantLeaseLock(LeaseLock lock, ThreadHolds holds, boolean isShared, boolean failsOpen) {
         this.lock = lock;
         this.holds = holds;
-        this.name = name;
+        name = lock.name();
         this.isShared = isShared;
+        this.failsOpen = failsOpen;
     }
 
     /** {@return the lock's name} */
@@ -43,7 +47,7 @@ public final class ReentrantLeaseLock implements Lock {
     public void lock() {
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.take(Mode.WAIT, null, Call::awaitUninterruptibly));
+            enter(Mode.WAIT, null, Call::awaitUninterruptibly);
         }
     }
 
@@ -52,7 +56,7 @@ public final class ReentrantLeaseLock implements Lock {
         throwIfInterrupted();
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.take(Mode.WAIT, null, Call::await));
+            enter(Mode.WAIT, null, Call::await);
         }
     }
 
@@ -67,14 +71,14 @@ public final class ReentrantLeaseLock implements Lock {
         Duration limit = Arguments.duration(wait, "wait");
         leaveIfPastDeadline();
         if (!reenter()) {
-            enter(lock.take(Mode.WAIT, limit, Call::await));
+            enter(Mode.WAIT, limit, Call::await);
         }
     }
 
     @Override
     public boolean tryLock() {
         leaveIfPastDeadline();
-        return !isUpgrade() && (reenter() || enter(lock.take(Mode.TRY, null, Call::awaitUninterruptibly)));
+        return !isUpgrade() && (reenter() || enter(Mode.TRY, null, Call::awaitUninterruptibly));
     }
 
     @Override
@@ -83,7 +87,7 @@ public final class ReentrantLeaseLock implements Lock {
         Duration wait = Duration.ofNanos(Math.max(0, Arguments.required(unit, "unit").toNanos(time)));
         leaveIfPastDeadline();
         try {
-            return !isUpgrade() && (reenter() || enter(lock.take(Mode.WAIT, wait, Call::await)));
+            return !isUpgrade() && (reenter() || enter(Mode.WAIT, wait, Call::await));
         } catch (BusyException busy) {
             return false;
         }
@@ -151,6 +155,23 @@ public final class ReentrantLeaseLock implements Lock {
         return "Reentrant" + lock;
     }
 
+    ReentrantLeaseLock failingOpen() {
+        return new ReentrantLeaseLock(lock, holds, isShared, true);
+    }
+
+    int unprotectedEntries() {
+        return holds.unprotectedEntries(name, isShared);
+    }
+
+    /** Leaves an entry that has no lease, and returns whether the thread had one. */
+    boolean leaveUnprotected() {
+        if (unprotectedEntries() == 0) {
+            return false;
+        }
+        holds.countUnprotected(name, isShared, -1);
+        return true;
+    }
+
     /** Redisson's users leave a lock to its lease time, and take it again later. */
     private void leaveIfPastDeadline() {
         Hold hold = holds.get(name);
@@ -185,7 +206,23 @@ public final class ReentrantLeaseLock implements Lock {
         return hold != null;
     }
 
-    private boolean enter(Lease lease) {
+    /** Asks the store, and returns {@code false} if a try finds the lock busy. */
+    private <E extends Exception> boolean enter(Mode mode, Duration wait, Waiter<E> waiter) throws E {
+        if (!failsOpen) {
+            return enterWith(lock.take(mode, wait, waiter));
+        }
+        Held held = lock.failOpen().take(mode, wait, waiter);
+        if (held == null) {
+            return false;
+        }
+        if (held.lease().isPresent()) {
+            return enterWith(held.lease().get());
+        }
+        holds.countUnprotected(name, isShared, 1);
+        return true;
+    }
+
+    private boolean enterWith(Lease lease) {
         if (lease != null) {
             count(holds.add(name, lock.asHandle(lease)), 1);
         }

@@ -106,6 +106,7 @@ final class Runner {
      * Waits for work that was left to a future. An interrupt cancels that only if the lease is lost, because a
      * cancelled future is done while its code still runs.
      *
+     * @param lease the work's lease, or {@code null} if its lock has failed open
      * @return whether there was another interrupt, which the caller must restore
      */
     static boolean complete(Object value, Lease lease) throws InterruptedException {
@@ -118,7 +119,7 @@ final class Runner {
                 restoreInterrupt(wasInterrupted);
                 throw new CompletionException(failed.getCause());
             } catch (InterruptedException interrupt) {
-                if (!lease.isValid()) {
+                if (lease != null && !lease.isValid()) {
                     future.cancel(true);
                     throw interrupt;
                 }

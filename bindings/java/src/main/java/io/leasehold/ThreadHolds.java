@@ -7,8 +7,13 @@ import java.util.function.BiConsumer;
 /** The reentrant locks that the threads of one client hold. Each thread sees only its own. */
 final class ThreadHolds {
     private final Map<Key, Hold> holds = new ConcurrentHashMap<>();
+    /** The entries of locks that have failed open. They are no holds, so no other entry can rely on them. */
+    private final Map<Side, Integer> unprotected = new ConcurrentHashMap<>();
 
     private record Key(Thread thread, String name) {
+    }
+
+    private record Side(Key key, boolean isShared) {
     }
 
     /** One thread's lease on one name, and how often the thread has entered it in each mode. */
@@ -37,8 +42,20 @@ final class ThreadHolds {
         holds.remove(key(name));
     }
 
+    int unprotectedEntries(String name, boolean isShared) {
+        return unprotected.getOrDefault(new Side(key(name), isShared), 0);
+    }
+
+    void countUnprotected(String name, boolean isShared, int change) {
+        Side side = new Side(key(name), isShared);
+        if (unprotected.merge(side, change, Math::addExact) == 0) {
+            unprotected.remove(side);
+        }
+    }
+
     /** Removes and reports the holds of threads that have ended. */
     void removeEnded(BiConsumer<Thread, Lease> report) {
+        unprotected.keySet().removeIf(side -> !side.key().thread().isAlive());
         holds.forEach((key, hold) -> {
             if (!key.thread().isAlive() && holds.remove(key, hold)) {
                 report.accept(key.thread(), hold.lease);

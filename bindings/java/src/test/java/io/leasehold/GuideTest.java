@@ -71,7 +71,7 @@ class GuideTest {
         assertThat(run(project, Child.java(List.of("-cp", classPath, "Fragments"))))
                 .startsWith("importing on ").doesNotContain("WARNING", "stopping")
                 .contains("account:42=", "charging", "writing", "built report.pdf", "leading", "led by 10.0.0.7:80",
-                        "next export at", "same receipt: true");
+                        "next export at", "resizing with token", "same receipt: true");
         checkTheFirstExample(project, Child.java(List.of("-cp", classPath, "Stock")));
     }
 

@@ -55,6 +55,12 @@ public final class RedisServer implements AutoCloseable {
         }
     }
 
+    /** Sends a signal, such as {@code STOP} or {@code CONT}. */
+    public void signal(String name) throws Exception {
+        String command = "kill -" + name + " " + child.process().pid();
+        assertThat(new ProcessBuilder("sh", "-c", command).start().waitFor()).isZero();
+    }
+
     /** Kills the server. */
     public void kill() {
         child.close();
