@@ -1,6 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
@@ -12,10 +11,10 @@ import org.apache.commons.logging.LogFactory;
 final class AsyncCall {
     private static final Log LOG = LogFactory.getLog(Locked.class);
 
-    /** Begins the work under a lease. The result {@code null} means that it is done. */
+    /** Begins the work once it may. The result {@code null} means that it is done. */
     @FunctionalInterface
     interface Start {
-        CompletionStage<?> under(Lease lease) throws Throwable;
+        CompletionStage<?> under(Holding holding) throws Throwable;
     }
 
     private AsyncCall() {
@@ -24,17 +23,18 @@ final class AsyncCall {
     /** Returns a future of the work's result. Ending it from outside ends the wait, but never work that has begun. */
     static CompletableFuture<Object> run(LockRequest request, Start start) {
         CompletableFuture<Object> result = new CompletableFuture<>();
-        CompletableFuture<Lease> granted = request.lock().acquireAsync(request.waitFor());
+        CompletableFuture<? extends AutoCloseable> granted = request.acquireAsync();
         result.whenComplete((value, failure) -> granted.cancel(false));
-        granted.whenComplete((lease, refusal) -> {
+        granted.whenComplete((grant, refusal) -> {
             if (request.isSkippedBy(refusal)) {
                 result.complete(request.skippedValue());
             } else if (refusal != null) {
                 result.completeExceptionally(refusal);
             } else if (result.isDone()) {
-                request.release(lease);
+                request.release(request.holding(grant));
             } else {
-                finish(request, begin(start, lease), () -> request.release(lease), result);
+                Holding holding = request.holding(grant);
+                finish(request, begin(start, holding), () -> request.release(holding), result);
             }
         });
         return result;
@@ -56,9 +56,9 @@ final class AsyncCall {
         }));
     }
 
-    private static CompletionStage<?> begin(Start start, Lease lease) {
+    private static CompletionStage<?> begin(Start start, Holding holding) {
         try {
-            CompletionStage<?> work = start.under(lease);
+            CompletionStage<?> work = start.under(holding);
             return work == null ? CompletableFuture.completedFuture(null) : work;
         } catch (Throwable failure) {
             return CompletableFuture.failedFuture(failure);

@@ -36,10 +36,10 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
         }
         MethodCall call = MethodCall.of(invocation);
         Holding own = call.holdings().isEmpty() ? null : call.holdings().get(call.holdings().size() - 1);
-        if (own != null && CurrentLease.find(own.lease().name()).isEmpty()) {
+        if (own != null && !CurrentLease.isUnder(own)) {
             return CurrentLease.proceedWith(own, () -> invoke(invocation));
         }
-        List<Lease> leases = call.leasesWith(CurrentLease.get());
+        List<Lease> leases = call.leasesWith(CurrentLease.innermost());
         // A retry may have swallowed the interrupt of a loss.
         leases.forEach(Lease::check);
         boolean isCallers = CallerTransaction.isCurrent();

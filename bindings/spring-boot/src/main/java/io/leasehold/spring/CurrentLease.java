@@ -20,9 +20,25 @@ public final class CurrentLease {
      * this thread. Other threads may use the result. Leave its release to the annotation.
      *
      * @return the lease, even if it is lost
-     * @throws IllegalStateException if no such method runs on this thread
+     * @throws IllegalStateException if no such method runs on this thread, or its lock has {@linkplain Locked#failOpen
+     *     failed open}
      */
     public static Lease get() {
+        return innermost().lease().orElseThrow(() -> new IllegalStateException("this @Locked method runs without a"
+                + " lease, because the store is unreachable. With failOpen, use CurrentLease.ifGranted()."));
+    }
+
+    /**
+     * Like {@link #get()}, for a method whose lock may {@linkplain Locked#failOpen fail open}.
+     *
+     * @return the lease, even if it is lost; nothing if the innermost method has none, or no such method runs
+     */
+    public static Optional<Lease> ifGranted() {
+        Entry entry = INNERMOST.get();
+        return entry == null ? Optional.empty() : entry.holding().lease();
+    }
+
+    static Holding innermost() {
         Entry entry = INNERMOST.get();
         if (entry == null) {
             throw new IllegalStateException("no @Locked method runs on this thread. Call the method on an injected"
@@ -30,7 +46,7 @@ public final class CurrentLease {
                     + " has it in its context, under Lease.class. In a unit test, supply one with"
                     + " CurrentLease.callWith.");
         }
-        return entry.holding().lease();
+        return entry.holding();
     }
 
     /**
@@ -56,10 +72,19 @@ public final class CurrentLease {
     /** Returns how a method that runs on this thread holds a name. */
     static Optional<Holding> find(String name) {
         Entry entry = INNERMOST.get();
-        while (entry != null && !entry.holding().lease().tokens().containsKey(name)) {
+        while (entry != null && !entry.holding().names().contains(name)) {
             entry = entry.outer();
         }
         return Optional.ofNullable(entry).map(Entry::holding);
+    }
+
+    /** Returns whether this thread already runs under a holding. */
+    static boolean isUnder(Holding holding) {
+        if (holding.lease().isPresent()) {
+            return find(holding.lease().get().name()).isPresent();
+        }
+        Entry entry = INNERMOST.get();
+        return entry != null && entry.holding().lease().isEmpty();
     }
 
     static Object proceedWith(Holding holding, Body body) throws Throwable {

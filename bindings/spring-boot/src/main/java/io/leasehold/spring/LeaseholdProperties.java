@@ -26,6 +26,8 @@ class LeaseholdProperties {
     private String namespace;
     /** How long a call retries while the store is unreachable. The default is 5 seconds. */
     private Duration timeout;
+    /** How long locks with failOpen skip the store after one has found it unreachable. By default, they never do. */
+    private Duration circuitBreaker;
     /** How long a lock of @Locked, ShedLock or the LockRegistry outlives a node that dies. */
     private Duration ttl = Duration.ofSeconds(30);
     /** How long a @Locked method waits for its lock. */
@@ -43,7 +45,8 @@ class LeaseholdProperties {
     @Autowired
     void warnOfMissingUnits(Environment environment) {
         Binder binder = Binder.get(environment);
-        for (String name : List.of("leasehold.timeout", "leasehold.ttl", "leasehold.wait-for")) {
+        for (String property : List.of("timeout", "circuit-breaker", "ttl", "wait-for")) {
+            String name = "leasehold." + property;
             String value = binder.bind(name, String.class).orElse("").strip();
             if (value.matches("\\+?0*[1-9]\\d*")) {
                 LogFactory.getLog(LeaseholdProperties.class).warn(name + "=" + value + " has no unit, so it means "
@@ -115,6 +118,14 @@ class LeaseholdProperties {
 
     public void setTimeout(Duration value) {
         timeout = value;
+    }
+
+    public Duration getCircuitBreaker() {
+        return circuitBreaker;
+    }
+
+    public void setCircuitBreaker(Duration value) {
+        circuitBreaker = value;
     }
 
     public Duration getTtl() {

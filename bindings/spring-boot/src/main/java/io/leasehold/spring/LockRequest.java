@@ -1,10 +1,13 @@
 package io.leasehold.spring;
 
 import io.leasehold.BusyException;
+import io.leasehold.Held;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
+import io.leasehold.ReentrantFailOpenLock;
+import io.leasehold.ReentrantLeaseLock;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
@@ -42,7 +45,38 @@ final class LockRequest {
         return waitFor;
     }
 
-    Holding holding(Lease lease) {
+    /** Waits for a lease that belongs to the call. */
+    Holding acquire() throws InterruptedException {
+        return holding(method.failsOpen() ? lock.failOpen().acquire(waitFor) : lock.acquire(waitFor));
+    }
+
+    /**
+     * Returns the core's own future, whose result {@link #holding} reads. A future that was derived from it could be
+     * cancelled just after it has received the lease, which nothing would then release.
+     */
+    CompletableFuture<? extends AutoCloseable> acquireAsync() {
+        return method.failsOpen() ? lock.failOpen().acquireAsync(waitFor) : lock.acquireAsync(waitFor);
+    }
+
+    /** Enters the reentrant lock. If the result has a lease, the thread must unlock that. */
+    Holding enter() throws InterruptedException {
+        if (!method.failsOpen()) {
+            ReentrantLeaseLock entered = lock.reentrant();
+            entered.lockWithin(waitFor);
+            return holding(entered.lease());
+        }
+        ReentrantFailOpenLock entered = lock.failOpen().reentrant();
+        entered.lockWithin(waitFor);
+        Optional<Lease> lease = entered.lease();
+        if (lease.isEmpty()) {
+            entered.unlock();
+        }
+        return new Holding(lease, method.form().access());
+    }
+
+    /** Reads the result of an acquire, which is a {@link Lease} or a {@link Held}. */
+    Holding holding(AutoCloseable granted) {
+        Optional<Lease> lease = granted instanceof Held held ? held.lease() : Optional.of((Lease) granted);
         return new Holding(lease, method.form().access());
     }
 
@@ -94,8 +128,11 @@ final class LockRequest {
     }
 
     /** Releases without blocking, and returns a future of the lease's loss or of {@code null}. */
-    CompletableFuture<LeaseLostException> release(Lease lease) {
-        return lease.releaseAsync().handle((nothing, error) -> {
+    CompletableFuture<LeaseLostException> release(Holding holding) {
+        if (holding.lease().isEmpty()) {
+            return CompletableFuture.completedFuture(null);
+        }
+        return holding.lease().get().releaseAsync().handle((nothing, error) -> {
             if (error instanceof LeaseLostException loss) {
                 return loss;
             }
@@ -112,7 +149,7 @@ final class LockRequest {
     }
 
     private boolean isCoveredBy(Holding held) {
-        return held.access().covers(method.form().access()) && held.lease().tokens().keySet().equals(names);
+        return held.access().covers(method.form().access()) && held.names().equals(names);
     }
 
     private Optional<Holding> heldByAnnotation() {

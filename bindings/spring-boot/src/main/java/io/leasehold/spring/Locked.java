@@ -65,6 +65,14 @@ public @interface Locked {
     boolean skipIfBusy() default false;
 
     /**
+     * {@return whether the method runs without the lock if the store is unreachable} Use it for work that is better
+     * done twice than not at all. {@link CurrentLease#ifGranted()} is then empty, and a subscriber's context has no
+     * lease. A busy lock, a refused login and an invalid setting are still exceptions. It cannot be combined with
+     * {@link #db}, {@link #each}, {@link Idempotent} or {@link LockedJob}.
+     */
+    boolean failOpen() default false;
+
+    /**
      * {@return whether the method's transaction is fenced for each name of the lock} It needs {@code @Transactional}
      * and the table of {@link io.leasehold.Fence}. Any exception then rolls back, and no loss is thrown after a commit.
      */

@@ -43,8 +43,7 @@ final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
         }
         request.requireNotHeld();
         LaterInvocation later = new LaterInvocation(invocation);
-        return AsyncCall.run(request, lease -> {
-            Holding holding = request.holding(lease);
+        return AsyncCall.run(request, holding -> {
             later.call().setHoldings(List.of(holding));
             return (CompletionStage<?>) later.proceedWith(holding);
         });

@@ -14,6 +14,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.function.Consumer;
 import org.aopalliance.intercept.MethodInvocation;
 
 /**
@@ -27,7 +28,7 @@ final class LockedCall {
 
     @FunctionalInterface
     private interface Acquire {
-        Lease run() throws InterruptedException;
+        Holding run() throws InterruptedException;
     }
 
     @FunctionalInterface
@@ -44,7 +45,7 @@ final class LockedCall {
     Object runOnThisThread() throws Throwable {
         Optional<Holding> enclosing = request.enclosing();
         if (enclosing.isPresent()) {
-            enclosing.get().lease().check();
+            enclosing.get().check();
             return proceed(enclosing.get(), false);
         }
         return request.isReentrant() ? runEntered() : runWithOwnLease();
@@ -53,36 +54,35 @@ final class LockedCall {
     /** The lease belongs to the call and not to the thread, whose next call must wait for this one's future. */
     CompletableFuture<Object> runUntilDone() throws Throwable {
         request.requireNotHeld();
-        Lease lease = acquire(() -> request.lock().acquire(request.waitFor()));
-        if (lease == null) {
+        Holding holding = acquire(request::acquire);
+        if (holding == null) {
             return CompletableFuture.completedFuture(request.skippedValue());
         }
         CompletionStage<?> work;
-        MethodCall.of(invocation).noteNewLease(request.method().title());
-        MethodCall.of(invocation).setHoldings(List.of(request.holding(lease)));
+        if (holding.lease().isPresent()) {
+            MethodCall.of(invocation).noteNewLease(request.method().title());
+        }
+        MethodCall.of(invocation).setHoldings(List.of(holding));
         try {
-            work = (CompletionStage<?>) CurrentLease.proceedWith(request.holding(lease), invocation::proceed);
+            work = (CompletionStage<?>) CurrentLease.proceedWith(holding, invocation::proceed);
         } catch (Throwable failure) {
-            release(lease, endOfTransaction(lease)).join();
+            release(holding, endOfTransaction(holding)).join();
             throw failure;
         }
-        CompletableFuture<Void> transaction = endOfTransaction(lease);
+        CompletableFuture<Void> transaction = endOfTransaction(holding);
         if (work == null) {
-            release(lease, transaction).join();
+            release(holding, transaction).join();
             return null;
         }
         CompletableFuture<Object> result = new CompletableFuture<>();
-        AsyncCall.finish(request, work, () -> release(lease, transaction), result);
+        AsyncCall.finish(request, work, () -> release(holding, transaction), result);
         return result;
     }
 
     private Object runEntered() throws Throwable {
         ReentrantLeaseLock entered = request.lock().reentrant();
-        Lease lease = acquire(() -> {
-            entered.lockWithin(request.waitFor());
-            return entered.lease();
-        });
-        return lease == null ? request.skippedValue() : runThen(lease, entered.getHoldCount() == 1, () -> {
+        Holding holding = acquire(request::enter);
+        return holding == null ? request.skippedValue() : runThen(holding, entered.getHoldCount() == 1, lease -> {
             if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
                 Transactions.holdUntilEnd(request.method(), lease, entered::unlock);
                 lease.check();
@@ -93,10 +93,10 @@ final class LockedCall {
     }
 
     private Object runWithOwnLease() throws Throwable {
-        Lease lease = acquire(() -> request.lock().acquire(request.waitFor()));
-        return lease == null ? request.skippedValue() : runThen(lease, true, () -> {
+        Holding holding = acquire(request::acquire);
+        return holding == null ? request.skippedValue() : runThen(holding, true, lease -> {
             if (!keepInWork(lease) && caller.isJoined()) {
-                Transactions.keepUntilEnd(request.method(), request.holding(lease));
+                Transactions.keepUntilEnd(request.method(), lease);
                 lease.check();
             } else {
                 lease.close();
@@ -113,9 +113,13 @@ final class LockedCall {
         return request.method().db().isEmpty() && SpringScope.keep(request.lock(), lease);
     }
 
-    private Object runThen(Lease lease, boolean isNew, Release release) throws Throwable {
+    private Object runThen(Holding holding, boolean isNew, Consumer<Lease> end) throws Throwable {
+        if (holding.lease().isEmpty()) {
+            return proceed(holding, false);
+        }
+        Release release = () -> end.accept(holding.lease().get());
         try (release) {
-            return proceed(request.holding(lease), isNew);
+            return proceed(holding, isNew);
         }
     }
 
@@ -125,7 +129,7 @@ final class LockedCall {
         if (isNew) {
             call.noteNewLease(request.method().title());
         }
-        List<DatabaseRun> runs = databaseRuns(holding.lease(), isNew);
+        List<DatabaseRun> runs = databaseRuns(holding, isNew);
         runs.forEach(call::add);
         try {
             return finished(CurrentLease.proceedWith(holding, invocation::proceed));
@@ -138,9 +142,11 @@ final class LockedCall {
         }
     }
 
-    private List<DatabaseRun> databaseRuns(Lease lease, boolean isNew) {
+    private List<DatabaseRun> databaseRuns(Holding holding, boolean isNew) {
         List<DatabaseRun> runs = new ArrayList<>();
         request.method().db().ifPresent(db -> {
+            // A lock with db never fails open.
+            Lease lease = holding.lease().orElseThrow();
             for (Lease part : SpringWork.partsOf(lease)) {
                 SpringWork work = SpringWork.under(part, db.maxIdle(), request.waitFor());
                 runs.add(new DatabaseRun(request.method().title(), DatabaseRun.Kind.LOCK, work, isCommitted -> {
@@ -161,10 +167,10 @@ final class LockedCall {
         return isSkipped;
     }
 
-    private CompletableFuture<Void> endOfTransaction(Lease lease) {
+    private CompletableFuture<Void> endOfTransaction(Holding holding) {
         CompletableFuture<Void> end = new CompletableFuture<>();
-        if (caller.isJoined()) {
-            Transactions.holdUntilEnd(request.method(), lease, () -> end.complete(null));
+        if (caller.isJoined() && holding.lease().isPresent()) {
+            Transactions.holdUntilEnd(request.method(), holding.lease().get(), () -> end.complete(null));
         } else {
             end.complete(null);
         }
@@ -172,14 +178,14 @@ final class LockedCall {
     }
 
     /** Returns a future of the lease's loss or of {@code null}. It does not wait for an open transaction. */
-    private CompletableFuture<LeaseLostException> release(Lease lease, CompletableFuture<Void> transaction) {
+    private CompletableFuture<LeaseLostException> release(Holding holding, CompletableFuture<Void> transaction) {
         boolean isOpen = !transaction.isDone();
-        CompletableFuture<LeaseLostException> released = transaction.thenCompose(ended -> request.release(lease));
+        CompletableFuture<LeaseLostException> released = transaction.thenCompose(ended -> request.release(holding));
         return isOpen ? CompletableFuture.completedFuture(null) : released;
     }
 
     /** Returns {@code null} if the call is skipped. */
-    private Lease acquire(Acquire acquire) throws Exception {
+    private Holding acquire(Acquire acquire) throws Exception {
         String title = request.method().title();
         EventLoops.warnIfBlocked(title, "Return a Mono or a CompletableFuture from it");
         try {

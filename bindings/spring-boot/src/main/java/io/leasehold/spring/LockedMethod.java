@@ -1,7 +1,9 @@
 package io.leasehold.spring;
 
+import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.UnaryOperator;
@@ -12,7 +14,7 @@ import org.springframework.expression.EvaluationException;
 
 /** A {@link Locked} method whose declaration has been checked. */
 record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Optional<Duration> ttl, Returns returns,
-        Busy busy, Optional<DatabaseUse> db) {
+        Busy busy, boolean failsOpen, Optional<DatabaseUse> db) {
 
     /** What a call does if the lock is not free in time. */
     enum Busy { THROW, SKIP, SKIP_WITH_EMPTY_OPTIONAL }
@@ -33,10 +35,13 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
             if (locked.db() && form.access() != Access.EXCLUSIVE) {
                 throw new IllegalArgumentException("db needs a lock with one holder. Remove read and permits, or db.");
             }
+            if (locked.failOpen()) {
+                checkFailOpen(locked, form, method);
+            }
             return new LockedMethod(title, form,
                     locked.skipIfBusy() ? Optional.of(waitFor.orElse(Duration.ZERO)) : waitFor,
                     Declarations.ttl(placeholders.apply(locked.ttl())), returns,
-                    locked.skipIfBusy() ? skip(returns, value.toClass()) : Busy.THROW,
+                    locked.skipIfBusy() ? skip(returns, value.toClass()) : Busy.THROW, locked.failOpen(),
                     DatabaseUse.of(locked.db(), placeholders.apply(locked.maxIdle()), method, beanClass));
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
@@ -56,6 +61,22 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
             return form.names(arguments);
         } catch (IllegalArgumentException | EvaluationException error) {
             throw new IllegalArgumentException(title + ": " + error.getMessage(), error);
+        }
+    }
+
+    private static void checkFailOpen(Locked locked, LockForm form, Method method) {
+        if (locked.db()) {
+            throw new IllegalArgumentException(
+                    "failOpen does not work with db, whose fence needs a lease. Remove one of the two.");
+        }
+        if (form.each().isPresent()) {
+            throw new IllegalArgumentException("several locks cannot fail open. Remove each or failOpen.");
+        }
+        for (Class<? extends Annotation> other : List.of(Idempotent.class, LockedJob.class)) {
+            if (Declarations.annotations(method).isPresent(other)) {
+                throw new IllegalArgumentException("failOpen does not work with @" + other.getSimpleName()
+                        + ", which needs the store before the method can run. Remove one of the two.");
+            }
         }
     }
 

@@ -77,11 +77,9 @@ final class MethodCall {
     }
 
     /** Returns the leases of all annotations. */
-    List<Lease> leasesWith(Lease innermost) {
+    List<Lease> leasesWith(Holding innermost) {
         List<Lease> all = new ArrayList<>(leases);
-        if (!all.contains(innermost)) {
-            all.add(innermost);
-        }
+        innermost.lease().filter(lease -> !all.contains(lease)).ifPresent(all::add);
         return all;
     }
 

@@ -31,8 +31,10 @@ final class MetricsBinder implements MeterBinder, AutoCloseable {
     @Override
     public synchronized void bindTo(MeterRegistry registry) {
         // An alert on the increase of a counter misses the event that creates it.
+        String store = client.store().split(":", 2)[0];
+        registry.counter("leasehold.open.run", "store", store);
         for (Reason reason : Reason.values()) {
-            registry.counter("leasehold.lost", "store", client.store().split(":", 2)[0],
+            registry.counter("leasehold.lost", "store", store,
                     "reason", reason == Reason.RELEASED ? "other" : reason.name().toLowerCase(Locale.ROOT));
         }
         registries.add(registry);

@@ -33,7 +33,7 @@ final class ReactiveCall {
         this.invocation = invocation;
         this.context = context;
         request.requireNotHeld();
-        Enclosing.in(context).forEach(outer -> request.requireNotHeldBy(outer.lease()));
+        Enclosing.in(context).forEach(outer -> outer.lease().ifPresent(request::requireNotHeldBy));
     }
 
     /** Returns a {@code Mono} or {@code Flux} that locks for each of its subscribers. */
@@ -52,7 +52,7 @@ final class ReactiveCall {
         Flux<Object> checked = Flux.deferContextual(context -> {
             List<Holding> holdings = context.hasKey(Enclosing.class)
                     ? Enclosing.in(context) : invocation.call().holdings();
-            Lease own = holdings.get(holdings.size() - 1).lease();
+            Holding own = holdings.get(holdings.size() - 1);
             Flux<Object> work = work(invocation, holdings, context).doOnComplete(own::check);
             // A cache does not pass a cancellation on, so only this ends a source whose lock has been released.
             return returns == Returns.FLUX ? work.doOnNext(element -> own.check()) : work;
@@ -62,19 +62,20 @@ final class ReactiveCall {
 
     /** The work has a subscriber of its own, which a cancellation does not reach. */
     private Mono<Object> mono() {
-        return Mono.fromFuture(AsyncCall.run(request, lease -> workUnder(lease).singleOrEmpty().toFuture()));
+        return Mono.fromFuture(AsyncCall.run(request, holding -> workUnder(holding).singleOrEmpty().toFuture()));
     }
 
     /** A cancellation may come while the method, or a source that it returned, still runs in the subscribing thread. */
     private Flux<Object> flux() {
         AtomicBoolean mayStart = new AtomicBoolean(true);
         CompletableFuture<Void> hasReturned = new CompletableFuture<>();
-        CompletableFuture<Lease> granted = request.lock().acquireAsync(request.waitFor());
+        CompletableFuture<? extends AutoCloseable> granted = request.acquireAsync();
         return Mono.fromFuture(granted, true)
                 .onErrorComplete(request::isSkippedBy)
-                .flatMapMany(lease -> Flux.<Object>from(subscriber -> {
+                .map(request::holding)
+                .flatMapMany(holding -> Flux.<Object>from(subscriber -> {
                     try {
-                        (mayStart.getAndSet(false) ? untilLost(lease) : Flux.empty()).subscribe(subscriber);
+                        (mayStart.getAndSet(false) ? untilLost(holding) : Flux.empty()).subscribe(subscriber);
                     } finally {
                         hasReturned.complete(null);
                     }
@@ -84,39 +85,46 @@ final class ReactiveCall {
                     if (mayStart.getAndSet(false)) {
                         hasReturned.complete(null);
                     }
-                    hasReturned.thenRun(() -> granted.thenAccept(request::release));
+                    hasReturned.thenRun(() -> granted.thenAccept(grant -> request.release(request.holding(grant))));
                 });
     }
 
     /** The subscriber learns of the end after the release, so that its next call finds the lock free. */
-    private Flux<Object> untilLost(Lease lease) {
+    private Flux<Object> untilLost(Holding holding) {
         CompletableFuture<Throwable> lost = new CompletableFuture<>();
-        lease.onLost(lost::complete);
-        Mono<Throwable> release = Mono.fromFuture(() -> request.release(lease), true);
-        return workUnder(lease)
+        holding.lease().ifPresent(lease -> lease.onLost(lost::complete));
+        Mono<Throwable> release = Mono.fromFuture(() -> request.release(holding), true);
+        return workUnder(holding)
                 .takeUntilOther(Mono.fromFuture(lost, true))
-                .doOnNext(element -> lease.check())
-                .doOnComplete(lease::check)
+                .doOnNext(element -> holding.check())
+                .doOnComplete(holding::check)
                 .onErrorResume(failure -> release.then(Mono.error(failure)))
                 .concatWith(release.flatMap(Mono::error));
     }
 
-    private Flux<Object> workUnder(Lease lease) {
+    private Flux<Object> workUnder(Holding holding) {
         List<Holding> holdings = new ArrayList<>(Enclosing.in(context));
-        holdings.add(request.holding(lease));
+        holdings.add(holding);
         invocation.call().setHoldings(holdings);
         return work(invocation, holdings, context);
     }
 
     private static Flux<Object> work(LaterInvocation invocation, List<Holding> holdings, ContextView context) {
         Holding own = holdings.get(holdings.size() - 1);
-        Context withLease = Context.of(context)
-                .put(Lease.class, own.lease()).put(Enclosing.class, new Enclosing(holdings));
+        Context inner = Context.of(context).put(Enclosing.class, new Enclosing(holdings));
         try {
             Publisher<?> work = (Publisher<?>) invocation.proceedWith(own);
-            return work == null ? Flux.empty() : Flux.<Object>from(work).contextWrite(withLease);
+            if (work == null) {
+                return Flux.empty();
+            }
+            return Flux.<Object>from(work).contextWrite(outer -> withLease(outer.putAll(inner.readOnly()), own));
         } catch (Throwable failure) {
             return Flux.error(failure);
         }
+    }
+
+    /** A method whose lock has failed open must not take the lease of a method around it for its own. */
+    private static Context withLease(Context context, Holding own) {
+        return own.lease().isPresent() ? context.put(Lease.class, own.lease().get()) : context.delete(Lease.class);
     }
 }

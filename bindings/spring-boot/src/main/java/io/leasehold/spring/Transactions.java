@@ -52,12 +52,13 @@ final class Transactions {
     }
 
     /** Like {@link #holdUntilEnd}, for a lease that is not reentrant. Later calls find it with {@link #kept}. */
-    static void keepUntilEnd(LockedMethod method, Holding holding) {
+    static void keepUntilEnd(LockedMethod method, Lease lease) {
         Map<String, Holding> kept = KEPT.get();
-        Set<String> names = holding.lease().tokens().keySet();
-        holdUntilEnd(method, holding.lease(), () -> {
+        Holding holding = new Holding(lease, method.form().access());
+        Set<String> names = holding.names();
+        holdUntilEnd(method, lease, () -> {
             names.forEach(kept::remove);
-            holding.lease().close();
+            lease.close();
         });
         names.forEach(name -> kept.put(name, holding));
     }

@@ -8,6 +8,7 @@ import io.leasehold.Lease;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
 import io.leasehold.support.Environment;
+import io.leasehold.support.RedisServer;
 import java.net.URI;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -23,6 +24,7 @@ import javax.sql.DataSource;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.test.util.ReflectionTestUtils;
@@ -55,7 +57,7 @@ class GuideTest extends WithLedger {
         // The sample of the ShedLock provider is a fragment of a configuration class.
         List<String> samples = blocks("java-spring.md", "java").stream()
                 .filter(sample -> !sample.contains("LeaseholdLockProvider")).toList();
-        List<String> names = List.of("Orders", "Prices", "Cleanup", "Payments", "Wallets");
+        List<String> names = List.of("Orders", "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets");
         assertThat(samples).hasSameSizeAs(names);
         List<String> arguments = new ArrayList<>(
                 List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
@@ -100,7 +102,20 @@ class GuideTest extends WithLedger {
                     });
             assertThat(output).contains("The job cleanup fires next at").doesNotContain("WARN");
             checkDeposits(loader);
+            checkThumbnails(loader);
         }
+    }
+
+    private void checkThumbnails(ClassLoader loader) throws Exception {
+        Class<?> thumbnails = loader.loadClass("shop.Thumbnails");
+        Function<ApplicationContext, String> resize =
+                started -> ReflectionTestUtils.invokeMethod(started.getBean(thumbnails), "resize", 7L);
+        application(thumbnails).withClassLoader(loader)
+                .run(started -> assertThat(resize.apply(started)).startsWith("resized with token "));
+        URI stopped = URI.create("postgres://shop:secret@127.0.0.1:" + RedisServer.freePort() + "/shop");
+        StoreTest.withDataSource(stopped).withPropertyValues("leasehold.timeout=100ms").withClassLoader(loader)
+                .withUserConfiguration(thumbnails)
+                .run(started -> assertThat(resize.apply(started)).isEqualTo("resized without the lock"));
     }
 
     private void checkDeposits(ClassLoader loader) throws Exception {
