@@ -22,8 +22,8 @@ use leasehold_models::table::{
     self, GRANT_FOUND_BY_RETRY, GRANTED_AFTER_CRASH, GRANTED_TWICE, REWOUND, Table, WRITE_FENCED,
 };
 use leasehold_models::zookeeper::{
-    self, ADOPTED, CLOSED_FOR_SHARER, EXPIRED, GRANTED_SHORT, GRANTED_TO_WAITER, MOVED, REAPED, RENEWED,
-    TAKEN_OVER, ZooKeeper,
+    self, ADOPTED, CLOSED_FOR_SHARER, EXPIRED, GRANTED_SHORT, GRANTED_TO_WAITER, MOVED, MOVED_AGAIN, REAPED,
+    RENEWED, TAKEN_OVER, ZooKeeper,
 };
 
 /// Checks the models and their mutants.
@@ -113,6 +113,9 @@ fn check_zookeeper(budget: &Budget) -> bool {
     );
     passed &=
         budget.walk("zookeeper", "a short grant, at random", ZooKeeper::with_short_grant(), &[TAKEN_OVER]);
+    let lost_move = "a lost response to a takeover, at random";
+    passed &=
+        budget.walk("zookeeper", lost_move, ZooKeeper::with_lost_move(None), &[MOVED_AGAIN, TAKEN_OVER]);
     for mutant in zookeeper::Mutant::ALL {
         passed &= budget.detects(mutant, ZooKeeper::for_mutant(mutant));
     }

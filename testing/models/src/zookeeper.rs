@@ -34,6 +34,8 @@ pub const MOVED: &str = "a session moves to another server before its request is
 pub const EXPIRED: &str = "a holder is notified that its session expired";
 /// Coverage property: another session takes over a lease.
 pub const TAKEN_OVER: &str = "another session takes over a lease";
+/// Coverage property: a takeover finds the node in its own session after a lost response.
+pub const MOVED_AGAIN: &str = "a takeover finds the node in its own session after a lost response";
 /// Coverage property: a waiter is granted the lock without a write.
 pub const GRANTED_SHORT: &str = "a waiter is granted the lock without a write";
 /// Coverage property: the lock's directory is recreated between two grants.
@@ -59,6 +61,8 @@ pub struct Coverage {
     pub expired: bool,
     /// Another session took over a lease.
     pub taken_over: bool,
+    /// A takeover found the node in its own session.
+    pub moved_again: bool,
 }
 
 /// The global state of the model.
@@ -171,6 +175,8 @@ pub enum Event {
     StartTakeover(u8, u8),
     /// A client replaces the existing node with its own.
     TakeOver(u8),
+    /// A client does not repeat a takeover that has failed.
+    GiveUp(u8),
     /// A client releases, cancels, or notices that its lease has expired.
     Release(u8),
     /// A client resends its delete over a new connection.
@@ -283,6 +289,10 @@ impl ZooKeeper {
         {
             events.push(Event::Release(number));
         }
+        let has_failed = matches!(client.phase, Phase::TakingOver { in_flight: false, .. });
+        if has_failed && !client.moves && world.budget.cancels > 0 {
+            events.push(Event::GiveUp(number));
+        }
         if client.server.is_none() {
             for (server, at) in world.servers.iter().zip(0..) {
                 let accepts = matches!(server.health, Health::Following | Health::Deposed);
@@ -322,6 +332,10 @@ impl ZooKeeper {
             }
             Phase::TakingOver { in_flight: false, .. } => events.push(Event::TakeOver(number)),
             Phase::TakingOver { .. } => {}
+            Phase::GivenUp { due, in_flight: false, .. } if world.time >= *due => {
+                events.push(Event::Search(number))
+            }
+            Phase::GivenUp { .. } => {}
             Phase::Creating(_) if world.budget.cancels > 0 => events.push(Event::Release(number)),
             Phase::Creating(_) => {}
             Phase::Searching { in_flight: false, .. } => events.push(Event::Search(number)),
@@ -420,6 +434,7 @@ impl Model for ZooKeeper {
             Property::sometimes(MOVED, |_, world: &World| world.coverage.moved),
             Property::sometimes(EXPIRED, |_, world: &World| world.coverage.expired),
             Property::sometimes(TAKEN_OVER, |_, world: &World| world.coverage.taken_over),
+            Property::sometimes(MOVED_AGAIN, |_, world: &World| world.coverage.moved_again),
             Property::sometimes(CLOSED_FOR_SHARER, |_, world: &World| {
                 world.cooldown.is_some() && world.holders() > 0
             }),
@@ -484,6 +499,7 @@ impl ZooKeeper {
             Event::Renew(client) => self.renew(world, client),
             Event::StartTakeover(client, other) => self.start_takeover(world, client, other),
             Event::TakeOver(client) => self.take_over(world, client),
+            Event::GiveUp(client) => self.give_up(world, client),
             Event::Release(client) => match world.clients[usize::from(client)].phase {
                 Phase::Holding { id, until, .. } if at(world.time) < until => {
                     self.release_for_owner(world, client, id)

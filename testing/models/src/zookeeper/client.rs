@@ -61,6 +61,15 @@ pub enum Phase {
         /// Whether a request is in flight.
         in_flight: bool,
     },
+    /// A takeover was given up, and may have moved the node to this client's session.
+    GivenUp {
+        /// The claim id.
+        id: Id,
+        /// From this time on, the previous holder no longer relies on the node.
+        due: u8,
+        /// Whether a request is in flight.
+        in_flight: bool,
+    },
     /// Deleting the claim's node.
     Releasing {
         /// The claim id.
@@ -165,6 +174,7 @@ impl Client {
             | Phase::Waiting { id, .. }
             | Phase::Holding { id, .. }
             | Phase::TakingOver { id, .. }
+            | Phase::GivenUp { id, .. }
             | Phase::Releasing { id, .. } => Some(id),
         }
     }
@@ -203,6 +213,7 @@ impl Client {
             Phase::Creating(id) => self.phase = Phase::Searching { id: *id, in_flight: false },
             Phase::Searching { in_flight, .. }
             | Phase::Releasing { in_flight, .. }
+            | Phase::GivenUp { in_flight, .. }
             | Phase::TakingOver { in_flight, .. } => {
                 *in_flight = false;
             }
@@ -316,7 +327,7 @@ impl ZooKeeper {
     pub(super) fn abandon_session(&self, world: &mut World, client: u8) {
         let me = &mut world.clients[usize::from(client)];
         me.session = None;
-        if matches!(me.phase, Phase::TakingOver { .. }) {
+        if matches!(me.phase, Phase::TakingOver { .. } | Phase::GivenUp { .. }) {
             me.phase = Phase::Idle;
         }
         if let Some(id) = me.id()
@@ -407,7 +418,9 @@ impl ZooKeeper {
     }
 
     pub(super) fn search(&self, world: &mut World, client: u8) {
-        if let Phase::Searching { in_flight, .. } = &mut world.clients[usize::from(client)].phase {
+        if let Phase::Searching { in_flight, .. } | Phase::GivenUp { in_flight, .. } =
+            &mut world.clients[usize::from(client)].phase
+        {
             *in_flight = true;
             self.send(world, client, Write::Sync);
         }
@@ -510,6 +523,14 @@ impl ZooKeeper {
             }
             (Phase::TakingOver { node, .. }, Write::Recreate(of)) if *node == of => {
                 self.on_takeover(world, client, base, Some(zxid), mine);
+            }
+            (Phase::GivenUp { .. }, Write::Sync) => {
+                me.phase = match mine {
+                    Some(node) if me.session == Some(node.session) => {
+                        Phase::Releasing { id: node.id, node_zxid: Some(node.node_zxid), in_flight: false }
+                    }
+                    _ => Phase::Idle,
+                };
             }
             (Phase::Releasing { id, .. }, Write::Delete(of, _) | Write::Close(of)) if *id == of => {
                 me.phase = Phase::Idle

@@ -37,13 +37,19 @@ pub enum Mutant {
     TakesOverWhatIsGone,
     /// A takeover assigns a new token.
     TokenOfNewNode,
+    /// A takeover that finds the node in its own session, after a lost response, takes the lease for lost and releases it.
+    DisownsOwnMove,
+    /// A client that gives up a takeover forgets that the node may have moved.
+    ForgetsMove,
+    /// A client that gives up a takeover deletes the moved node at once.
+    DeletesMoveEarly,
     /// A release frees the lock although another process shares the lease.
     ReleasesUnderSharer,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 20] = [
         Self::RenewsByRead,
         Self::CountsOwnSending,
         Self::CountsUnripe,
@@ -60,6 +66,9 @@ impl Mutant {
         Self::TakesOverApart,
         Self::TakesOverWhatIsGone,
         Self::TokenOfNewNode,
+        Self::DisownsOwnMove,
+        Self::ForgetsMove,
+        Self::DeletesMoveEarly,
         Self::ReleasesUnderSharer,
     ];
 }
@@ -172,6 +181,12 @@ impl ZooKeeper {
         Self { setup: second_has_short_grant(), servers: 2, claims: 2, ..Self::with_takeovers(None) }
     }
 
+    /// Returns a configuration that starts with a takeover whose response is lost, and a waiter. For random walks.
+    #[must_use]
+    pub fn with_lost_move(mutant: Option<Mutant>) -> Self {
+        Self { setup: third_moves_without_response(), servers: 2, ..Self::with_takeovers(mutant) }
+    }
+
     /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
     #[must_use]
     pub fn for_mutant(mutant: Mutant) -> Self {
@@ -229,6 +244,31 @@ impl ZooKeeper {
                 let setup = [first_holds(), second_watches(), shares].concat();
                 Self { clients: 3, sessions: 3, takeovers: 1, horizon: 6, setup, ..base }
             }
+            Mutant::DisownsOwnMove | Mutant::DeletesMoveEarly => {
+                let catches_up = vec![Event::Apply(0), Event::Apply(0), Event::Connect(2, 0)];
+                let waits = vec![Event::Apply(1), Event::Read(1), Event::ReadQueue(1), Event::Watch(1)];
+                let mut setup = [third_moves_without_response(), catches_up, waits].concat();
+                if mutant == Mutant::DeletesMoveEarly {
+                    setup.push(Event::GiveUp(2));
+                }
+                Self {
+                    clients: 3,
+                    sessions: 3,
+                    disconnects: 1,
+                    cancels: 1,
+                    takeovers: 1,
+                    horizon: 1,
+                    setup,
+                    ..base
+                }
+            }
+            // The first client's lease expires after the second has given up.
+            Mutant::ForgetsMove => {
+                let moves = vec![Event::Apply(1), Event::StartTakeover(1, 0), Event::Process(1)];
+                let gives_up = vec![Event::Disconnect(1), Event::GiveUp(1)];
+                let setup = [first_holds(), moves, gives_up, vec![Event::Tick; 4]].concat();
+                Self { disconnects: 1, cancels: 1, takeovers: 1, horizon: 5, setup, ..base }
+            }
             Mutant::WatchesFromNow => Self { horizon: 3, ..base },
             // The third client is ready to take over the first one's lease, and the second to acquire the
             // lock.
@@ -250,6 +290,12 @@ fn second_watches() -> Vec<Event> {
     let enqueued =
         vec![Event::Acquire(1), Event::Process(1), Event::Apply(1), Event::Apply(1), Event::Read(1)];
     [enqueued, vec![Event::Watch(1)]].concat()
+}
+
+/// Returns the events by which the third client moves the first one's node and loses the response. The second waits.
+fn third_moves_without_response() -> Vec<Event> {
+    let lost = vec![Event::StartTakeover(2, 0), Event::Process(0), Event::Disconnect(2)];
+    [first_holds(), second_watches(), lost].concat()
 }
 
 /// Returns the events that pass the lock to the second client without a write. The third client's session is not

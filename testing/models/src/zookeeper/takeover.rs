@@ -49,6 +49,13 @@ impl ZooKeeper {
         *in_flight = true;
         let id = *id;
         let node = *node;
+        if me.session == Some(node.session) {
+            world.coverage.moved_again = true;
+            if self.is(Mutant::DisownsOwnMove) {
+                self.release(world, client);
+                return;
+            }
+        }
         match self.mutant {
             Some(Mutant::TakesOverApart) => {
                 self.send(world, client, Write::Delete(id, Some(node.node_zxid)));
@@ -57,6 +64,18 @@ impl ZooKeeper {
             Some(Mutant::TakesOverWhatIsGone) => self.send(world, client, Write::Recreate(node)),
             _ => self.send(world, client, Write::TakeOver(id, node.node_zxid)),
         }
+    }
+
+    /// Gives up a takeover whose outcome may be unknown.
+    pub(super) fn give_up(&self, world: &mut World, client: u8) {
+        world.budget.cancels -= 1;
+        let me = &mut world.clients[usize::from(client)];
+        let Phase::TakingOver { id, .. } = me.phase else { return };
+        me.phase = match self.mutant {
+            Some(Mutant::ForgetsMove) => Phase::Idle,
+            Some(Mutant::DeletesMoveEarly) => Phase::GivenUp { id, due: world.time, in_flight: false },
+            _ => Phase::GivenUp { id, due: world.time + self.timeout, in_flight: false },
+        };
     }
 
     /// Handles the takeover response, which names the transaction that created the new node, if any.
