@@ -14,6 +14,8 @@ use leasehold_testbed::servers::etcd::{Etcd, encode_base64, query, url, url_at};
 use leasehold_testbed::servers::{Server, or_skip, patient};
 use tokio::net::TcpListener;
 
+use crate::fresh;
+
 fn start(etcd: Etcd) -> Option<Server> {
     or_skip(etcd.start())
 }
@@ -437,6 +439,36 @@ async fn release_with_a_lost_reply_is_not_a_loss_and_keeps_its_cooldown() {
             if proxy.has_pending_fault() {
                 break;
             }
+        }
+    }
+}
+
+/// The key of a first attempt is on a shared etcd lease, so its first renewal moves it.
+#[tokio::test]
+#[cfg_attr(xtask, tier(full))]
+async fn takeover_with_a_lost_reply_keeps_the_lease_for_both_processes() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let acquirer = open(&url(&server));
+    for request in 0.. {
+        let proxy = Proxy::start(server.address(), 1).unwrap();
+        let store = open(&(url_at(&server, proxy.address()) + "?timeout=10s"));
+        let held = claim(&format!("job{request}"));
+        store.inspect(&held.name).await.unwrap();
+        let token = fresh::token(fresh::fresh_one(&acquirer, &held).await);
+        proxy.fail_at_request(request, Fault::LostReply);
+        match renewed(&store, &held, token).await {
+            Ok(renewal) => assert!(matches!(renewal, Renewal::Kept { .. }), "{}", held.name),
+            Err(error) => assert!(error.outcome_unknown(), "{error}"),
+        }
+        let is_last = proxy.has_pending_fault();
+        proxy.fail_at_request(u64::MAX, Fault::LostReply);
+        for renewer in [&store, &acquirer] {
+            let renewal = renewed(renewer, &held, token).await.unwrap();
+            assert!(matches!(renewal, Renewal::Kept { .. }), "{}", held.name);
+        }
+        assert_eq!(end(&acquirer, &held).await, Release::Released);
+        if is_last {
+            break;
         }
     }
 }
