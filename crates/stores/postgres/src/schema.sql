@@ -23,6 +23,8 @@ CREATE TABLE IF NOT EXISTS {t}name (
     shut_tag     text,
     shut_note    text
 ) WITH (fillfactor = 50);
+-- Lets a listing find the cooldowns without reading every name. Clients also work without it.
+CREATE INDEX IF NOT EXISTS leasehold_name_cooldown ON {t}name (name, shut_until) WHERE shut_until IS NOT NULL;
 
 -- Holders and waiters.
 CREATE TABLE IF NOT EXISTS {t}claim (

@@ -24,6 +24,7 @@ mod gate;
 mod handoff;
 mod hosts;
 mod latency;
+mod listing;
 mod pipeline;
 mod probes;
 mod read_only;

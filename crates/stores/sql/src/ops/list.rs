@@ -22,9 +22,10 @@ pub(crate) async fn list<D: Database>(
     let after: Value = after.map_or("", LockName::as_str).into();
     let prefixed: Value = prefix.into();
     let now: Value = now.into();
-    let holders = [after.clone(), prefixed.clone(), now.clone(), now.clone(), now.clone()];
     let limit = number(PAGE_SIZE as u64);
-    let values = holders.into_iter().chain([after.clone(), prefixed.clone(), now, limit.clone()]).collect();
+    let range = [after.clone(), prefixed.clone(), upper_bound(prefix).as_str().into()];
+    let values =
+        [&range[..], &[now.clone(), now.clone(), now.clone()], &range[..], &[now, limit.clone()]].concat();
     let rows = client.read(Statement::new(&client.queries.list, values)).await?;
     let mut names = rows.into_iter().map(decode_name).collect::<Result<Vec<_>>>()?;
     if let Some(query) = client.shedlock.as_ref().and_then(|table| table.list.as_ref()) {
@@ -38,6 +39,14 @@ pub(crate) async fn list<D: Database>(
     Ok(names.into_iter().take_while(|name| name.as_str().starts_with(prefix)).collect())
 }
 
+/// Returns a text that no name with this prefix follows in byte order.
+fn upper_bound(prefix: &str) -> String {
+    // A name has at most 512 bytes, and the highest character has four.
+    let mut bound = prefix.to_owned();
+    bound.extend(std::iter::repeat_n(char::MAX, 512_usize.saturating_sub(prefix.len()).div_ceil(4)));
+    bound
+}
+
 pub(crate) async fn inspect<D: Database>(client: &Arc<Client<D>>, name: &LockName) -> Result<Snapshot> {
     let (Loaded { queue, at, .. }, _) = read_queue(client, name).await?;
     Ok(queue.snapshot(at, name))
@@ -45,4 +54,24 @@ pub(crate) async fn inspect<D: Database>(client: &Arc<Client<D>>, name: &LockNam
 
 pub(crate) fn decode_name(mut row: Row) -> Result<LockName> {
     LockName::parse(&row.text()?).map_err(|error| Failure::invalid_data(&error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn upper_bound_covers_the_last_name_with_a_prefix() {
+        for prefix in ["", "a", "job:", "\u{e9}", "\u{10ffff}"] {
+            let mut name = prefix.to_owned();
+            // Grow the name for as long as it is valid, so that a higher limit on names fails this test.
+            for last in [char::MAX, 'z'] {
+                while LockName::parse(&format!("{name}{last}")).is_ok() {
+                    name.push(last);
+                }
+            }
+            assert!(name.len() > prefix.len() && name <= upper_bound(prefix), "{prefix}");
+        }
+        assert!(upper_bound("job:").as_str() < "job;");
+    }
 }

@@ -168,13 +168,15 @@ impl Queries {
             )),
             notify: expand(dialect.say),
             wake: dialect.ring.map(expand),
-            // An expired lease may imply a cooldown that has not been stored yet.
+            // An expired lease may imply a cooldown that has not been stored yet. `IS NOT NULL` tells PostgreSQL's planner
+            // how few names have a cooldown, even in a plan that is made without the parameters.
             list: expand(
                 "SELECT DISTINCT name FROM (
-                   SELECT name FROM {t}claim WHERE name > ? AND name >= ?
+                   SELECT name FROM {t}claim WHERE name > ? AND name BETWEEN ? AND ?
                      AND (until_at > ? OR token IS NOT NULL AND (delay > 0 AND until_at + delay > ?
                                                                  OR at_least > 0 AND held_since + at_least > ?))
-                   UNION ALL SELECT name FROM {t}name WHERE name > ? AND name >= ? AND shut_until > ?
+                   UNION ALL SELECT name FROM {t}name WHERE name > ? AND name BETWEEN ? AND ?
+                     AND shut_until IS NOT NULL AND shut_until > ?
                  ) taken ORDER BY name LIMIT ?",
             ),
             has_marker: expand(&format!("SELECT made {one_marker} AND until_at > {{now}}")),
