@@ -119,12 +119,17 @@ impl Connector {
             {
                 return Err(failure);
             }
-            let Role { refuses_writes, replication } = Role::of(&mut link).await?;
+            let Role { refuses_writes, replication, stop_replication } = Role::of(&mut link).await?;
             if link.is_read_only || refuses_writes {
                 return Ok(Answer::ReadOnly(replication, link.read_only()));
             }
-            let standing =
-                Standing { server: link.server.clone(), started: None, timeline: None, replication };
+            let standing = Standing {
+                server: link.server.clone(),
+                started: None,
+                timeline: None,
+                replication,
+                stop_replication: stop_replication.to_owned(),
+            };
             Ok(Answer::Writable(standing, link))
         })
     }

@@ -4,6 +4,7 @@ mod alerts;
 mod direct;
 mod prepared;
 mod probe;
+pub(crate) mod subscription;
 mod tls;
 
 use std::error::Error as StdError;
@@ -28,7 +29,8 @@ use tokio_postgres::{Client, Config};
 use self::alerts::{Alerts, drive};
 use self::direct::is_served_by;
 use self::prepared::Prepared;
-use self::probe::{Probes, ServerInfo, is_subscriber};
+use self::probe::{Probes, ServerInfo};
+use self::subscription::Subscription;
 use self::tls::MakeTls;
 use crate::config::Settings;
 use crate::config::tls::TlsMode;
@@ -69,6 +71,11 @@ impl PostgresLink {
     pub(crate) fn take_payloads(&mut self) -> Result<UnboundedReceiver<String>> {
         // The listener that took them has stopped, and the next one needs a new connection.
         self.payloads.take().ok_or_else(|| Failure::disconnected("the connection has had a listener"))
+    }
+
+    /// Returns whether the server receives the tables with the prefix `tables` from another.
+    pub(crate) async fn subscription(&self, tables: &str) -> Result<Subscription> {
+        Subscription::of(&self.client, tables).await
     }
 
     /// Fails if the server refuses writes.
@@ -223,19 +230,25 @@ impl Connector {
     fn dial(self: Arc<Self>, index: usize) -> BoxFuture<'static, Result<Answer<PostgresLink>>> {
         Box::pin(async move {
             let mut conn = self.open(index).await?;
-            let subscription = is_subscriber(&conn.client, &self.settings.tables);
-            let (info, is_subscriber) = join(self.probes[index].run(&conn.client), subscription).await;
+            let subscription = Subscription::of(&conn.client, &self.settings.tables);
+            let (info, subscription) = join(self.probes[index].run(&conn.client), subscription).await;
             let info = info?;
-            let replication =
-                if is_subscriber? || info.is_standby { Replication::Connected } else { Replication::Off };
+            let Subscription { replication, stop } = subscription?;
             if let Err(refusal) = conn.check_writable(&info) {
-                return Ok(Answer::ReadOnly(replication, refusal));
+                // A subscriber is used if all hosts are replicas. The primary must not count as one while it is read-only
+                // or starts as a standby, even if it has a stopped subscription from an earlier upgrade.
+                let is_stopped = replication == Replication::Disconnected;
+                return Ok(Answer::ReadOnly(
+                    if is_stopped { Replication::Off } else { replication },
+                    refusal,
+                ));
             }
             let standing = Standing {
                 server: info.identity.clone(),
                 started: info.started.clone(),
                 timeline: info.timeline.clone(),
                 replication,
+                stop_replication: stop,
             };
             conn.accept(info)?;
             Ok(Answer::Writable(standing, conn))

@@ -108,7 +108,10 @@ impl Database for Postgres {
 
     async fn checkup(&self, conn: &mut PostgresLink) -> Vec<Check> {
         let mut checks = doctor::checkup(conn, &self.connector.settings).await;
-        checks.extend(self.connector.check_hosts().await);
+        checks.extend(match self.connector.check_hosts().await {
+            None => doctor::lone_subscriber(conn, self.tables()).await,
+            several => several,
+        });
         checks
     }
 

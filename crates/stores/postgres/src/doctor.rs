@@ -1,10 +1,14 @@
 //! `doctor` checks for PostgreSQL.
 
-use leasehold_core::{Check, Code};
-use leasehold_sql::{Connection as _, Result};
+use leasehold_core::{Check, Code, Health};
+use leasehold_sql::{Connection as _, Replication, Result};
 
 use crate::config::Settings;
 use crate::conn::PostgresLink;
+use crate::conn::subscription::Subscription;
+
+/// From this many names, a listing without the index of cooldowns is worth a warning.
+const MANY_NAMES: i64 = 10_000;
 
 pub(crate) async fn describe(conn: &mut PostgresLink) -> Result<String> {
     let query = "SELECT current_setting('server_version'), current_user::text, current_database()::text";
@@ -26,6 +30,9 @@ pub(crate) async fn checkup(conn: &mut PostgresLink, settings: &Settings) -> Vec
     if let Some(table) = &settings.shedlock {
         results.push(("shedlock", shedlock_columns(conn, table).await));
     }
+    if let Some(result) = missing_index(conn, &settings.tables).await.transpose() {
+        results.push(("index", result));
+    }
     let mut checks = Vec::new();
     for (name, result) in results {
         checks.push(result.unwrap_or_else(|failure| {
@@ -39,6 +46,45 @@ pub(crate) async fn checkup(conn: &mut PostgresLink, settings: &Settings) -> Vec
     // The caller knows the TTL, and turns this into a warning if that is too short.
     checks.extend(conn.may_be_pooled().then(|| Check::ok("pooler", "the connection goes through a pooler")));
     checks
+}
+
+/// Returns a warning if the only host of a URL subscribes to the lock tables of another server.
+pub(crate) async fn lone_subscriber(conn: &PostgresLink, tables: &str) -> Option<Check> {
+    let Subscription { replication, stop } = conn.subscription(tables).await.ok()?;
+    if !matches!(replication, Replication::Connected | Replication::Interrupted) {
+        return None;
+    }
+    let message = "this server subscribes to Leasehold's tables: if clients use its source too, a lock can have two \
+                   holders, and any write here can stop the subscription";
+    let fix = format!("connect to the source; or, if this server has replaced it, run `{stop}`");
+    Some(Check::warning("hosts", Code::FAILOVER, message, fix))
+}
+
+/// Returns a warning if there are many names, in tables that an older version created without the index of cooldowns.
+async fn missing_index(conn: &mut PostgresLink, tables: &str) -> Result<Option<Check>> {
+    let query = format!(
+        "SELECT count(*) FROM (SELECT FROM {tables}name LIMIT {MANY_NAMES}) names
+         WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_index
+                           WHERE indexrelid = to_regclass('{tables}name_cooldown') AND indisvalid)"
+    );
+    // This check must not fail before the tables exist, or for a user who may not read them. Others report that.
+    let may_read =
+        format!("SELECT count(*) WHERE has_table_privilege(to_regclass('{tables}name'), 'SELECT')");
+    if conn.query_row(may_read.as_str().into()).await?.int()? == 0
+        || conn.query_row(query.as_str().into()).await?.int()? < MANY_NAMES
+    {
+        return Ok(None);
+    }
+    let message =
+        "the table of names is large and has no index of cooldowns, so each listing reads all of it";
+    let fix = format!(
+        "as its owner, run `CREATE INDEX CONCURRENTLY leasehold_name_cooldown ON {tables}name (name, shut_until) \
+         WHERE shut_until IS NOT NULL`"
+    );
+    let mut check = Check::unknown("index", message, fix);
+    // No error code is about speed.
+    check.health = Health::Warning;
+    Ok(Some(check))
 }
 
 /// Checks that the times in ShedLock's table mean the same in every session.

@@ -31,6 +31,8 @@ const PRIVILEGE_MISSING: u16 = 1227;
 pub(crate) struct Role {
     pub(super) refuses_writes: bool,
     pub(crate) replication: Replication,
+    /// The statement that stops its replication.
+    pub(super) stop_replication: &'static str,
 }
 
 impl Role {
@@ -42,13 +44,15 @@ impl Role {
         let values = Values(pairs.filter_map(|mut row| Some((row.text().ok()?, row.text().ok()?))).collect());
         let is_database_read_only = next().into_iter().any(is_on);
         let mut sources = next();
+        let mut stop_replication = if values.is_mariadb() { "STOP ALL SLAVES" } else { "STOP REPLICA" };
         if refusal == Some(SYNTAX_ERROR) {
+            stop_replication = "STOP SLAVE";
             let (results, again) = ask(link, &[OLD_SOURCES]).await?;
             sources = results.concat();
             refusal = again;
         }
         let refuses_writes = is_database_read_only || values.refuses_writes();
-        Ok(Self { refuses_writes, replication: values.replication(sources, refusal) })
+        Ok(Self { refuses_writes, replication: values.replication(sources, refusal), stop_replication })
     }
 }
 
@@ -80,6 +84,10 @@ impl Values {
         self.get(name) == Some("ON")
     }
 
+    fn is_mariadb(&self) -> bool {
+        self.get("version").is_some_and(|version| version.contains("MariaDB"))
+    }
+
     fn refuses_writes(&self) -> bool {
         let is_cut_off = self.is_on("wsrep_on") && self.get("wsrep_ready") == Some("OFF");
         is_cut_off
@@ -91,8 +99,7 @@ impl Values {
         if self.is_on("wsrep_on") && self.is_on("wsrep_ready") {
             return Replication::Cluster;
         }
-        let is_mariadb = self.get("version").is_some_and(|version| version.contains("MariaDB"));
-        let column = COLUMNS_BEFORE_RECEIVER + if is_mariadb { 2 } else { 0 };
+        let column = COLUMNS_BEFORE_RECEIVER + if self.is_mariadb() { 2 } else { 0 };
         let is_connected = |mut row: Row| {
             std::iter::repeat_with(|| row.text()).nth(column).is_some_and(|it| it.is_ok_and(|it| it == "Yes"))
         };

@@ -57,7 +57,7 @@ async fn writable_replica_is_passed_over(flavor: Flavor) {
     route.set(Mode::Refuse);
     let store = open(&both);
     let error = store.claim(&claim("job")).await.unwrap_err();
-    assert!(error.is_retryable() && error.to_string().contains("running replica"), "{error}");
+    assert!(error.is_retryable() && error.to_string().contains("follows another server"), "{error}");
     assert!(!replica.has_diverged_from(&primary).unwrap());
     // As the only host, it is the user's choice.
     open(&both[1..]).inspect(&claim("job").name).await.unwrap();
@@ -115,6 +115,19 @@ async fn servers_that_follow_each_other_are_usable(flavor: Flavor) {
     let is_replica = async || open(&[primary.address(), dead.address()]).greet().await.is_err();
     wait::until_async("the primary follows its replica", is_replica).await;
     granted(&open(&[primary.address(), replica.server.address()]), &claim("job")).await;
+
+    let hung = Proxy::start(replica.server.address(), 0).unwrap();
+    hung.set(Mode::Freeze);
+    let both = [primary.address(), hung.address()];
+    let url = format!("mysql://{LOGIN}{},{}/locks?timeout=6s", both[0], both[1]);
+    let error = MySqlStore::open(&url.parse().unwrap()).unwrap().greet().await.unwrap_err();
+    let message = error.to_string();
+    assert!(message.contains(&format!("{} does not respond", hung.address())), "{message}");
+    let help = error.help().unwrap();
+    assert!(!message.contains("replica") && !help.contains("promote"), "{message}: {help}");
+    // The statement that the error quotes is a way out.
+    query(&primary, help.split('`').nth(1).unwrap()).unwrap();
+    granted(&open(&both), &claim("later")).await;
 }
 
 async fn host_that_refuses_writes_is_passed_over(flavor: Flavor) {

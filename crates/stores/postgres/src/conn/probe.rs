@@ -81,18 +81,8 @@ impl Probes {
     }
 }
 
-/// Returns whether the server receives Leasehold's `tables` by logical replication now. Every user may see that by default.
-pub(super) async fn is_subscriber(client: &Client, tables: &str) -> Result<bool> {
-    let probe = format!(
-        "EXISTS (SELECT FROM pg_catalog.pg_stat_subscription s
-                 JOIN pg_catalog.pg_subscription_rel r ON r.srsubid = s.subid
-                 WHERE r.srrelid = to_regclass('{tables}claim') AND s.received_lsn IS NOT NULL)"
-    );
-    Ok(select(client, &[&probe]).await?.is_some_and(|row| row == [Some("true".to_owned())]))
-}
-
 /// Evaluates expressions as text. Returns `None` if the server refuses the query.
-async fn select(client: &Client, expressions: &[&str]) -> Result<Option<Vec<Option<String>>>> {
+pub(super) async fn select(client: &Client, expressions: &[&str]) -> Result<Option<Vec<Option<String>>>> {
     let columns: Vec<_> = expressions.iter().map(|expression| format!("({expression})::text")).collect();
     match client.query_typed(&format!("SELECT {}", columns.join(", ")), &[]).await {
         Ok(rows) => Ok(rows.first().map(|row| (0..row.len()).map(|index| row.try_get(index).ok()).collect())),

@@ -9,7 +9,7 @@ use leasehold_core::{Check, Clock, Doctor as _, Health, Renewal, Store as _, Sus
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::or_skip;
-use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, url};
+use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query};
 use leasehold_testbed::servers::standby::Standby;
 use leasehold_testbed::wait;
 
@@ -56,27 +56,4 @@ async fn clients_move_to_the_highest_timeline_and_stay() {
     })
     .await;
     assert_eq!(query(&old, "SELECT count(*) FROM leasehold_claim").unwrap(), "0");
-}
-
-#[tokio::test]
-#[cfg_attr(xtask, tier(full))]
-async fn logical_subscriber_is_passed_over() {
-    let Some(source) = or_skip(Postgres::default().without_login().line("wal_level = logical").start())
-    else {
-        return;
-    };
-    let subscriber = Postgres::default().start().unwrap();
-    for server in [&source, &subscriber] {
-        crate::shortcuts::open(&url(server)).list("", None).await.unwrap();
-    }
-    query(&source, "CREATE PUBLICATION locks FOR TABLE leasehold_name, leasehold_claim").unwrap();
-    let login = format!("host=127.0.0.1 port={} user=postgres dbname=locks", source.address().port());
-    query(&subscriber, &format!("CREATE SUBSCRIPTION locks CONNECTION '{login}' PUBLICATION locks")).unwrap();
-    let is_connected = "SELECT count(received_lsn) FROM pg_stat_subscription WHERE relid IS NULL";
-    wait::try_until("it subscribes", || Ok(query(&subscriber, is_connected)? == "1")).unwrap();
-
-    let store = open(subscriber.address(), source.address(), Clock::system());
-    granted(&store, &claim("job")).await;
-    assert_eq!(query(&source, "SELECT count(*) FROM leasehold_claim").unwrap(), "1");
-    assert!(hosts_check(&store).await.says.contains("is a replica"));
 }

@@ -14,19 +14,64 @@ pub(super) fn failure(names: &[String], reports: &[Report], history: &History, s
         Report::Silent | Report::Writable(_) => None,
     });
     let is_silent = reports.iter().any(|report| matches!(report, Report::Silent));
-    let passed_over = names.iter().zip(reports).filter_map(|(name, report)| {
-        Some(if history.is_superseded(report.standing()?) {
-            Failure::disconnected(format!("{name} is a former primary, and its successor is unavailable"))
-                .help(
-                    "bring the newer primary back; if you have discarded it on purpose, restart this process",
-                )
-        } else {
-            Failure::disconnected(format!("{name} is a running replica, and no primary is available"))
-                .help("bring the primary back, or promote the replica by stopping its replication")
-        })
+    let former_primaries = names.iter().zip(reports).filter_map(|(name, report)| {
+        if !history.is_superseded(report.standing()?) {
+            return None;
+        }
+        let message = format!("{name} is a former primary, and its successor is unavailable");
+        let help = "bring the newer primary back; if you have discarded it on purpose, restart this process";
+        Some(Failure::disconnected(message).help(help))
     });
-    let all = refusals.chain(is_silent.then_some(silence)).chain(passed_over);
+    let all = refusals
+        .chain(is_silent.then_some(silence))
+        .chain(unknown_primary(names, reports))
+        .chain(former_primaries);
     all.fold(Failure::disconnected("the URL has no server"), Failure::or_later)
+}
+
+/// Returns an error if a writable host was passed over because it has a source.
+///
+/// The error does not call that host a replica. The primary of two servers that follow each other looks the same.
+fn unknown_primary(names: &[String], reports: &[Report]) -> Option<Failure> {
+    let mut ways_out = Vec::new();
+    for (name, report) in names.iter().zip(reports) {
+        if let Some(standing) = report.standing()
+            && standing.is_replica()
+        {
+            ways_out.push(format!("if {name} is the primary, run `{}` there", standing.stop_replication));
+        }
+    }
+    if ways_out.is_empty() {
+        return None;
+    }
+    let missing = missing_hosts(names, reports);
+    if !missing.is_empty() {
+        ways_out.insert(0, format!("bring {missing} back"));
+    } else if reports.iter().any(|report| matches!(report, Report::ReadOnly(..))) {
+        ways_out.insert(0, "make the primary writable".to_owned());
+    }
+    let message = format!("cannot tell which host is the primary: {}", roles(names, reports));
+    Some(Failure::disconnected(message).help(ways_out.join("; or, ")))
+}
+
+/// Returns the names of the hosts that gave no answer, joined by "and".
+fn missing_hosts(names: &[String], reports: &[Report]) -> String {
+    let missing = names.iter().zip(reports).filter(|(_, report)| report.is_missing());
+    missing.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" and ")
+}
+
+/// Describes each host's answer.
+fn roles(names: &[String], reports: &[Report]) -> String {
+    let roles = names.iter().zip(reports).map(|(name, report)| match report {
+        Report::Silent => format!("{name} does not respond"),
+        Report::Failed(failure) => format!("{name} is unavailable ({})", failure.message()),
+        Report::ReadOnly(..) => format!("{name} is read-only"),
+        Report::Writable(standing) if standing.is_replica() => {
+            format!("{name} accepts writes but follows another server")
+        }
+        Report::Writable(_) => format!("{name} accepts writes"),
+    });
+    roles.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns a warning if a client that misses one host would take its locks on another server.
@@ -48,21 +93,24 @@ pub(super) fn rivals(names: &[String], reports: &[Report], history: &History) ->
 /// Returns a warning if the only usable host has a source and may not have been promoted, as while its primary restarts.
 fn cut_off_replica(names: &[String], reports: &[Report], history: &History) -> Option<Check> {
     let [(host, standing)] = history.usable(reports)[..] else { return None };
-    let is_host_missing = reports.iter().any(|report| matches!(report, Report::Silent | Report::Failed(_)));
-    (standing.replication == Replication::Disconnected && is_host_missing).then(|| {
-        let message = format!(
-            "{} is a writable replica without its source, and is used as if it had been promoted: if the source returns, \
-             a lock can have two holders, and the replication can stop",
-            names[host]
-        );
-        Check::warning(NAME, Code::FAILOVER, message, "make it read-only, or finish its promotion by removing its source")
-    })
+    let missing = missing_hosts(names, reports);
+    if standing.replication != Replication::Disconnected || missing.is_empty() {
+        return None;
+    }
+    let name = &names[host];
+    let message = format!(
+        "{name} is used without an answer from {missing}, although it is set up to follow another server: unless it is \
+         the primary, a lock can have two holders, and its replication can stop"
+    );
+    let fix = format!(
+        "if {name} is the primary, bring {missing} back or remove its source; if not, make it read-only"
+    );
+    Some(Check::warning(NAME, Code::FAILOVER, message, fix))
 }
 
 /// Returns `doctor`'s verdict: the worst finding, or else each host's role.
 pub(super) fn verdict(names: &[String], reports: &[Report], history: &History) -> Check {
-    let hosts = || names.iter().zip(reports);
-    let writable = || hosts().filter_map(|(name, report)| Some((name, report.standing()?)));
+    let writable = || names.iter().zip(reports).filter_map(|(name, report)| Some((name, report.standing()?)));
     if let Some((name, _)) = writable().find(|(_, standing)| history.is_superseded(standing)) {
         let message = format!(
             "{name} is a former primary that accepts writes: a client that misses the new one can take a held lock there"
@@ -73,21 +121,16 @@ pub(super) fn verdict(names: &[String], reports: &[Report], history: &History) -
         return warning;
     }
     let usable = history.usable(reports);
-    let primary = usable.first().map(|(_, standing)| *standing);
-    if let Some((name, _)) = writable().find(|(_, it)| it.is_replica() && Some(*it) != primary) {
+    if let Some((_, primary)) = usable.first()
+        && let Some((name, _)) = writable().find(|(_, it)| it.is_replica() && it != primary)
+    {
         let message = format!(
-            "{name} is a replica that accepts writes: clients may use it whenever its replication is interrupted"
+            "{name} is a replica that accepts writes: clients may use it whenever its replication stops"
         );
         return Check::warning(NAME, Code::FAILOVER, message, "make it read-only");
     }
-    let roles = hosts().map(|(name, report)| match report {
-        Report::Silent => format!("{name} does not respond"),
-        Report::Failed(failure) => format!("{name} is unavailable ({})", failure.message()),
-        Report::ReadOnly(..) => format!("{name} is read-only"),
-        Report::Writable(_) => format!("{name} accepts writes"),
-    });
-    let roles = roles.collect::<Vec<_>>().join(", ");
-    if reports.iter().any(|report| matches!(report, Report::Silent | Report::Failed(_))) {
+    let roles = roles(names, reports);
+    if reports.iter().any(Report::is_missing) {
         return Check::warning(NAME, Code::UNREACHABLE, roles, "repair that host, or remove it from the URL");
     }
     Check::ok(NAME, roles)

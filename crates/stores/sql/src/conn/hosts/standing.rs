@@ -20,6 +20,8 @@ pub enum Replication {
     Off,
     /// It has a source, but is not connected to it. It may have been promoted.
     Disconnected,
+    /// It is not connected to its source, but is known not to have been promoted.
+    Interrupted,
     /// It is connected to its source.
     Connected,
     /// The user's rights hide the answer.
@@ -39,6 +41,8 @@ pub struct Standing {
     pub timeline: Option<Timeline>,
     /// Whether it is a replica.
     pub replication: Replication,
+    /// The SQL with which an administrator stops its replication, if it is a replica. Errors quote it.
+    pub stop_replication: String,
 }
 
 impl Standing {
@@ -48,7 +52,7 @@ impl Standing {
     }
 
     pub(super) fn is_replica(&self) -> bool {
-        self.replication == Replication::Connected
+        matches!(self.replication, Replication::Connected | Replication::Interrupted)
     }
 }
 
@@ -69,16 +73,35 @@ impl Report {
         }
     }
 
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Self::Silent | Self::Failed(_))
+    }
+
     /// Returns `None` if the host has not answered. A read-only server with a source has not been promoted.
     fn is_replica(&self) -> Option<bool> {
         match self {
             Self::Silent | Self::Failed(_) => None,
-            Self::ReadOnly(replication, _) => {
-                Some(matches!(replication, Replication::Connected | Replication::Disconnected))
-            }
+            Self::ReadOnly(replication, _) => Some(matches!(
+                replication,
+                Replication::Connected | Replication::Interrupted | Replication::Disconnected
+            )),
             Self::Writable(standing) => Some(standing.is_replica()),
         }
     }
+}
+
+/// Returns whether a replica has to hold the locks, because all hosts are replicas.
+///
+/// Of several writable ones, each must be connected to its source. One that is not may be the primary, with a leftover
+/// subscription to a server that no longer exists, and the order of the URL could then choose its subscriber.
+fn may_use_replica(reports: &[Report]) -> bool {
+    if !reports.iter().all(|report| report.is_replica() == Some(true)) {
+        return false;
+    }
+    let writable: Vec<_> = reports.iter().filter_map(Report::standing).collect();
+    let is_one_server =
+        writable.windows(2).all(|pair| pair[0].is_same_server(pair[1]) && pair[0].started == pair[1].started);
+    is_one_server || writable.iter().all(|standing| standing.replication == Replication::Connected)
 }
 
 /// What a client has learnt from all answers so far.
@@ -135,11 +158,11 @@ impl History {
 
     /// Returns the hosts that may hold locks.
     pub(super) fn usable<'a>(&self, reports: &'a [Report]) -> Vec<(usize, &'a Standing)> {
-        let are_all_replicas = reports.iter().all(|report| report.is_replica() == Some(true));
+        let may_use_replica = may_use_replica(reports);
         let writable = reports.iter().enumerate().filter_map(|(host, it)| Some((host, it.standing()?)));
         writable
             .filter(
-                |(_, it)| if are_all_replicas { !self.is_superseded(it) } else { !self.is_passed_over(it) },
+                |(_, it)| if may_use_replica { !self.is_superseded(it) } else { !self.is_passed_over(it) },
             )
             .collect()
     }

@@ -1,7 +1,7 @@
 //! The choice among hosts, in Tokio's paused time.
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Health, StoreErrorKind};
+use leasehold_core::{Health, Op, StoreErrorKind};
 use tokio::time::sleep;
 
 use super::standing::Timeline;
@@ -21,8 +21,12 @@ impl Fake {
 }
 
 fn writable(server: &str, replication: Replication) -> Fake {
-    let standing = Standing { server: server.into(), started: None, timeline: None, replication };
-    Fake(Report::Writable(standing), Duration::ZERO)
+    Fake(Report::Writable(standing(server, replication)), Duration::ZERO)
+}
+
+fn standing(server: &str, replication: Replication) -> Standing {
+    let stop_replication = format!("STOP {server}");
+    Standing { server: server.into(), started: None, timeline: None, replication, stop_replication }
 }
 
 fn primary(server: &str) -> Fake {
@@ -36,7 +40,7 @@ fn replica(server: &str) -> Fake {
 fn on_timeline(system: &str, number: u32) -> Fake {
     let timeline = Some(Timeline { system: system.into(), number });
     let server = format!("{system}/{number}");
-    let standing = Standing { server, started: None, timeline, replication: Replication::Off };
+    let standing = Standing { timeline, ..standing(&server, Replication::Off) };
     Fake(Report::Writable(standing), Duration::ZERO)
 }
 
@@ -151,16 +155,50 @@ async fn late_answer_outdates_the_choice() {
 async fn replica_is_used_only_if_all_hosts_are_replicas() {
     let hosts = hosts(Precedence::Url);
     assert_eq!(chosen(&hosts, [replica("a"), primary("b").after(3 * SECOND)]).await.0, 1);
-    assert!(refusal(&hosts, [replica("a"), silent()]).await.contains("db-1 is a running replica"));
-    assert!(refusal(&hosts, [replica("a"), read_only(Replication::Off)]).await.contains("running replica"));
+    assert!(refusal(&hosts, [replica("a"), silent()]).await.contains("db-2 does not respond"));
+    assert!(refusal(&hosts, [replica("a"), read_only(Replication::Off)]).await.contains("db-2 is read-only"));
     assert_eq!(chosen(&hosts, [replica("a"), read_only(Replication::Disconnected)]).await.0, 0);
     assert_eq!(chosen(&hosts, [replica("a"), replica("b")]).await.0, 0);
     // Of two servers that follow each other, only the chosen one is used without the other.
     assert_eq!(chosen(&hosts, [replica("a"), silent()]).await.0, 0);
-    assert!(refusal(&hosts, [silent(), replica("b")]).await.contains("db-2 is a running replica"));
+    assert!(refusal(&hosts, [silent(), replica("b")]).await.contains("db-1 does not respond"));
     assert!(!hosts.is_outdated("a"));
     assert_eq!(chosen(&hosts, [replica("a").after(SECOND), primary("b")]).await.0, 1);
     assert!(hosts.is_outdated("a"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_names_the_silent_partner_and_a_way_out() {
+    let failure = hosts(Precedence::Url).connect(&dial([replica("a"), silent()])).await.unwrap_err();
+    assert_eq!(
+        failure.message(),
+        "cannot tell which host is the primary: db-1 accepts writes but follows another server, db-2 does not respond"
+    );
+    let help = failure.into_error(Op::Claim, None, "db").help();
+    assert_eq!(help.as_deref(), Some("bring db-2 back; or, if db-1 is the primary, run `STOP a` there"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscriber_without_its_source_is_passed_over() {
+    let interrupted = |server| writable(server, Replication::Interrupted);
+    for other in [silent(), read_only(Replication::Off), replica("b"), interrupted("b")] {
+        let message = refusal(&hosts(Precedence::Current), [other, interrupted("a")]).await;
+        assert!(message.contains("db-2 accepts writes but follows another server"), "{message}");
+    }
+    assert_eq!(chosen(&hosts(Precedence::Current), [interrupted("a"), primary("b")]).await.0, 1);
+    // Beside its own standby, or a second route to itself, no other server can hold the locks.
+    for other in [read_only(Replication::Interrupted), interrupted("a")] {
+        assert_eq!(chosen(&hosts(Precedence::Current), [interrupted("a"), other]).await.0, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn chosen_one_of_two_subscribers_is_kept_through_its_restart() {
+    let interrupted = |server| writable(server, Replication::Interrupted);
+    let hosts = hosts(Precedence::Current);
+    assert_eq!(chosen(&hosts, [replica("a"), replica("b")]).await.0, 0);
+    assert!(refusal(&hosts, [silent(), interrupted("b")]).await.contains("db-1 does not respond"));
+    assert_eq!(chosen(&hosts, [interrupted("a").after(SECOND), interrupted("b")]).await.0, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,7 +206,7 @@ async fn replica_that_has_lost_its_source_is_used_with_a_warning() {
     for (replication, warns) in [(Replication::Off, false), (Replication::Disconnected, true)] {
         let hosts = hosts(Precedence::Url);
         assert_eq!(chosen(&hosts, [silent(), writable("b", replication)]).await.0, 1);
-        assert_eq!(hosts.warning().is_some_and(|it| it.says.contains("db-2 is a writable replica")), warns);
+        assert_eq!(hosts.warning().is_some_and(|it| it.says.contains("db-2 is used without")), warns);
     }
 }
 
