@@ -14,7 +14,7 @@ use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::round_trips::received;
-use crate::support::{marker, name, open, record, server_config};
+use crate::support::{marker, name, open, open_frozen, record, server_config};
 
 /// Starts a server that leaves empty containers alone during the test.
 fn start() -> Option<Server> {
@@ -54,7 +54,7 @@ fn entry(key: &str) -> Marker {
 async fn new_name_takes_one_round_trip_and_one_write_each_way() {
     let Some(server) = start() else { return };
     let (proxy, store) = behind_proxy(&server);
-    let other = open(&url(&server), "");
+    let other = open_frozen(&url(&server));
     granted(&other, &claim("held")).await;
     granted(&store, &claim("first")).await;
     let before = writes(&server);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed};
 use leasehold_core::{
-    Error, Ledger as _, LockName, Marker, MarkerKind, Record, RecordId, RecordKind, Release, Renewal, Result,
-    StoreErrorKind,
+    Clock, Error, Ledger as _, LockName, Marker, MarkerKind, Record, RecordId, RecordKind, Release, Renewal,
+    Result, StoreErrorKind,
 };
 use leasehold_testbed::servers::zookeeper::ZooKeeper;
 use leasehold_zookeeper::ZooKeeperStore;
@@ -18,6 +18,11 @@ pub(crate) fn server_config() -> ZooKeeper {
 pub(crate) fn open(url: &str, options: &str) -> ZooKeeperStore {
     let separator = if options.is_empty() { "" } else { "&" };
     ZooKeeperStore::open(&format!("{url}?timeout=30s{separator}{options}").parse().unwrap()).unwrap()
+}
+
+/// Opens a store whose clock stands still, so that no stall expires a queue entry or adds a background write.
+pub(crate) fn open_frozen(url: &str) -> ZooKeeperStore {
+    ZooKeeperStore::open_with(&format!("{url}?timeout=30s").parse().unwrap(), Clock::frozen()).unwrap()
 }
 
 /// Opens a store for a test in which requests must time out.

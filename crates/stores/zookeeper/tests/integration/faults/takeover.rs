@@ -6,12 +6,13 @@ use std::time::Duration;
 use leasehold_core::{Claim, Release, Renewal, Store, Token};
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
+use crate::support::open_frozen;
 use leasehold_testbed::servers::zookeeper::{self, url};
 
 #[tokio::test]
 async fn renewal_from_another_session_takes_over() {
-    let Some(server) = or_skip(server_config().start()) else { return };
-    let store = open(&url(&server));
+    let Some(server) = or_skip(server_config().line("minSessionTimeout=20000").start()) else { return };
+    let store = open_frozen(&url(&server));
     let other = open(&url(&server));
     let held = claim("job");
     let waiter = claim("job");

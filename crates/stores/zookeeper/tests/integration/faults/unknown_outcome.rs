@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Claim, Clock, Release, ReleaseMode, Renew, Renewal, Store, Token};
+use leasehold_core::{Claim, Clock, Note, Release, ReleaseMode, Renew, Renewal, Store, Token};
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::zookeeper::{self, url};
@@ -133,13 +133,14 @@ async fn renewal_or_release_that_is_given_up_leaves_nothing_behind() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let setup = Setup::start(&server, Acquirer::Store).await;
     let Setup { store, proxy, other, held, token, .. } = &setup;
-    let count = async || other.inspect(&held.name).await.unwrap().holders[0].tenure;
-    let mut entered_again = Renew::first(held, *token);
-    entered_again.tenure.count = 2;
-    assert!(store.renew(&[entered_again]).now_or_never().is_none());
-    wait::until_async("the dropped renewal is executed", async || count().await == 2).await;
+    let stored = async || other.inspect(&held.name).await.unwrap().holders.remove(0).note;
+    let note = Note::parse("busy").unwrap();
+    let mut with_note = Renew::first(held, *token);
+    with_note.tenure.note = note.clone();
+    assert!(store.renew(&[with_note]).now_or_never().is_none());
+    wait::until_async("the dropped renewal is executed", async || stored().await == note).await;
     setup.assert_renews(store).await;
-    assert_eq!(count().await, 1, "the next renewal must replace what the dropped one wrote");
+    assert_eq!(stored().await, held.note, "the next renewal must replace what the dropped one wrote");
 
     proxy.set(Mode::DropRequests);
     assert!(store.release(&held.name, held.id, ReleaseMode::Open).await.unwrap_err().outcome_unknown());

@@ -9,7 +9,7 @@ use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use crate::faults::{claim, end, granted, nodes, open, or_skip, renewed, server_config, soon, waits};
-use crate::support::with_default_timeout;
+use crate::support::{open_frozen, with_default_timeout};
 
 #[tokio::test]
 async fn dead_waiter_does_not_block_for_its_ttl() {
@@ -44,9 +44,9 @@ async fn dead_waiter_does_not_block_for_its_ttl() {
 
 #[tokio::test]
 async fn moved_node_keeps_its_position_and_token() {
-    let Some(server) = or_skip(server_config().start()) else { return };
-    let store = open(&url(&server));
-    let other = open(&url(&server));
+    let Some(server) = or_skip(server_config().line("minSessionTimeout=20000").start()) else { return };
+    let store = open_frozen(&url(&server));
+    let other = open_frozen(&url(&server));
     let client = zookeeper::client(&server).await.unwrap();
     let mut last = granted(&store, &claim("other")).await;
     let held = claim("job");
