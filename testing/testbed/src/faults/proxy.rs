@@ -21,6 +21,8 @@ use tokio::time::Sleep;
 const CHUNK: usize = 64 * 1024;
 /// How many pieces can be in flight in one direction before the proxy stops reading.
 const WINDOW: usize = 1024;
+/// How long a server gets for a late request before it sees what followed, which is usually the connection's end.
+const LATE_REQUEST_LEAD: Duration = Duration::from_millis(200);
 
 /// How the proxy treats traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -57,6 +59,11 @@ pub enum Fault {
     Freeze,
     /// The request arrives, and its connection is closed instead of the next reply. The mode does not change.
     LostReply,
+    /// The request arrives, and its connection stays open but carries no more replies. The mode does not change.
+    WithheldReply,
+    /// The request, and all that follows on its connection, is held back until [`Proxy::deliver_late_request`],
+    /// even if the client closes the connection. The mode does not change.
+    LateRequest,
 }
 
 /// Per-message fault probabilities in percent, drawn from the seed.
@@ -102,6 +109,8 @@ struct Shared {
     drop_next: AtomicU64,
     /// A scheduled fault, and how many requests pass before it.
     fault: Mutex<Option<(u64, Fault)>>,
+    /// Lets the request that [`Fault::LateRequest`] holds back go on.
+    late_request: Mutex<Option<oneshot::Sender<()>>>,
     rng: Mutex<fastrand::Rng>,
     rates: Mutex<FaultRates>,
     counters: Counters,
@@ -156,6 +165,7 @@ impl Proxy {
             generation: watch::Sender::new(0),
             drop_next: AtomicU64::new(0),
             fault: Mutex::new(None),
+            late_request: Mutex::new(None),
             rng: Mutex::new(fastrand::Rng::with_seed(seed)),
             rates: Mutex::default(),
             counters: Counters::default(),
@@ -194,6 +204,13 @@ impl Proxy {
     #[must_use]
     pub fn has_pending_fault(&self) -> bool {
         self.shared.fault.lock().ignore_poison().is_some()
+    }
+
+    /// Delivers the request that [`Fault::LateRequest`] holds back, and returns whether there is one. There is none
+    /// if the server has closed its connection meanwhile.
+    pub fn deliver_late_request(&self) -> bool {
+        let held = self.shared.late_request.lock().ignore_poison().take();
+        held.is_some_and(|held| held.send(()).is_ok())
     }
 
     /// Sets random per-message faults, in addition to the mode.
@@ -265,10 +282,10 @@ async fn connect(shared: Arc<Shared>, client: TcpStream) {
     // Connections opened during `FreezeOld` are exempt from it.
     let newer = shared.mode.subscribe();
     let gate = FreezeGate { mode: newer, exempt: *shared.mode.borrow() == Mode::FreezeOld };
-    let lose_reply = AtomicBool::new(false);
+    let reply_faults = ReplyFaults::default();
     let pump = |direction, from, to| {
         let (sender, in_flight) = mpsc::channel(WINDOW);
-        let receiving = receive(&shared, direction, from, sender, gate.clone(), &lose_reply);
+        let receiving = receive(&shared, direction, from, sender, gate.clone(), &reply_faults);
         let delivering = deliver(&shared, direction, in_flight, to);
         async { tokio::join!(receiving, delivering).0 }
     };
@@ -277,6 +294,13 @@ async fn connect(shared: Arc<Shared>, client: TcpStream) {
         () = pump(Direction::Reply, from_server, to_client) => {}
         _ = generation.changed() => {}
     }
+}
+
+/// What a [`Fault`] has decided for the replies of one connection.
+#[derive(Debug, Default)]
+struct ReplyFaults {
+    lose: AtomicBool,
+    withhold: AtomicBool,
 }
 
 /// Tracks whether `FreezeOld` applies to a connection.
@@ -309,7 +333,7 @@ async fn receive(
     mut from: OwnedReadHalf,
     in_flight: mpsc::Sender<Chunk>,
     mut gate: FreezeGate,
-    lose_reply: &AtomicBool,
+    reply_faults: &ReplyFaults,
 ) {
     let mut buffer = vec![0; CHUNK];
     while let Ok(length @ 1..) = from.read(&mut buffer).await {
@@ -321,12 +345,18 @@ async fn receive(
         match fault {
             Some(Fault::Outage) => return shared.set(Mode::Refuse),
             Some(Fault::Freeze) => shared.set(Mode::Freeze),
-            Some(Fault::LostReply) => lose_reply.store(true, Ordering::SeqCst),
+            Some(Fault::LostReply) => reply_faults.lose.store(true, Ordering::SeqCst),
+            Some(Fault::WithheldReply) => reply_faults.withhold.store(true, Ordering::SeqCst),
+            Some(Fault::LateRequest) => hold_back(shared).await,
             None => {}
+        }
+        if direction == Direction::Reply && reply_faults.withhold.load(Ordering::SeqCst) {
+            shared.counters.dropped.fetch_add(1, Ordering::SeqCst);
+            continue;
         }
         wait_while_frozen(&mut gate).await;
         let mode = *gate.mode.borrow();
-        if (direction == Direction::Reply && lose_reply.load(Ordering::SeqCst))
+        if (direction == Direction::Reply && reply_faults.lose.load(Ordering::SeqCst))
             || should_drop(shared, direction, mode)
         {
             shared.counters.dropped.fetch_add(1, Ordering::SeqCst);
@@ -336,7 +366,18 @@ async fn receive(
         if in_flight.send(Chunk { bytes: buffer[..length].to_vec(), mode, delay }).await.is_err() {
             return;
         }
+        if fault == Some(Fault::LateRequest) {
+            tokio::time::sleep(LATE_REQUEST_LEAD).await;
+        }
     }
+}
+
+/// Waits for [`Proxy::deliver_late_request`].
+async fn hold_back(shared: &Shared) {
+    let (deliver, delivered) = oneshot::channel();
+    *shared.late_request.lock().ignore_poison() = Some(deliver);
+    // An error means that a later fault holds another request back, which also ends this wait.
+    let _ = delivered.await;
 }
 
 /// Writes the pieces in order, each when it is due.

@@ -196,3 +196,30 @@ fn a_fault_starts_at_the_chosen_request() {
         assert_eq!(answers(), recovers, "{fault:?}");
     }
 }
+
+#[test]
+fn a_withheld_reply_silences_only_its_connection() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    proxy.fail_at_request(0, Fault::WithheldReply);
+    let mut silent = client(&proxy);
+    silent.write_all(b"x").unwrap();
+    crate::wait::until("the server has replied", || proxy.counts().dropped == 1);
+    assert_eq!(round_trip(&mut client(&proxy), "other").unwrap(), "other");
+    silent.set_nonblocking(true).unwrap();
+    assert_eq!(silent.read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_late_request_arrives_after_its_client_has_left() {
+    let server = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let proxy = Proxy::start(server.local_addr().unwrap(), 1).unwrap();
+    proxy.fail_at_request(0, Fault::LateRequest);
+    client(&proxy).write_all(b"late").unwrap();
+    let (mut connection, _) = server.accept().unwrap();
+    connection.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    assert!(connection.read(&mut [0]).is_err(), "neither the request nor the close has arrived");
+    crate::wait::until("the request is delivered", || proxy.deliver_late_request());
+    connection.set_read_timeout(None).unwrap();
+    assert_eq!(io::read_to_string(connection).unwrap(), "late");
+    assert!(!proxy.deliver_late_request());
+}

@@ -1,0 +1,73 @@
+//! Counts the requests of a client without a fault, and then plays one case for each request and fault.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use leasehold_testbed::faults::proxy::Fault;
+
+use crate::backend::{Backend, Store};
+use crate::client::Work;
+use crate::runner::{self, Case};
+use crate::sandbox::Sandbox;
+use crate::scene::{Injection, Phase, Scene};
+use crate::tools;
+
+/// What the cases of one sweep share.
+struct Sweep {
+    work: Work,
+    starting: Mutex<()>,
+    fired: AtomicUsize,
+    /// The cases whose client exited before it had sent the chosen request.
+    missed: AtomicUsize,
+}
+
+pub(crate) fn run(store: Store, work: Work, phases: &[Phase], faults: &[Fault]) {
+    if !tools::has("flock") {
+        return;
+    }
+    let Some(backend) = Backend::start(store) else { return };
+    // The first run creates the tables and loads the scripts.
+    Sandbox::new(&backend, "setup").spawn("run NAME --once key --timeout 50s -- true").exits(0);
+
+    let sweep = Arc::new(Sweep { work, starting: Mutex::new(()), fired: 0.into(), missed: 0.into() });
+    let sandbox = Sandbox::new(&backend, "count");
+    let without_fault = Scene::play(&sandbox, work, None, &sweep.starting);
+    let mut cases = Vec::new();
+    for &phase in phases {
+        let requests = without_fault.requests(phase);
+        // A login and a claim come before the work, a renewal during it, and a release after it.
+        let least = if phase == Phase::Before { 2 } else { 1 };
+        assert!(requests >= least, "only {requests} requests were seen {phase:?} the work");
+        for request in 0..requests {
+            for &fault in faults {
+                cases.push(case(sweep.clone(), Injection { fault, phase, request }));
+            }
+        }
+    }
+    runner::run(&backend, cases_at_once(store), cases);
+    let fired = sweep.fired.load(Ordering::Relaxed);
+    let missed = sweep.missed.load(Ordering::Relaxed);
+    println!("of {work:?} on {store:?}, and {fired} faults fired");
+    assert!(fired >= 2 * missed, "{missed} faults did not fire");
+}
+
+/// Cases mostly wait, but a SQL server limits their connections.
+fn cases_at_once(store: Store) -> usize {
+    if matches!(store, Store::Postgres | Store::MariaDb | Store::MySql) { 48 } else { 80 }
+}
+
+fn case(sweep: Arc<Sweep>, injection: Injection) -> Case {
+    let Injection { fault, phase, request } = injection;
+    let label = format!("{:?}: {fault:?} at request {request} {phase:?} the work", sweep.work);
+    Case::new(label, move |sandbox| {
+        let scene = Scene::play(sandbox, sweep.work, Some(injection), &sweep.starting);
+        if scene.has_fired() {
+            sweep.fired.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        // Heartbeats vary, and so does the way in which requests share a packet. So a client may exit before it
+        // has sent as many requests as were counted, but every phase has a first one.
+        assert!(request > 0, "the fault did not fire");
+        sweep.missed.fetch_add(1, Ordering::Relaxed);
+    })
+}
