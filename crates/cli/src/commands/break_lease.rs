@@ -186,10 +186,11 @@ impl Breaker<'_> {
         let Some(Broken { holder, recorded }) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));
         };
+        let recorded_holder = if recorded.is_ok() { Some(holder.id.clone()) } else { None };
         let recorded = self.record_suffix(recorded);
         if let Some(cooldown) = cooldown {
             printer.info(format_args!("waiting up to {} for {holder} to stop", humanize(cooldown)));
-            let stopping = Stopping::new(client, name, vec![entry], cooldown);
+            let stopping = Stopping::new(client, name, vec![entry], cooldown, recorded_holder);
             replace::wait_until_stopped(client, &[stopping], *printer).await;
         }
         if printer.json {

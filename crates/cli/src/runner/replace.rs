@@ -3,7 +3,10 @@
 //! Each broken lease becomes a cooldown, which every client honours, so no waiter starts early. The cooldown
 //! lasts as long as the holder could still consider its lease valid. It ends early once the holder reports
 //! that its command has stopped. `break --wait` waits for that in the same way.
+//!
+//! A cooldown also vanishes if the store loses its data. The record of the break tells the two apart, because it vanishes too.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -37,6 +40,15 @@ pub(crate) struct Stopping {
     holders: Vec<Entry>,
     /// The time by which they are dead, even if they never report it.
     until: BootTime,
+    /// The id of a holder whose break is in the history.
+    recorded: Option<String>,
+}
+
+/// The cooldown of another run's replacement, as last seen.
+struct SeenCooldown {
+    /// The id of its holder, whose break is in the history.
+    recorded: String,
+    until: BootTime,
 }
 
 /// Breaks the leases that conflict with a plan, and records who did it. The run of a scheduler passes itself as
@@ -63,11 +75,16 @@ pub(crate) async fn break_conflicting(
             let holders: Vec<_> = holders.filter(|entry| entry.token.is_some()).cloned().collect();
             let Some(cooldown) = holders.iter().map(cooldown_for).max() else { continue };
             let mut ended = false;
+            let mut recorded = None;
             for token in holders.iter().filter_map(|entry| entry.token) {
-                ended |= end_lease(client, name, token, cooldown, printer).await?;
+                let Some(broken) = end_lease(client, name, token, cooldown, printer).await? else { continue };
+                ended = true;
+                if broken.recorded.is_ok() {
+                    recorded = Some(broken.holder.id);
+                }
             }
             if ended {
-                all.push(Stopping::new(client, name, holders, cooldown));
+                all.push(Stopping::new(client, name, holders, cooldown, recorded));
             }
             missed |= !ended;
         }
@@ -98,12 +115,17 @@ fn warn_of_foreign_holders(plan: &Plan, snapshots: &[Snapshot], printer: Printer
 async fn stable_snapshots(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
     let clock = client.clock();
     let mut since = clock.now();
+    let mut seen = BTreeMap::new();
     loop {
         let mut snapshots = Vec::new();
+        let mut is_stopping = false;
         for name in plan.names() {
-            snapshots.push(client.inspect(name).await?);
+            let snapshot = client.inspect(name).await?;
+            is_stopping |=
+                is_being_replaced(client, name, &snapshot, seen.entry(name.as_str()).or_default()).await;
+            snapshots.push(snapshot);
         }
-        if snapshots.iter().any(is_being_replaced) {
+        if is_stopping {
             since = clock.now();
         } else if clock.now().since(since) >= HANDOVER_TIMEOUT || !snapshots.iter().any(is_changing_hands) {
             return Ok(snapshots);
@@ -112,8 +134,36 @@ async fn stable_snapshots(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapsho
     }
 }
 
-fn is_being_replaced(snapshot: &Snapshot) -> bool {
-    snapshot.closed.as_ref().is_some_and(is_replacement)
+/// Returns whether a command that another run has replaced may still be stopping. `seen` carries over between calls.
+async fn is_being_replaced(
+    client: &Leasehold,
+    name: &LockName,
+    snapshot: &Snapshot,
+    seen: &mut Option<SeenCooldown>,
+) -> bool {
+    let now = client.clock().now();
+    if let Some(cooldown) = snapshot.closed.as_ref().filter(|cooldown| is_replacement(cooldown)) {
+        let holder = cooldown.by.id();
+        let is_known = seen.as_ref().is_some_and(|seen| seen.recorded == holder);
+        if is_known || remembers_break(client, name, &holder).await {
+            *seen = Some(SeenCooldown { recorded: holder, until: now.after(cooldown.left) });
+        }
+        return true;
+    }
+    if let Some(SeenCooldown { recorded, until }) = &*seen
+        && now < *until
+        && !remembers_break(client, name, recorded).await
+    {
+        return true;
+    }
+    *seen = None;
+    false
+}
+
+/// Returns whether the history shows that this holder's lease was broken.
+async fn remembers_break(client: &Leasehold, name: &LockName, holder: &str) -> bool {
+    let Ok(name) = name.clone().within(client.namespace()) else { return false };
+    client.read_ledger(HasBreak { name, holder: holder.to_owned() }).await.unwrap_or(false)
 }
 
 /// Whether a waiter is about to take the lock, or has taken it and not yet started its command.
@@ -122,26 +172,23 @@ fn is_changing_hands(snapshot: &Snapshot) -> bool {
     holders.iter().any(is_unconfirmed) || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
 }
 
-/// Breaks one lease and starts a cooldown. Returns whether the lease was still held.
+/// Breaks one lease and starts a cooldown. Returns `None` if the lease was no longer held.
 async fn end_lease(
     client: &Leasehold,
     name: &LockName,
     token: Token,
     cooldown: Duration,
     printer: Printer,
-) -> Result<bool> {
-    let Some(Broken { holder, recorded }) =
-        break_lease(client, name.as_str(), token, cooldown, NOTE, client.owner()).await?
-    else {
-        return Ok(false);
-    };
+) -> Result<Option<Broken>> {
+    let broken = break_lease(client, name.as_str(), token, cooldown, NOTE, client.owner()).await?;
+    let Some(Broken { holder, recorded }) = &broken else { return Ok(None) };
     printer.info(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
     if let Err(error) = recorded {
         printer.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
-    Ok(true)
+    Ok(broken)
 }
 
 /// Waits until the commands of the old holders have stopped, then ends their cooldowns.
@@ -155,12 +202,18 @@ pub(crate) async fn wait_until_stopped(client: &Leasehold, all: &[Stopping], pri
 
 impl Stopping {
     /// Describes holders whose leases have just been turned into this cooldown.
-    pub(crate) fn new(client: &Leasehold, name: &LockName, holders: Vec<Entry>, cooldown: Duration) -> Self {
-        Self { name: name.clone(), holders, until: client.clock().now().after(cooldown) }
+    pub(crate) fn new(
+        client: &Leasehold,
+        name: &LockName,
+        holders: Vec<Entry>,
+        cooldown: Duration,
+        recorded: Option<String>,
+    ) -> Self {
+        Self { name: name.clone(), holders, until: client.clock().now().after(cooldown), recorded }
     }
 
     async fn wait(&self, client: &Leasehold, printer: Printer) {
-        let Self { name, holders, until } = self;
+        let Self { name, holders, until, recorded: _ } = self;
         let clock = client.clock();
         // When the cooldown ends by itself. A third-party lock leaves none, so its absence counts only after it was seen.
         let mut expires = None;
@@ -170,8 +223,10 @@ impl Stopping {
                 let is_ours =
                     |closed: &Cooldown| holders.iter().any(|holder| holder.owner.id() == closed.by.id());
                 let ours = snapshot.closed.filter(|closed| awaits_holder(closed) && is_ours(closed));
+                let is_forgotten = ours.is_none() && self.is_forgotten(client).await;
                 match (&ours, expires) {
                     (Some(cooldown), _) => expires = Some(asked.after(cooldown.left)),
+                    (None, Some(_)) if is_forgotten => {}
                     (None, Some(expires)) if clock.now().after(COOLDOWN_PRECISION) < expires => return,
                     (None, Some(_)) => break,
                     (None, None) => {}
@@ -194,6 +249,14 @@ impl Stopping {
         }
     }
 
+    /// Returns whether the store may have lost its data since the break, so that a missing cooldown proves nothing.
+    async fn is_forgotten(&self, client: &Leasehold) -> bool {
+        match &self.recorded {
+            Some(holder) => !remembers_break(client, &self.name, holder).await,
+            None => false,
+        }
+    }
+
     /// Returns whether every holder has written its history record. Always `false` on a store with no ledger.
     async fn have_reported(&self, client: &Leasehold) -> bool {
         let Ok(name) = self.name.clone().within(client.namespace()) else { return false };
@@ -210,6 +273,23 @@ pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()
         replace::report_stopped(client, name).await?;
     }
     Ok(())
+}
+
+/// Query for whether the recent history has the break of a holder's lease.
+#[derive(Clone)]
+struct HasBreak {
+    name: LockName,
+    holder: String,
+}
+
+impl AsyncLedger<bool> for HasBreak {
+    fn run(self, ledger: &dyn Ledger) -> std::pin::Pin<Box<dyn Future<Output = Result<bool>> + Send + '_>> {
+        Box::pin(async move {
+            let records = ledger.records(Some(&self.name), RecordId(0), WINDOW).await?;
+            let mut events = records.iter().filter(|(_, record)| record.kind == RecordKind::Event);
+            Ok(events.any(|(_, record)| RecordText::of(record).holder.as_ref() == Some(&self.holder)))
+        })
+    }
 }
 
 /// Query for whether the runs with these tokens have recorded their outcome.

@@ -2,6 +2,7 @@
 //! their own crates.
 
 mod connection_strings;
+mod data_loss;
 mod denials;
 mod many_keys;
 mod misconfiguration;

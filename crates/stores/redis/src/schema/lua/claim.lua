@@ -5,9 +5,11 @@ if failure then return failure end
 local verdict = decide(claim)
 local reply = apply(claim, verdict)
 if freed then wake() end
-if verdict[1] ~= 'wait' or claim.policy == 'N' then return reply end
+if (verdict[1] ~= 'wait' and verdict[1] ~= 'cooldown') or claim.policy == 'N' then return reply end
 local longest = plain and plain.ttl or 0
 -- A third-party lock shows only what is left of its TTL, and may have none.
 if foreign then longest = left > 0 and left * 1000 or claim.ttl end
+-- The holder of a lease that was broken may be at work until its cooldown ends.
+if cooldown then longest = math.max(longest, cooldown.expires - now) end
 for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
 return with_witness(reply, BASE .. ':w', now, longest / 1000)

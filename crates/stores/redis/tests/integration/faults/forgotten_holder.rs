@@ -1,7 +1,7 @@
 //! A waiter that has seen a holder waits out that holder's TTL if the server loses its data, and in no other case.
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Clock, State, Store};
+use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
 
 use crate::faults::*;
 
@@ -118,6 +118,22 @@ async fn waiter_outlasts_lost_shared_and_third_party_holders() {
     waits(&scene.store, &waiter).await;
     scene.run(&["FLUSHDB"]);
     scene.assert_waits_out_the_ttl(&waiter).await;
+}
+
+#[tokio::test]
+async fn waiter_outlasts_a_cooldown_that_the_server_has_lost() {
+    for layout in LAYOUTS {
+        let Some(scene) = Scene::start(layout) else { return };
+        let holder = claim("cooling");
+        granted(&scene.store, &holder).await;
+        let cooldown = ReleaseMode::Closed { lasting: HOLDER_TTL, note: Note::NONE };
+        scene.store.release(&holder.name, holder.id, cooldown).await.unwrap();
+        let waiter = claim("cooling");
+        let status = scene.store.claim(&waiter).await.unwrap();
+        assert!(matches!(status.state, State::Closed(_)), "{status:?}");
+        scene.run(&["FLUSHDB"]);
+        scene.assert_waits_out_the_ttl(&waiter).await;
+    }
 }
 
 #[tokio::test]

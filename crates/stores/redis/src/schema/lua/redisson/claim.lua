@@ -86,7 +86,7 @@ for at = 1, #KEYS / 4 do
   local verdict, details = decide(claims[at])
   if verdict then
     local reply, lock = {now, verdict, at - 1, details}, claims[at].lock
-    if not witness or verdict ~= 'blocked' or lock.kind == 'cooldown' then return reply end
+    if not witness or verdict ~= 'blocked' then return reply end
     return with_witness(reply, witness, now, lock.lease and lock.lease.ttl or lock.left)
   end
 end
