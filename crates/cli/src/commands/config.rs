@@ -178,9 +178,9 @@ pub(crate) fn overview(global: &Global) -> String {
     format!(
         "leasehold · one of N servers runs it
 
-  leasehold run report:daily -- ./report.sh          skip if another server has it
-  leasehold run deploy --wait 5m -- ./deploy.sh      wait for your turn
   leasehold run report --once daily -- ./report.sh   once a day, on any one server
+  leasehold run sync -- ./sync.sh                    skip if another server is running it
+  leasehold run cache --wait 5m -- ./refresh.sh      wait for your turn
   leasehold cron ./crontab                           run a crontab, each job on any one server
   leasehold lead worker -- ./worker                  one running copy, others on standby
   leasehold {viewer}                                     who holds what

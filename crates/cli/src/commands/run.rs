@@ -29,11 +29,11 @@ const REOPEN_FRACTION: u32 = 4;
 
 pub(crate) const RUN_HELP: &str = "\
 Examples:
-  leasehold run report:daily -- ./report.sh           skip if another server holds the lock
-  leasehold run deploy:prod --wait 5m -- ./deploy.sh  wait up to 5 minutes for the lock
-  leasehold run stock --busy fail -- ./stock.sh       exit 75 if another server holds the lock
-  leasehold run report --once daily -- ./report.sh    once a day, on the first server to try
-  leasehold run smtp --slots 5 -w 10m -- ./send.sh    five at once, the others wait
+  leasehold run report --once daily -- ./report.sh          once a day, on the first server to try
+  leasehold run sync -- ./sync.sh                           skip if another server holds the lock
+  leasehold run deploy -w 5m --paused fail -- ./deploy.sh   wait up to 5 minutes, and never skip
+  leasehold run stock --busy fail -- ./stock.sh             exit 75 if another server holds the lock
+  leasehold run smtp --slots 5 -w 10m -- ./send.sh          five at once, the others wait
 
 If the lease cannot be renewed, the command gets TERM, then KILL, before it expires (exit 79).
 Otherwise leasehold exits with the command's code. More: leasehold explain exit-codes";

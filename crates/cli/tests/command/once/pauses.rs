@@ -24,6 +24,7 @@ fn paused_run_warns_or_fails_as_configured_on_sqlite() {
             (Some(code), warns),
             "{flags:?}: {run:?}"
         );
+        assert_eq!(run.stderr.contains("--paused fail makes"), warns && code == 0, "{flags:?}: {run:?}");
     }
     store.write_config("[[lock]]\nmatch = 'dep*'\npaused = 'fail'\n");
     assert_eq!(job(&store, "dep2", &[]).code, Some(75));
