@@ -36,7 +36,7 @@ pub struct Sharer {
 /// A lease that is now shared.
 #[derive(Debug)]
 pub struct Joined {
-    /// Dropping it releases it. Use [`Lease::keep`].
+    /// Dropping it only stops its renewals, because the script and other sharers may still work under it.
     pub lease: Lease,
     /// Fails if the store or the user's rights allow no marker. A release then frees the lock at once.
     pub announced: Result<()>,
@@ -81,7 +81,8 @@ impl Sharer {
         // They are harmless until the next sharer tries again.
         drop(markers.remove_stale(&keys, token).await);
         // Only after the read: a release that has removed its intent again has also ended the lease.
-        let lease = markers.client.resume(ticket).await?;
+        let mut lease = markers.client.resume(ticket).await?;
+        lease.keeps_on_drop = true;
         Ok(Joined { lease, announced })
     }
 
@@ -180,11 +181,12 @@ impl SharedRelease {
             (Some(false) | None, Releaser::Command) => Some(COMMAND_NOTE),
         };
         let cooldown = note.map_or(Duration::ZERO, |_| lease.ttl().max(MIN_COOLDOWN));
+        let was_valid = lease.check().is_ok();
         let released = lease.release_with_cooldown(cooldown, note.unwrap_or_default()).await;
         let has_ended = match &released {
             Ok(()) => true,
-            // It has expired for this process, and the release may still be on its way.
-            Err(Error::Lost(lost)) => lost.reason != LostReason::Expired,
+            // A lease that was lost for this process may still be in the store, with the release on its way.
+            Err(Error::Lost(lost)) => was_valid && lost.reason != LostReason::Expired,
             Err(_) => false,
         };
         if has_ended {

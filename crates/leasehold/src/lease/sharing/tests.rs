@@ -85,6 +85,28 @@ async fn only_the_last_sharer_opens_the_lock() {
 }
 
 #[tokio::test]
+async fn a_sharer_that_drops_its_lease_releases_nothing() {
+    let script = Script::new().await;
+    drop(script.share("a").await);
+    script.sim.advance(Duration::from_secs(1)).await;
+    assert!(!script.is_free().await);
+}
+
+#[tokio::test]
+async fn the_release_of_a_lost_lease_waits_for_its_sharers() {
+    let script = Script::new().await;
+    let (sharer, _lease) = script.share("a").await;
+    let lost = script.sim.host("release").resume(script.ticket.clone()).await.unwrap();
+    lost.shared().end(LostReason::StoreForgot);
+    let released = script.begin_release().await.finish(lost, Releaser::Script).await;
+    assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
+    assert!(!script.is_free().await);
+    assert!(script.keys().await.contains(&intent_key(script.ticket.token())));
+    sharer.withdraw().await.unwrap();
+    assert!(script.is_free().await);
+}
+
+#[tokio::test]
 async fn no_sharer_starts_once_a_release_has_looked_for_sharers() {
     let script = Script::new().await;
     let release = script.begin_release().await;
