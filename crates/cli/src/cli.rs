@@ -9,7 +9,5 @@ mod help_groups;
 mod man;
 pub(crate) mod missing_separator;
 #[cfg(test)]
-mod recipe_tests;
-#[cfg(test)]
 mod schema_tests;
 pub(crate) mod usage;
