@@ -39,11 +39,14 @@ The lease is not renewed automatically. It expires after --ttl unless the script
 `leasehold renew` in time, or --while-pid renews it in the background.
 
 Acquire and eval on separate lines. eval of an empty string succeeds and would hide a failure:
-  vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
+  vars=$(leasehold acquire import --wait 30s --while-pid $$ --print sh) || exit
   eval \"$vars\"
-  trap 'leasehold release' EXIT
-  step_one; leasehold renew || exit 79
+  step_one; leasehold check || exit 79
   step_two
+
+--while-pid releases the lease just after the script has ended, so use --wait if it may be started
+again at once. On Linux, a script that is killed keeps the lease until its current step has ended.
+Do not release from an EXIT trap: bash runs that on SIGTERM, while the step goes on.
 
 The variables include the store and namespace (never a password) for check, renew and release.
 While they are set, `leasehold run` on the same lock runs its command under this lease.

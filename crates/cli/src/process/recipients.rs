@@ -36,7 +36,8 @@ impl Recipients {
     }
 }
 
-fn is_shell(pid: i32) -> bool {
+/// Returns whether a process is a shell.
+pub(crate) fn is_shell(pid: i32) -> bool {
     let mut paths = processes::executable(pid).into_iter().chain(os::first_argument(pid));
     paths.any(|path| path.file_name().is_some_and(|name| is_shell_name(&name.to_string_lossy())))
 }

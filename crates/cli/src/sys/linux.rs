@@ -1,7 +1,11 @@
 //! The facilities that only Linux has. `portable` has the same items for other systems.
-#![expect(unsafe_code, reason = "F_SETSIG and TCP_INFO have no safe form; each block says why it is sound")]
+#![expect(
+    unsafe_code,
+    reason = "some requests to the kernel have no safe form; each block says why it is sound"
+)]
 
 mod proc_files;
+mod steps;
 mod timers;
 
 use std::io;
@@ -21,6 +25,7 @@ use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
 pub(crate) use self::proc_files::{
     awaits, cgroup_directory, check_process_table, first_argument, own_children,
 };
+pub(crate) use self::steps::Steps;
 pub(crate) use self::timers::{Poller, Sleeper};
 use super::ffi::{KillTarget, Sender};
 

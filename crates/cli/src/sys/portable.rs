@@ -94,6 +94,28 @@ pub(crate) fn signal_process(_: &OwnedFd, _: Signal) -> rustix::io::Result<()> {
     Err(Errno::NOSYS)
 }
 
+/// A script's steps cannot be told from its background jobs here, so only the script itself is watched.
+#[derive(Debug)]
+pub(crate) struct Steps {
+    pid: i32,
+    started: u64,
+}
+
+impl Steps {
+    pub(crate) fn new(pid: i32, started: u64, _is_shell: bool, _holder: &str) -> Self {
+        Self { pid, started }
+    }
+
+    pub(crate) fn look(&mut self) -> bool {
+        processes::is_still_alive(self.pid, self.started)
+    }
+
+    #[expect(clippy::unused_self, reason = "it has the signature of Linux's")]
+    pub(crate) fn ended(&self, _script: Option<BorrowedFd<'_>>) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+}
+
 pub(crate) fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
     let (one, other) = UnixStream::pair()?;
     for socket in [&one, &other] {

@@ -44,7 +44,7 @@ pub(crate) fn group_members(group: i32) -> Vec<i32> {
 }
 
 /// Returns the pids of all processes.
-fn all_pids() -> Vec<i32> {
+pub(super) fn all_pids() -> Vec<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| namespace::own_pid(entry.file_name().to_str()?.parse().ok()?)).collect()
 }

@@ -50,7 +50,7 @@ mod prune;
 mod replace;
 mod report;
 pub(crate) mod schema;
-mod scripts;
+pub(crate) mod scripts;
 mod sd_notify;
 mod shared_lease;
 mod signals;

@@ -6,6 +6,8 @@ mod lead;
 mod no_terminal;
 mod output;
 mod races;
+#[cfg(not(leasehold_portable))]
+mod script_steps;
 mod signal_scope;
 mod terminal;
 

@@ -11,10 +11,10 @@ fn script_acquires_renews_and_releases() {
     let mut transcript = Transcript::new(&env);
     let script = "vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
 eval \"$vars\"
-trap 'leasehold release' EXIT
 echo \"step one under $LEASE_NAME, token $LEASE_TOKEN\"; leasehold renew || exit 79
 leasehold try import
-echo step two";
+echo step two
+leasehold release";
     write_script(&env, "import.sh", script);
     transcript.run("cat import.sh").run("./import.sh").run("leasehold acquire import --ttl 5m --print sh");
     transcript.run("leasehold acquire import --no-wait");

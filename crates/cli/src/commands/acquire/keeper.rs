@@ -1,14 +1,16 @@
-//! The background renewer of `acquire --while-pid`. It renews the lease until a process exits, then releases
-//! it.
+//! The background renewer of `acquire --while-pid`. It renews the lease until a script and its foreground step
+//! have ended, then releases it.
 
 use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
 use leasehold::bindings::sharing::{Releaser, SharedRelease};
-use leasehold::{Code, Error, Lease, LeaseTicket, Leasehold, LockName, LostReason};
+use leasehold::{Code, Error, Lease, LeaseTicket, Leasehold, LockName};
 use rustix::process::Pid;
+use tokio::io::unix::AsyncFd;
 
 use crate::context::global::Global;
 use crate::context::{connect, settings};
@@ -16,6 +18,7 @@ use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::output::printer::Printer;
+use crate::process::recipients::is_shell;
 use crate::runner::plan::Plan;
 use crate::runner::script_lease;
 use crate::sys::timer::POLL_INTERVAL;
@@ -167,23 +170,26 @@ async fn renew_until_exit(args: &KeeperArgs, global: &Global, printer: Printer) 
     let (client, timeout) = script_lease::open(&config, &config.store(Some(name.as_str()))?, printer).await?;
     let failed = |error: &Error| connect::failure(error, "the lease remains until it expires", false);
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
+    let mut script = Script::watch(args, lease.owner_id());
     notify_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
-    tokio::select! {
+    let is_lost = tokio::select! {
         biased;
-        _ = lease.lost() => {}
-        () = exit_of(args) => {}
-    }
-    let released = release(&client, &name, lease).await;
+        _ = lease.lost() => true,
+        () = script.ended() => false,
+    };
+    let released = if is_lost {
+        // The store may still have the lease, and the script or its runs may be working under it.
+        lease.keep();
+        Ok(())
+    } else {
+        release(&client, &name, lease).await
+    };
     connect::close(client, timeout, printer).await;
     released.map(|()| exit::OK).map_err(|error| failed(&error))
 }
 
-/// Releases the lease as `leasehold release` does. Usually the script has already done that, and this does nothing.
+/// Releases the lease as `leasehold release` does. If the script has already done that, this does nothing.
 async fn release(client: &Leasehold, name: &LockName, lease: Lease) -> leasehold::Result<()> {
-    // A lease that has expired for this process may have been renewed by a run.
-    if lease.check().is_err_and(|lost| lost.reason != LostReason::Expired) {
-        return lease.release().await;
-    }
     SharedRelease::begin(client, name, lease.token()).await?.finish(lease, Releaser::Script).await.map(drop)
 }
 
@@ -198,15 +204,36 @@ fn notify_ready() -> io::Result<()> {
     Ok(())
 }
 
-/// Waits for the watched process to exit.
-async fn exit_of(args: &KeeperArgs) {
-    let pid = i32::try_from(args.pid).ok().and_then(Pid::from_raw);
-    // The descriptor pins one process, and the start time then shows whether the pid was reused. Without one, poll.
-    let process = pid.and_then(|pid| ffi::readable(os::open_process(pid).ok()?).ok());
-    while processes::is_still_alive(args.pid, args.started) {
-        match &process {
-            Some(process) if process.readable().await.is_ok() => return,
-            _ => tokio::time::sleep(POLL_INTERVAL).await,
+/// The watched process and its steps.
+struct Script {
+    /// It becomes readable when the process exits. Without one, the next look finds that out.
+    process: Option<AsyncFd<OwnedFd>>,
+    steps: os::Steps,
+}
+
+impl Script {
+    fn watch(args: &KeeperArgs, holder: &str) -> Self {
+        let pid = i32::try_from(args.pid).unwrap_or_default();
+        // The descriptor pins one process, and the start time then shows whether the pid was reused.
+        let process = Pid::from_raw(pid).and_then(|pid| ffi::readable(os::open_process(pid).ok()?).ok());
+        let mut steps = os::Steps::new(pid, args.started, is_shell(pid), holder);
+        steps.look();
+        Self { process, steps }
+    }
+
+    /// Waits until the process has exited, and the foreground step that it was killed in has ended.
+    async fn ended(&mut self) {
+        while self.steps.look() {
+            let exited = async {
+                match &self.process {
+                    Some(process) if process.readable().await.is_ok() => {}
+                    Some(_) | None => std::future::pending().await,
+                }
+            };
+            if tokio::time::timeout(POLL_INTERVAL, exited).await.is_ok() {
+                break;
+            }
         }
+        self.steps.ended(self.process.as_ref().map(AsFd::as_fd)).await;
     }
 }

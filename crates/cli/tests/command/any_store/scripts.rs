@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_testbed::wait;
 
-use crate::fixture::{Finish as _, Fixture, MAX_DELAY, Process, timed};
+use crate::fixture::{Finish as _, Fixture, MAX_DELAY, Process, signal, sleep_until, timed};
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(30);
@@ -37,14 +37,13 @@ fn run_with_token(env: &Fixture, args: &[&str], token: &str) -> i32 {
 fn help_example_holds_from_acquire_to_release() {
     let env = Fixture::any_store();
     let help = env.run(&["acquire", "--help"]).stdout;
-    for line in ["--print sh) || exit\n", "  eval \"$vars\"\n", "  trap 'leasehold release' EXIT\n"] {
+    for line in ["import --wait 30s --while-pid $$ --print sh) || exit\n", "  eval \"$vars\"\n"] {
         assert!(help.contains(line), "{line:?} is missing in {help}");
     }
     assert!(help.contains("The lease is not renewed automatically"), "{help}");
     let script = "
-        vars=$(\"$LH\" acquire import --ttl 5m --wait 30s --print sh) || exit
+        vars=$(\"$LH\" acquire import --ttl 5m --wait 30s --while-pid $$ --print sh) || exit
         eval \"$vars\"
-        trap '\"$LH\" release' EXIT
         \"$LH\" status import --json > held
         \"$LH\" check && \"$LH\" renew && \"$LH\" check --left 4m && echo \"$LEASE_NAME $LEASE_TOKEN $LEASE_HOLDER\"";
     let output = env.shell(script).finish();
@@ -55,7 +54,7 @@ fn help_example_holds_from_acquire_to_release() {
     let expected = format!("import {} {}\n", status["token"], holder["id"].as_str().unwrap());
     assert_eq!(output.stdout, expected);
     assert_eq!(holder["command"], "sh", "the holder must be the script, not acquire: {holder}");
-    assert!(env.is_free("import"), "the trap must release the lock");
+    wait::until("the renewer has released the lock", || env.is_free("import"));
 }
 
 #[test]
@@ -258,7 +257,7 @@ fn closed_stdout_releases_the_lease() {
 }
 
 /// Returns the background renewers of a process.
-fn renewers_of(pid: u32) -> Vec<std::path::PathBuf> {
+pub(crate) fn renewers_of(pid: u32) -> Vec<std::path::PathBuf> {
     let wanted = format!("keeper\0--pid\0{pid}\0");
     let processes = std::fs::read_dir("/proc").unwrap().flatten().map(|process| process.path());
     let line = |process: &std::path::PathBuf| std::fs::read(process.join("cmdline")).unwrap_or_default();
@@ -315,6 +314,25 @@ fn while_pid_renewer_exits_on_release() {
     env.write("end", "");
     let output = running.wait();
     assert_eq!(output.exit_code(), 0, "{output:?}");
+}
+
+#[test]
+#[cfg_attr(xtask, tier(full))]
+fn a_renewer_that_has_lost_the_lease_leaves_it_to_the_script() {
+    let env = Fixture::any_store();
+    let script = "
+        $LH acquire demo --ttl 9s --print sh --while-pid $$ > vars || exit
+        . ./vars; echo > up
+        while [ -e up ]; do $LH renew || exit; sleep 0.5; done";
+    let running = Process::spawn(&mut env.shell(script));
+    wait::until("the script works", || env.path("up").exists());
+    let renewer = renewers_of(running.pid()).remove(0);
+    let renewer = renewer.file_name().unwrap().to_str().unwrap().parse().unwrap();
+    env.freeze(renewer);
+    sleep_until(crate::fixture::now() + Duration::from_secs(9));
+    signal(renewer, "CONT");
+    wait::until("the renewer ends", || renewers_of(running.pid()).is_empty());
+    assert_eq!(env.status("demo")["state"], "held");
 }
 
 #[test]
