@@ -114,6 +114,10 @@ class MustHappen(Kind):
         trial.expect(waiter, 0, *events, "start", "done")
 
     def store_down(self, trial: Trial) -> None:
+        # The host's other jobs may well be set up to skip an outage.
+        configuration = trial.directory / "skip.toml"
+        configuration.write_text('[run]\nstore_down = "skip"\n')
+        trial.environment["LEASEHOLD_CONFIG"] = str(configuration)
         cut_off(trial)
         trial.expect(trial.start(), UNAVAILABLE)
 
@@ -340,7 +344,7 @@ CLASSES: list[tuple[str, str, Kind | Tool]] = [
     ("ci/Makefile", "fixtures", MustHappen()),
     ("ci/github-workflow.yml", "deploy", MustHappen()),
     ("ci/gitlab-ci.yml", "deploy", MustHappen()),
-    ("README.md", "run report", MaySkip()),
+    ("README.md", "run sync", MaySkip()),
     ("cron/report", "stock:sync", WithCooldown()),
     ("README.md", "mariadb-dump", OncePerDay()),
     ("README.md", "pg_dump", OncePerDay()),

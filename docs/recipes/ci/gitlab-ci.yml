@@ -7,4 +7,4 @@ deploy:
     LEASEHOLD_SCOPE: fleet
   script:
     # Without the two `fail` options, a paused or half-finished deployment could pass.
-    - leasehold run deploy:prod --wait 20m --paused fail --on-interrupt fail --ttl 1m --note "$CI_JOB_URL" -- ./deploy.sh
+    - leasehold run deploy:prod --wait 20m --paused fail --store-down fail --on-interrupt fail --ttl 1m --note "$CI_JOB_URL" -- ./deploy.sh
