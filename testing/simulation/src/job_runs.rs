@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::hash::{DefaultHasher, Hasher as _};
+use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::rc::Rc;
 
@@ -12,7 +13,7 @@ use leasehold_simulation::jobs::{fleet, operators};
 use serde::{Deserialize, Serialize};
 
 /// Every event must occur within this many scenarios, which is one of each category.
-const ALL_EVENTS_IN: usize = 7;
+const ALL_EVENTS_IN: usize = 8;
 /// The same for the scenarios of operators, which are short.
 const ALL_OPERATOR_EVENTS_IN: usize = 30;
 /// The most violations that are shown for one scenario.
@@ -21,7 +22,10 @@ const MAX_SHOWN: usize = 5;
 /// The default length of a scenario of schedulers.
 const SCHEDULER_PERIODS: u32 = 100;
 const ONLY_WITH_SCHEDULERS: [Event; 2] = [Event::FiringCaughtUp, Event::FiringNotCaughtUp];
-const ALSO_WITH_SCHEDULERS: [Event; 5] = [
+/// The events of `leasehold cron` and its children.
+const WITH_CHILDREN: RangeInclusive<Event> = Event::PlaceholderTakenOver..=Event::GuardKilledToo;
+const ALSO_WITH_SCHEDULERS: [Event; 6] = [
+    Event::MarkerTransaction,
     Event::Retry,
     Event::TakeoverAfterKill,
     Event::TakeoverAfterStop,
@@ -33,15 +37,21 @@ const ALSO_WITH_SCHEDULERS: [Event; 5] = [
 const OPERATOR_PERIODS: u32 = 5;
 /// This event and all later ones occur only with operators.
 const FIRST_WITH_OPERATORS: Event = Event::ComparedWithRestarts;
-const ALSO_WITH_OPERATORS: [Event; 4] =
-    [Event::Retry, Event::TakeoverAfterKill, Event::TakeoverAfterStop, Event::Outage];
+const ALSO_WITH_OPERATORS: [Event; 6] = [
+    Event::MarkerTransaction,
+    Event::PlaceholderTakenOver,
+    Event::Retry,
+    Event::TakeoverAfterKill,
+    Event::TakeoverAfterStop,
+    Event::Outage,
+];
 
 /// A kind of scenario.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     /// Each firing has a process on each host.
     Cron,
-    /// The library's scheduling loop.
+    /// The library's scheduling loop, or that of `leasehold cron`.
     Schedulers,
     /// Either of them, with operators and work that misbehaves.
     Operators,
@@ -49,12 +59,11 @@ pub(crate) enum Kind {
 
 impl Kind {
     fn expects(self, event: Event) -> bool {
+        let needs_schedulers = ONLY_WITH_SCHEDULERS.contains(&event) || WITH_CHILDREN.contains(&event);
         match self {
-            Self::Cron => event < FIRST_WITH_OPERATORS && !ONLY_WITH_SCHEDULERS.contains(&event),
+            Self::Cron => event < FIRST_WITH_OPERATORS && !needs_schedulers,
             Self::Operators => event >= FIRST_WITH_OPERATORS || ALSO_WITH_OPERATORS.contains(&event),
-            Self::Schedulers => {
-                ONLY_WITH_SCHEDULERS.contains(&event) || ALSO_WITH_SCHEDULERS.contains(&event)
-            }
+            Self::Schedulers => needs_schedulers || ALSO_WITH_SCHEDULERS.contains(&event),
         }
     }
 }

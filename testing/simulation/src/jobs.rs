@@ -4,10 +4,11 @@
 //! link to the store injects the faults. The [checker](check) then reads only the plan and the [`log`], and
 //! takes its periods from a calendar that shares no code with the library.
 //!
-//! The scenarios of [`operators`] share the store and its links, and have their own plan and checks.
+//! The scenarios of [`operators`] share the store, its links and the model of `leasehold cron`, and have their own plan and checks.
 
 mod calendar;
 pub mod check;
+mod cron;
 pub mod fleet;
 mod link;
 pub mod log;

@@ -58,7 +58,8 @@ struct Call<'a> {
 #[must_use]
 pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     let mut verdict = Verdict::default();
-    check_overlaps(log, &mut verdict);
+    verdict.violations.extend(log.errors.iter().cloned());
+    check_overlaps(plan, log, &mut verdict);
     let quiet = progress::quiet_times(log);
     for work in Work::all(plan, log) {
         calls::check(&work, &mut verdict);
@@ -70,11 +71,17 @@ pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     verdict
 }
 
-fn check_overlaps(log: &Log, verdict: &mut Verdict) {
-    let mut runs: Vec<&Run> = log.processes.iter().flat_map(|process| &process.runs).collect();
-    runs.sort_by_key(|run| run.from);
-    for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
-        verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
+/// Each key has a lock of its own. All other runs share one.
+fn check_overlaps(plan: &Plan, log: &Log, verdict: &mut Verdict) {
+    let mut runs_by_key: BTreeMap<Option<i64>, Vec<&Run>> = BTreeMap::new();
+    for process in &log.processes {
+        runs_by_key.entry(plan.key_at(&process.firing, process.wall)).or_default().extend(&process.runs);
+    }
+    for runs in runs_by_key.values_mut() {
+        runs.sort_by_key(|run| run.from);
+        for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
+            verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
+        }
     }
 }
 

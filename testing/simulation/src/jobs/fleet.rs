@@ -19,6 +19,8 @@ use crate::host::{Host, HostHandle};
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) store: MemoryStore,
+    /// Whether the store has combined requests and transactions of markers.
+    pub(super) has_combined_requests: bool,
     began: Instant,
     /// The true time at `began`.
     start: i64,
@@ -26,11 +28,11 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates a world with an empty store, whose true time is `start`.
-    pub(super) fn new(start: i64) -> Arc<Self> {
+    /// Creates a world with an empty store, whose true time is `start`. Half of the seeds have combined requests.
+    pub(super) fn new(seed: u64, start: i64) -> Arc<Self> {
         let began = Instant::now();
         let store = MemoryStore::with_clock(clock(began, start));
-        Arc::new(Self { store, began, start, log: Mutex::default() })
+        Arc::new(Self { store, has_combined_requests: seed % 4 < 2, began, start, log: Mutex::default() })
     }
 
     /// Returns the true time.
@@ -74,7 +76,7 @@ pub fn run(plan: &Rc<Plan>) -> std::io::Result<Log> {
 }
 
 async fn fire_all(plan: &Rc<Plan>) -> Log {
-    let world = World::new(plan.start);
+    let world = World::new(plan.seed, plan.start);
     let mut supervisors = Vec::new();
     for (id, firing) in plan.firings.iter().copied().enumerate() {
         if firing.at > world.now() {
@@ -105,7 +107,7 @@ async fn fire_all(plan: &Rc<Plan>) -> Log {
 async fn supervise(program: Program, link: Arc<Link>) {
     let exit = link.killed.clone().drop_guard();
     let program = async move {
-        Box::pin(program.run()).await;
+        Box::pin(Rc::new(program).run()).await;
         drop(exit);
     };
     link.killed.run_until_cancelled(Host::of(program, HostHandle::default())).await;

@@ -1,5 +1,7 @@
 //! The connection of one process to the store. It delays requests, and lets the process's fault strike between them.
 
+mod combined;
+
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -8,14 +10,16 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::wrapper::Wrapper;
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, OnResult, Op, Record,
-    RecordId, Release, Result, Store, StoreError, StoreErrorKind,
+    Claim, ClaimId, ClaimStatus, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, MarkerTransactions,
+    OnResult, Op, Record, RecordId, Release, Result, State, Store, StoreError, StoreErrorKind,
 };
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::combined::WithCombined;
+use super::check::Event;
 use super::fleet::{World, duration};
-use super::log::{Outage, Process};
+use super::log::{Occurrence, Outage, Process};
 use super::plan::{Fault, Milestone, Trigger};
 
 /// The longest time that a request or a response travels, in milliseconds.
@@ -24,8 +28,12 @@ const MAX_LATENCY: i64 = 5;
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) world: Arc<World>,
-    /// The index of its process in the log.
+    /// The index of its process in the log. A child has that of its scheduler.
     id: usize,
+    /// The link of its scheduler, if it is a child. That scheduler's fault may strike at the child's steps too.
+    parent: Option<Arc<Self>>,
+    /// The furthest milestone that its process has reached.
+    reached: Mutex<Milestone>,
     /// The fault that has yet to strike, and the steps until then once its milestone is reached.
     pending: Mutex<Option<Pending>>,
     pub(super) killed: CancellationToken,
@@ -42,7 +50,40 @@ struct Pending {
 impl Link {
     pub(super) fn new(world: Arc<World>, id: usize, fault: Option<(Trigger, Fault)>) -> Self {
         let pending = Mutex::new(fault.map(|(trigger, fault)| Pending { trigger, fault, steps_left: None }));
-        Self { world, id, pending, killed: CancellationToken::new(), stopped: CancellationToken::new() }
+        Self {
+            world,
+            id,
+            parent: None,
+            reached: Mutex::new(Milestone::Fired),
+            pending,
+            killed: CancellationToken::new(),
+            stopped: CancellationToken::new(),
+        }
+    }
+
+    /// Creates the link of a child process, which is killed and stopped together with this one.
+    pub(super) fn of_child(self: &Arc<Self>, fault: Option<(Trigger, Fault)>) -> Self {
+        Self {
+            parent: Some(self.clone()),
+            killed: self.killed.child_token(),
+            stopped: self.stopped.clone(),
+            ..Self::new(self.world.clone(), self.id, fault)
+        }
+    }
+
+    /// Returns the store as a client sees it through this link.
+    pub(super) fn store(self: &Arc<Self>) -> Arc<dyn Store> {
+        if self.world.has_combined_requests { Arc::new(WithCombined(self.clone())) } else { self.clone() }
+    }
+
+    /// Logs that a situation has occurred.
+    pub(super) fn count(&self, event: Event) {
+        self.world.log().occurrences.push(Occurrence { at: self.world.now(), process: self.id, event });
+    }
+
+    /// Logs something that no scenario plans.
+    pub(super) fn fail(&self, error: &str) {
+        self.world.log().errors.push(format!("process {}: {error}", self.id));
     }
 
     /// Changes the record of its process. `change` also gets the time.
@@ -56,6 +97,11 @@ impl Link {
 
     /// Starts counting steps, if the fault follows this milestone.
     pub(super) fn reach(&self, milestone: Milestone) {
+        if let Some(parent) = &self.parent {
+            parent.reach(milestone);
+        }
+        let mut reached = self.reached.lock().ignore_poison();
+        *reached = milestone.max(*reached);
         self.with_pending(|pending| {
             if let Some(Pending { trigger: Trigger::Step(after, steps), steps_left, .. }) = pending
                 && *after == milestone
@@ -65,9 +111,20 @@ impl Link {
         });
     }
 
+    /// Returns the link whose fault is to strike during the work, and after what percentage of it.
+    pub(super) fn fault_in_work(&self) -> Option<(&Self, i64)> {
+        match self.with_pending(|pending| *pending) {
+            Some(Pending { trigger: Trigger::Work(percent), .. }) => Some((self, percent)),
+            Some(_) | None => self.parent.as_ref()?.fault_in_work(),
+        }
+    }
+
     /// Injects the fault, unless it has already struck.
     pub(super) fn strike(&self) {
         let Some(Pending { fault, .. }) = self.with_pending(Option::take) else { return };
+        if self.parent.is_some() {
+            return self.kill_child();
+        }
         let now = self.note(|process, now| *process.struck_at.insert(now));
         match fault {
             Fault::Kill => self.killed.cancel(),
@@ -79,6 +136,18 @@ impl Link {
         }
     }
 
+    fn kill_child(&self) {
+        let reached = *self.reached.lock().ignore_poison();
+        self.count(match reached {
+            Milestone::Fired => Event::ChildKilledBeforeClaim,
+            Milestone::Claimed => Event::ChildKilledAfterClaim,
+            Milestone::TookOver => Event::ChildKilledAfterTakeover,
+            Milestone::WorkStarted => Event::ChildKilledInWork,
+            Milestone::WorkEnded => Event::ChildKilledAfterWork,
+        });
+        self.killed.cancel();
+    }
+
     /// Never returns in a process that was killed, whose tasks may still be polled before they are dropped.
     pub(super) async fn halt_if_killed(&self) {
         if self.killed.is_cancelled() {
@@ -87,6 +156,9 @@ impl Link {
     }
 
     fn count_step(&self) {
+        if let Some(parent) = &self.parent {
+            parent.count_step();
+        }
         let is_due = self.with_pending(|pending| {
             let Some(Pending { steps_left: Some(left), .. }) = pending else { return false };
             left.checked_sub(1).map(|fewer| *left = fewer).is_none()
@@ -96,10 +168,28 @@ impl Link {
         }
     }
 
+    /// Carries a request to the store, and its response back.
+    async fn send<T: Send>(&self, op: Op, request: impl Future<Output = Result<T>> + Send) -> Result<T> {
+        let error =
+            || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("simulated outage");
+        if op == Op::Claim {
+            // The scenarios of operators keep their processes in a journal of their own.
+            if let Some(process) = self.world.log().processes.get_mut(self.id) {
+                process.claimed_at.get_or_insert(self.world.now());
+            }
+            self.reach(Milestone::Claimed);
+        }
+        if !self.carry(op).await {
+            return Err(error().into());
+        }
+        let response = request.await;
+        if self.carry(op).await { response } else { Err(error().unknown().into()) }
+    }
+
     /// Carries a request or a response, and returns whether it has arrived.
     async fn carry(&self, op: Op) -> bool {
         // A wait has no effect on the store.
-        if op != Op::Wait {
+        if op != Op::Wait && !self.killed.is_cancelled() {
             self.count_step();
         }
         self.halt_if_killed().await;
@@ -137,20 +227,19 @@ impl Wrapper for Link {
         _: Option<&LockName>,
         request: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {
-        let error =
-            || StoreError::new(StoreErrorKind::Unavailable, op, self).with_message("simulated outage");
-        if op == Op::Claim {
-            // The scenarios of operators keep their processes in a journal of their own.
-            if let Some(process) = self.world.log().processes.get_mut(self.id) {
-                process.claimed_at.get_or_insert(self.world.now());
+        self.send(op, request).await
+    }
+
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
+        let request = async {
+            let status = self.world.store.claim(claim).await?;
+            if claim.succeeds.is_some() && matches!(status.state, State::Granted(_)) {
+                self.count(Event::PlaceholderTakenOver);
+                self.reach(Milestone::TookOver);
             }
-            self.reach(Milestone::Claimed);
-        }
-        if !self.carry(op).await {
-            return Err(error().into());
-        }
-        let response = request.await;
-        if self.carry(op).await { response } else { Err(error().unknown().into()) }
+            Ok(status)
+        };
+        self.send(Op::Claim, request).await
     }
 
     async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
@@ -188,6 +277,10 @@ impl Ledger for Link {
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.around(Op::Ledger, None, self.world.store.unmark(kind, name, key)).await
+    }
+
+    fn transactions(&self) -> Option<&dyn MarkerTransactions> {
+        if self.world.has_combined_requests { Some(self) } else { None }
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::calendar::timestamp;
+use super::check::Event;
 use super::plan::{Caller, Fault, Firing};
 
 /// The record of a scenario.
@@ -11,6 +12,17 @@ pub struct Log {
     /// One for each firing, in their order.
     pub(super) processes: Vec<Process>,
     pub(super) outages: Vec<Outage>,
+    pub(super) occurrences: Vec<Occurrence>,
+    /// What has gone wrong that no scenario plans.
+    pub(super) errors: Vec<String>,
+}
+
+/// A situation that a link or a scheduler has seen.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Occurrence {
+    pub(super) at: i64,
+    pub(super) process: usize,
+    pub(super) event: Event,
 }
 
 /// The process of one firing.
@@ -78,6 +90,19 @@ pub(super) struct Outage {
     pub(super) hangs: bool,
 }
 
+impl Log {
+    /// Returns the kills of children whose schedulers have lived on.
+    pub(super) fn child_kills(&self) -> impl Iterator<Item = &Occurrence> {
+        self.occurrences.iter().filter(|occurrence| Event::CHILD_KILLS.contains(&occurrence.event))
+    }
+}
+
+impl fmt::Display for Occurrence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "process {}: {:?}", self.process, self.event)
+    }
+}
+
 impl Outage {
     /// Returns whether it affects a process at some time between `from` and `to`.
     pub(super) fn hits(&self, process: usize, from: i64, to: i64) -> bool {
@@ -87,7 +112,7 @@ impl Outage {
 
 impl Process {
     pub(super) fn is_scheduler(&self) -> bool {
-        matches!(self.firing.caller, Caller::Scheduler { .. })
+        matches!(self.firing.caller, Caller::Scheduler { .. } | Caller::Cron { .. })
     }
 
     /// Returns when it was hit by this fault.
@@ -123,6 +148,7 @@ impl fmt::Display for Log {
             add(process.ended_at, format!("returns {:?}", process.outcome));
         }
         events.extend(self.outages.iter().map(|outage| (outage.to, "an outage ends".to_owned())));
+        events.extend(self.occurrences.iter().map(|occurrence| (occurrence.at, occurrence.to_string())));
         events.sort_by_key(|(time, _)| *time);
         events.iter().try_for_each(|(time, text)| writeln!(f, "{:.3} {text}", timestamp(*time)))
     }

@@ -42,16 +42,19 @@ enum Category {
     WithoutStandby,
     /// A daily job on hosts in different zones.
     SeveralZones,
+    /// Calls with a new key in each period, which use the combined requests.
+    Keys,
 }
 
-const CATEGORIES: [Category; 7] = [
-    Category::LongPeriod,
+const CATEGORIES: [Category; 8] = [
+    Category::Keys,
     Category::ShortPeriod,
     Category::SeveralPeriods,
     Category::Nested,
     Category::MarkedAtStart,
     Category::WithoutStandby,
     Category::SeveralZones,
+    Category::LongPeriod,
 ];
 
 /// A scenario. All times are in milliseconds, and instants count from 1970.
@@ -78,6 +81,8 @@ pub(super) struct Line {
     fires_after: i64,
     pub(super) tolerance: i64,
     pub(super) is_marked_at_start: bool,
+    /// Whether each period is a key with a lock of its own, instead of a period of the job.
+    pub(super) has_keys: bool,
     pub(super) wait: i64,
     pub(super) standby: i64,
     pub(super) retries: u32,
@@ -121,6 +126,12 @@ pub(super) enum Caller {
     RunRetrying,
     /// A library's `schedule`, which is cancelled at this time.
     Scheduler { until: i64 },
+    /// Like `leasehold cron`, which is terminated at this time.
+    Cron { until: i64 },
+    /// A library's `once`, with a key.
+    Once,
+    /// A library's `idempotent`.
+    Idempotent,
 }
 
 /// When a fault strikes.
@@ -136,6 +147,8 @@ pub(super) enum Trigger {
 pub(super) enum Milestone {
     Fired,
     Claimed,
+    /// The store has given a child the lease that succeeds its placeholder.
+    TookOver,
     WorkStarted,
     WorkEnded,
 }
@@ -191,7 +204,8 @@ impl Plan {
             Category::SeveralPeriods
             | Category::MarkedAtStart
             | Category::WithoutStandby
-            | Category::SeveralZones => pick(&mut rng, &ZONES),
+            | Category::SeveralZones
+            | Category::Keys => pick(&mut rng, &ZONES),
         };
         let shortest = lines.iter().map(|line| line.schedule.length()).min().unwrap_or(DAY);
         let whole = if shortest < DAY { DAY } else { 365 * DAY };
@@ -222,6 +236,11 @@ impl Plan {
         let periods = &self.hosts[firing.host].periods[firing.line];
         let time = wall + self.lines[firing.line].tolerance;
         periods[periods.partition_point(|period| period.start <= time).saturating_sub(1)]
+    }
+
+    /// Returns the key of a firing, if its line has keys.
+    pub(super) fn key_at(&self, firing: &Firing, wall: i64) -> Option<i64> {
+        if self.lines[firing.line].has_keys { Some(self.period_at(firing, wall).id) } else { None }
     }
 
     fn draw_firings(&self, rng: &mut Rng) -> Vec<Firing> {
@@ -268,14 +287,29 @@ impl Plan {
             0 => rng.i64(1..100),
             _ => rng.i64(100..self.ttl * 3 / 2),
         };
-        Some(Firing {
+        let firing = Firing {
             at: on_time.at + line.draw_lateness(self.ttl, rng),
             caller: if has_libraries { pick(rng, &callers) } else { Caller::Command },
             work,
             failure_percent: fault_mix.failure_percent(),
             fault: fault_mix.draw_fault(self.ttl, line.inner_zone.is_some(), rng),
             ..on_time
-        })
+        };
+        if !line.has_keys {
+            return Some(firing);
+        }
+        let caller = pick(&mut shared, &[Caller::Once, Caller::Idempotent]);
+        let fault =
+            if rng.u8(..3) == 0 { Some(self.draw_fault_of_combined_request(rng)) } else { firing.fault };
+        Some(Firing { caller, fault, ..firing })
+    }
+
+    /// Returns a fault that strikes just before or after the store executes the first request of a call, or its last.
+    fn draw_fault_of_combined_request(&self, rng: &mut Rng) -> (Trigger, Fault) {
+        let trigger = Trigger::Step(pick(rng, &[Milestone::Claimed, Milestone::WorkEnded]), rng.u32(..2));
+        let outage =
+            Fault::Outage { length: rng.i64(10..self.ttl), is_for_all: false, hangs: rng.u8(..3) == 0 };
+        (trigger, pick(rng, &[outage, outage, outage, Fault::Kill, Fault::Stop]))
     }
 }
 
@@ -302,6 +336,7 @@ impl Line {
                 [Days::All, Days::Mondays, Days::FirstOfMonth].map(|days| Schedule::At(days, 150)).to_vec()
             }
             Category::Nested | Category::SeveralZones => vec![DAILY],
+            Category::Keys => vec![Schedule::Every(15)],
             Category::MarkedAtStart => vec![Schedule::Every(2)],
             Category::WithoutStandby => vec![pick(rng, &[DAILY, nightly, weekly, Schedule::Every(15)])],
         };
@@ -326,6 +361,7 @@ impl Line {
             fires_after: if may_fire_later { pick(rng, &[0, 2 * HOUR, DAY - 2 * MINUTE]) } else { 0 },
             tolerance: pick(rng, &[0, 5000]),
             is_marked_at_start: false,
+            has_keys: false,
             wait: 0,
             standby: pick(rng, &[8 * ttl, 20 * MINUTE, 2 * HOUR]),
             retries: rng.u32(..=3),
@@ -342,10 +378,18 @@ impl Line {
             Category::MarkedAtStart => {
                 Self { is_marked_at_start: true, wait: 3 * length, standby: 0, retries: 0, ..line }
             }
+            Category::Keys => {
+                Self { has_keys: true, tolerance: 0, wait: 3 * ttl, standby: 0, retries: 0, ..line }
+            }
             Category::WithoutStandby => {
                 Self { wait: pick(rng, &[0, 3 * ttl]), standby: 0, retries: rng.u32(..2), ..line }
             }
         }
+    }
+
+    /// Returns how long a host waits for the lock. With keys, only every second host does.
+    pub(super) fn wait_on(&self, host: usize) -> i64 {
+        if self.has_keys && host.is_multiple_of(2) { 0 } else { self.wait }
     }
 
     /// Returns how late a host fires by its own clock.

@@ -4,20 +4,25 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use futures_util::FutureExt as _;
 use leasehold::config::OnceAfter;
-use leasehold::jobs::{bound_by_attempts, nested};
-use leasehold::{Job, JobOutcome, JobRun, Leasehold, Owner, Skip};
+use leasehold::jobs::{JobOptions, bound_by_attempts, nested};
+use leasehold::{Error, Job, JobOutcome, JobRun, Lease, Leasehold, LockName, OnceOutcome, Owner, Skip};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::calendar::DAY;
+use super::cron::{self, Command, Kill, Started};
 use super::fleet::{duration, millis};
 use super::link::Link;
 use super::log::{Ending, Outcome, Run};
-use super::plan::{Caller, Firing, Line, Milestone, Plan, Trigger};
+use super::plan::{Caller, Firing, Line, Milestone, Plan, Trigger, pick};
 
 const NAME: &str = "report";
 /// How long a process stays after its call, for the requests that the library sends in the background.
 const EXIT_DELAY: Duration = Duration::from_secs(1);
+/// The chance in a hundred that a child of `leasehold cron` is killed.
+const CHILD_KILL_PERCENT: u8 = 45;
 
 pub(super) struct Program {
     pub(super) plan: Rc<Plan>,
@@ -38,16 +43,20 @@ impl Program {
     }
 
     fn client(&self, program: &str) -> Leasehold {
+        // The library would look a usual pid up on the real machine.
+        self.client_with(&self.link, program, 0)
+    }
+
+    fn client_with(&self, link: &Arc<Link>, program: &str, pid: u32) -> Leasehold {
         let owner = Owner {
             host: format!("host-{}", self.firing.host),
             user: "user".to_owned(),
-            // The library would look any other pid up on the real machine.
-            pid: 0,
+            pid,
             program: program.to_owned(),
             tag: format!("{program}{}", self.id),
         };
         let clock = self.link.world.clock(self.plan.hosts[self.firing.host].skew);
-        Leasehold::builder().on_local_set().owner(owner).clock(clock).store(self.link.clone())
+        Leasehold::builder().on_local_set().owner(owner).clock(clock).store(link.store())
     }
 
     fn plain_job(&self, client: &Leasehold, zone: &str) -> Job {
@@ -71,7 +80,7 @@ impl Program {
         job
     }
 
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self: Rc<Self>) {
         let client = self.client("outer");
         let job = self.job(&client);
         self.link.note(|process, now| {
@@ -79,17 +88,24 @@ impl Program {
             process.wall = client.clock().wall_micros().cast_signed() / 1000;
         });
         self.link.reach(Milestone::Fired);
-        let work = async |run: &JobRun| self.work(run).await;
+        let work = async |run: &JobRun| self.work_of_job(run).await;
         let call = async {
             let limit = duration(DAY);
             let returned = match self.firing.caller {
-                Caller::Command => timeout(limit, bound_by_attempts(job).run_retrying(work)).await,
-                Caller::Run => timeout(limit, job.run(work)).await,
-                Caller::RunRetrying => timeout(limit, job.run_retrying(work)).await,
-                Caller::Scheduler { until } => return Box::pin(self.schedule(job, until)).await,
+                Caller::Command => {
+                    timeout(limit, bound_by_attempts(job).run_retrying(work).map(outcome_of)).await
+                }
+                Caller::Run => timeout(limit, job.run(work).map(outcome_of)).await,
+                Caller::RunRetrying => timeout(limit, job.run_retrying(work).map(outcome_of)).await,
+                Caller::Scheduler { until } => {
+                    return self.stop_at(until, Box::pin(self.schedule(job))).await;
+                }
+                Caller::Cron { until } => return self.stop_at(until, Box::pin(self.cron(&client))).await,
+                Caller::Once => timeout(limit, Box::pin(self.once(&client))).await,
+                Caller::Idempotent => timeout(limit, Box::pin(self.idempotent(&client))).await,
             };
             returned
-                .map_or(Outcome::Unexpected("the call has not returned within a day".to_owned()), outcome_of)
+                .unwrap_or_else(|_| Outcome::Unexpected("the call has not returned within a day".to_owned()))
         };
         let returned = self.link.stopped.run_until_cancelled(call).await;
         self.link.halt_if_killed().await;
@@ -100,10 +116,70 @@ impl Program {
         sleep(EXIT_DELAY).await;
     }
 
-    /// Runs the job's schedule, and stops at the true time `until`.
-    async fn schedule(&self, job: Job, until: i64) -> Outcome {
-        let job = job.catch_up(duration(self.line().catch_up));
-        let work = async |run: &JobRun| self.work(run).await.map_err(|()| "failed");
+    fn key(&self) -> String {
+        let wall = self.link.note(|process, _| process.wall);
+        format!("{NAME}-{}", self.plan.key_at(&self.firing, wall).unwrap_or_default())
+    }
+
+    async fn once(&self, client: &Leasehold) -> Outcome {
+        let once = client.once(self.key()).ttl(duration(self.plan.ttl));
+        let work = async |run: &JobRun| self.work_of_job(run).await;
+        let returned = match self.line().wait_on(self.firing.host) {
+            0 => once.run(work).await,
+            wait => once.run_within(duration(wait), work).await,
+        };
+        match returned {
+            Ok(OnceOutcome::Ran(Ok(()))) => Outcome::Succeeded,
+            Ok(OnceOutcome::Ran(Err(()))) => Outcome::Failed,
+            Ok(OnceOutcome::AlreadyDone { .. }) => Outcome::Done,
+            Ok(OnceOutcome::InProgress(_)) => Outcome::Held,
+            Err(error) => Outcome::Error(error.to_string()),
+        }
+    }
+
+    /// The result of the work is the id of the process that has done it.
+    async fn idempotent(&self, client: &Leasehold) -> Outcome {
+        let call = client.idempotent(self.key()).ttl(duration(self.plan.ttl));
+        let work = async |lease: &Lease| {
+            let run = Started { lease, attempt: 1, period_start: None };
+            self.work(&self.link, run, None).await.map(|()| self.id)
+        };
+        match call.wait(duration(self.line().wait_on(self.firing.host))).run(work).await {
+            Ok(Ok(id)) if id == self.id => Outcome::Succeeded,
+            Ok(Ok(_)) => Outcome::Done,
+            Ok(Err(())) => Outcome::Failed,
+            Err(Error::Busy(_)) => Outcome::Held,
+            Err(error) => Outcome::Error(error.to_string()),
+        }
+    }
+
+    async fn schedule(&self, job: Job) -> Result<(), Box<dyn std::error::Error>> {
+        let work = async |run: &JobRun| self.work_of_job(run).await.map_err(|()| "failed");
+        Ok(job.catch_up(duration(self.line().catch_up)).schedule(work).await?)
+    }
+
+    async fn cron(self: &Rc<Self>, client: &Leasehold) -> Result<(), Box<dyn std::error::Error>> {
+        let line = self.line();
+        let options = JobOptions {
+            once: Some(line.spellings[self.firing.host].parse()?),
+            tz: Some(self.plan.hosts[self.firing.host].zone.parse()?),
+            retries: Some(line.retries),
+            retry_delay: if line.retries > 0 { Some(duration(line.retry_delay)) } else { None },
+            ..JobOptions::default()
+        };
+        let line = cron::Line {
+            name: LockName::parse(NAME)?,
+            options,
+            ttl: duration(self.plan.ttl),
+            catch_up: duration(line.catch_up),
+            command: self.clone(),
+            link: self.link.clone(),
+        };
+        line.run(client, &CancellationToken::new()).await
+    }
+
+    /// Runs a schedule, and stops it at the true time `until`.
+    async fn stop_at(&self, until: i64, schedule: impl Future<Output: std::fmt::Debug>) -> Outcome {
         let stop = async {
             sleep(duration(until - self.link.world.now())).await;
             self.link.stopped.cancel();
@@ -111,41 +187,48 @@ impl Program {
         tokio::select! {
             biased;
             () = stop => Outcome::None,
-            returned = job.schedule(work) => Outcome::Unexpected(format!("the schedule has returned {returned:?}")),
+            returned = schedule => Outcome::Unexpected(format!("the schedule has returned {returned:?}")),
         }
     }
 
-    async fn work(&self, run: &JobRun) -> Result<(), ()> {
-        let link = &*self.link;
+    async fn work_of_job(&self, run: &JobRun) -> Result<(), ()> {
+        self.work(&self.link, Started::of(run), Some(run)).await
+    }
+
+    /// Does the work in the process that has this link. A nested job runs inside `outer`.
+    async fn work(&self, link: &Link, run: Started<'_>, outer: Option<&JobRun>) -> Result<(), ()> {
         link.halt_if_killed().await;
         let period_start =
-            run.period_start().and_then(|start| start.duration_since(UNIX_EPOCH).ok()).map(millis);
+            run.period_start.and_then(|start| start.duration_since(UNIX_EPOCH).ok()).map(millis);
         link.note(|process, now| {
             process.runs.push(Run {
                 from: now,
                 to: now,
                 ending: Ending::Lost,
                 lease_end: now,
-                attempt: run.attempt(),
+                attempt: run.attempt,
                 period_start,
                 inner: Vec::new(),
             });
         });
         let mut working = Working { link, ending: None };
         link.reach(Milestone::WorkStarted);
-        let is_inner_done = Box::pin(self.run_inner(run)).await;
+        let is_inner_done = match outer {
+            Some(outer) => Box::pin(self.run_inner(outer)).await,
+            None => true,
+        };
         let mut left = self.firing.work;
-        if let Some((Trigger::Work(percent), _)) = self.firing.fault {
+        if let Some((target, percent)) = link.fault_in_work() {
             let before = left * percent / 100;
             sleep(duration(before)).await;
-            link.strike();
+            target.strike();
             left -= before;
         }
         sleep(duration(left)).await;
         link.halt_if_killed().await;
         let has_succeeded = is_inner_done && fastrand::u8(..100) >= self.firing.failure_percent;
         working.ending = Some(if has_succeeded { Ending::Succeeded } else { Ending::Failed });
-        note_run(link, |logged, now| logged.lease_end = now + millis(run.lease().remaining()));
+        note_run(link, |logged, now| logged.lease_end = now + millis(run.lease.remaining()));
         link.reach(Milestone::WorkEnded);
         if has_succeeded { Ok(()) } else { Err(()) }
     }
@@ -163,6 +246,32 @@ impl Program {
             }
         }
         true
+    }
+}
+
+impl Command for Program {
+    fn client_of(&self, link: &Arc<Link>, pid: u32) -> Leasehold {
+        self.client_with(link, "child", pid)
+    }
+
+    async fn execute(&self, link: &Link, run: Started<'_>) -> bool {
+        self.work(link, run, None).await.is_ok()
+    }
+
+    fn draw_kill(&self) -> Option<Kill> {
+        let rng = &mut fastrand::Rng::new();
+        if rng.u8(..100) >= CHILD_KILL_PERCENT {
+            return None;
+        }
+        let triggers = [
+            Trigger::Step(Milestone::Fired, rng.u32(..8)),
+            Trigger::Step(Milestone::Claimed, rng.u32(..2)),
+            Trigger::Step(Milestone::TookOver, rng.u32(..14)),
+            Trigger::Work(rng.i64(0..100)),
+            Trigger::Work(rng.i64(0..100)),
+            Trigger::Step(Milestone::WorkEnded, rng.u32(..6)),
+        ];
+        Some(Kill { trigger: pick(rng, &triggers), spares_guard: rng.bool() })
     }
 }
 

@@ -6,7 +6,7 @@ use crate::scenarios::run;
 #[test]
 #[cfg_attr(xtask, heavy)]
 fn jobs_keep_their_guarantees_under_random_faults() {
-    let (output, text) = run(&["--jobs", "--scenarios", "7", "--periods", "40"]);
+    let (output, text) = run(&["--jobs", "--scenarios", "8", "--periods", "40"]);
     assert!(output.status.success(), "{text}");
     println!("{text}");
 }

@@ -18,6 +18,7 @@ pub(super) fn check(work: &Work<'_>, verdict: &mut Verdict) {
 
 fn check_outcome(work: &Work<'_>, call: Call<'_>) -> Result<(), String> {
     let Process { called_at, ended_at, outcome, runs, .. } = call.process;
+    let wait = work.line.wait_on(call.process.firing.host);
     let last = runs.last().map(|run| run.ending);
     match outcome {
         Outcome::Done if !is_done(work, *ended_at) => {
@@ -26,7 +27,7 @@ fn check_outcome(work: &Work<'_>, call: Call<'_>) -> Result<(), String> {
         Outcome::Held if !may_be_held(work, call) => {
             Err("a run was skipped as held, but nobody had the lock".to_owned())
         }
-        Outcome::Held if *ended_at + PROMPT < called_at + work.line.standby.max(work.line.wait) => {
+        Outcome::Held if *ended_at + PROMPT < called_at + work.line.standby.max(wait) => {
             Err("a run was skipped as held before its standby or wait was over".to_owned())
         }
         Outcome::Succeeded if last != Some(Ending::Succeeded) => {
@@ -72,7 +73,7 @@ fn may_be_held(work: &Work<'_>, call: Call<'_>) -> bool {
 }
 
 fn check_run(work: &Work<'_>, call: Call<'_>, run: &Run) -> Result<(), String> {
-    if run.period_start != Some(call.period.start) {
+    if !work.line.has_keys && run.period_start != Some(call.period.start) {
         return Err(format!(
             "the work was told the period {:?}, not {}",
             run.period_start, call.period.start

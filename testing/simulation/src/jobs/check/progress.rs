@@ -17,6 +17,7 @@ pub(super) fn quiet_times(log: &Log) -> Vec<Range<i64>> {
         busy.extend(process.runs.iter().map(|run| run.from..run.to));
         busy.extend(process.claimed_at.and(process.aborted_at()).map(|time| time..time));
     }
+    busy.extend(log.child_kills().map(|kill| kill.at..kill.at));
     busy.sort_by_key(|time| time.start);
     let mut quiet = Vec::new();
     let mut from = 0;
@@ -60,10 +61,11 @@ fn time_on_duty(work: &Work<'_>, call: Call<'_>) -> Range<i64> {
     let process = call.process;
     let end = match (process.runs.last(), process.firing.caller) {
         (None, _) => process.called_at + work.line.standby,
-        (Some(run), Caller::Run) => run.from,
-        (Some(run), Caller::Command | Caller::RunRetrying | Caller::Scheduler { .. }) => {
-            run.to + work.line.standby
-        }
+        (Some(run), Caller::Run | Caller::Once | Caller::Idempotent) => run.from,
+        (
+            Some(run),
+            Caller::Command | Caller::RunRetrying | Caller::Scheduler { .. } | Caller::Cron { .. },
+        ) => run.to + work.line.standby,
     };
     process.called_at..end.min(process.aborted_at().unwrap_or(i64::MAX)).min(work.maybe_superseded_at)
 }

@@ -34,6 +34,11 @@ impl Success<'_> {
         }
         let was_down = up_at > self.run.to;
         let written_at = up_at + if was_down { MARKER_MARGIN } else { PROMPT };
+        // Its scheduler cannot know that the work of a killed child had succeeded, so it may repeat that itself.
+        let mut kills = self.log.child_kills();
+        if kills.any(|kill| kill.process == self.process && (self.run.to..=written_at).contains(&kill.at)) {
+            return true;
+        }
         let has_died = process.time_of(Fault::Kill).is_some_and(|time| time <= written_at);
         // After a cancellation, the marker is retried only for the client's timeout.
         let stopped_at = process.time_of(Fault::Stop).or(process.is_scheduler().then_some(process.ended_at));

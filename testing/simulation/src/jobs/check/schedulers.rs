@@ -22,7 +22,8 @@ struct Firing<'a> {
 #[must_use]
 pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     let mut verdict = Verdict::default();
-    check_overlaps(log, &mut verdict);
+    verdict.violations.extend(log.errors.iter().cloned());
+    check_overlaps(plan, log, &mut verdict);
     let ended = log.processes.iter().filter(|process| process.outcome != Outcome::None);
     verdict
         .violations
@@ -52,7 +53,8 @@ impl Firing<'_> {
     fn faults_in(&self, from: i64, to: i64) -> usize {
         let outages = self.log.outages.iter().filter(|outage| outage.from <= to && from <= outage.to);
         let ends = self.log.processes.iter().filter(|process| (from..=to).contains(&process.ended_at));
-        outages.count() + ends.count()
+        let kills = self.log.child_kills().filter(|kill| (from..=to).contains(&kill.at));
+        outages.count() + ends.count() + kills.count()
     }
 
     /// Returns how late a scheduler was for the firing. It is negative if it was up before.
@@ -75,6 +77,7 @@ impl Firing<'_> {
             let is_undisturbed = |other: &Run| self.faults_in(other.to - PROMPT, other.to + PROMPT) == 0;
             let failures =
                 earlier.iter().filter(|(_, it)| it.ending == Ending::Failed && is_undisturbed(it)).count();
+            let deaths = earlier.iter().filter(|(_, it)| it.ending == Ending::Killed).count();
             // A fault may have ended an attempt before its work.
             let may_be_attempted =
                 index > 0 || self.faults_in(self.time.start, run.from) > 0 && run.attempt > 1;
@@ -86,6 +89,8 @@ impl Firing<'_> {
                 return Err("it has started again after its success");
             } else if failures > self.line.retries as usize {
                 return Err("it has started again with no retry left");
+            } else if deaths > MAX_TAKEOVERS {
+                return Err("it was taken over after a third death");
             } else if self.lateness(process) > limit && !may_be_attempted {
                 return Err("it was caught up although it was too late, or older than the schedule");
             } else if process.called_at >= self.time.end {

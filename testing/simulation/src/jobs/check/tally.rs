@@ -50,6 +50,21 @@ events! {
     SkewedCall: "A host's clock was in another period than the true time.",
     FiringCaughtUp: "A scheduler has started a firing after a downtime.",
     FiringNotCaughtUp: "A scheduler has come up after a firing, and left it alone.",
+    CombinedClaimGranted: "A combined request has found no marker, and has granted its claim.",
+    CombinedClaimFoundMarker: "A combined request has found the marker instead.",
+    CombinedRelease: "A combined request has written a marker and released its lease.",
+    CombinedRequestRefused: "A combined request has not reached the store.",
+    CombinedResponseLost: "The store has executed a combined request, but its response was lost.",
+    MarkerTransaction: "Several markers were changed in one transaction.",
+    PlaceholderTakenOver: "A child has taken over the placeholder of its scheduler.",
+    PlaceholderRefused: "A scheduler has found the lock busy when it claimed a placeholder.",
+    ChildKilledBeforeClaim: "A child was killed before it asked for the lock.",
+    ChildKilledAfterClaim: "A child was killed after it had asked for the lock, without a takeover.",
+    ChildKilledAfterTakeover: "A child was killed between its takeover of the placeholder and its work.",
+    ChildKilledInWork: "A child was killed during its work.",
+    ChildKilledAfterWork: "A child was killed after its work.",
+    KillRecordedByGuard: "A guard has recorded the run of a child that was killed.",
+    GuardKilledToo: "A guard was killed together with its child.",
     ComparedWithRestarts: "A period was run both with and without restarts of idle schedulers.",
     RetryBesideFailingHost: "The work has started again after a run on a host that always fails.",
     RetryAfterPause: "A pause has delayed a retry.",
@@ -69,6 +84,17 @@ events! {
     FiringPaused: "The job was paused at a firing.",
     ListedAsFailed: "The list has shown the job as failed.",
     ListedAsOverdue: "The list has shown the job as overdue.",
+}
+
+impl Event {
+    /// The kills of a child whose scheduler lives on.
+    pub const CHILD_KILLS: [Self; 5] = [
+        Self::ChildKilledBeforeClaim,
+        Self::ChildKilledAfterClaim,
+        Self::ChildKilledAfterTakeover,
+        Self::ChildKilledInWork,
+        Self::ChildKilledAfterWork,
+    ];
 }
 
 /// How often each event has occurred.
@@ -107,6 +133,7 @@ impl Tally {
     pub(super) fn count_scenario(&mut self, plan: &Plan, log: &Log) {
         self.minutes += plan.length / MINUTE;
         log.outages.iter().for_each(|_| self.add(Event::Outage));
+        log.occurrences.iter().for_each(|occurrence| self.add(occurrence.event));
         let mut lines_by_start: BTreeMap<i64, BTreeSet<usize>> = BTreeMap::new();
         for process in &log.processes {
             let period = plan.period_at(&process.firing, process.wall);

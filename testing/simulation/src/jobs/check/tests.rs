@@ -51,7 +51,7 @@ fn scenario(runs: &[(i64, Ending)]) -> (Plan, Log) {
             outcome: Outcome::None,
         }
     };
-    let log = Log { processes: (1..).zip(runs).map(process).collect(), outages: Vec::new() };
+    let log = Log { processes: (1..).zip(runs).map(process).collect(), ..Log::default() };
     (plan, log)
 }
 

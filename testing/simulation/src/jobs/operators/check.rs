@@ -48,6 +48,7 @@ pub(super) fn verify(plan: &Plan, journal: &Journal, verdict: &mut Verdict) {
         verdict.tally.add_if(Event::ListedAsOverdue, listing.is_overdue);
     }
     journal.outages.iter().for_each(|_| verdict.tally.add(Event::Outage));
+    journal.occurrences.iter().for_each(|occurrence| verdict.tally.add(occurrence.event));
     journal.runs_by_hand.iter().for_each(|_| verdict.tally.add(Event::RunByHand));
     plan.periods.iter().for_each(|_| verdict.tally.minutes += PERIOD / MINUTE);
 }

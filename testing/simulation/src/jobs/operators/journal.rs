@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::jobs::calendar::timestamp;
-use crate::jobs::log::Outage;
+use crate::jobs::log::{Occurrence, Outage};
 
 /// The record of a scenario.
 #[derive(Debug, Default)]
@@ -13,6 +13,7 @@ pub(super) struct Journal {
     /// In the order of their starts.
     pub(super) runs: Vec<Run>,
     pub(super) outages: Vec<Outage>,
+    pub(super) occurrences: Vec<Occurrence>,
     pub(super) pauses: Vec<Range<i64>>,
     /// The times in which a plain lock or a run by hand had the job's lock.
     pub(super) blocks: Vec<Range<i64>>,
@@ -111,6 +112,7 @@ impl fmt::Display for Journal {
         for Record { at, token, outcome, reason } in &self.history {
             events.push((*at, format!("history: {outcome}, token {token:?}, reason {reason:?}")));
         }
+        events.extend(self.occurrences.iter().map(|occurrence| (occurrence.at, occurrence.to_string())));
         events.sort_by_key(|(time, _)| *time);
         events.iter().try_for_each(|(time, text)| writeln!(f, "{:.3} {text}", timestamp(*time)))
     }

@@ -195,6 +195,12 @@ impl Plan {
         self.starter == Starter::Schedulers
     }
 
+    /// Returns whether the schedulers are those of `leasehold cron`. The command's supervisor, which enforces `at_most`, is
+    /// not simulated.
+    pub(super) fn has_children(&self) -> bool {
+        self.is_scheduled() && !self.ignores_cancellation && self.at_most == 0 && !self.seed.is_multiple_of(5)
+    }
+
     /// Returns whether a process that cannot start the job stays.
     pub(super) fn has_standby(&self) -> bool {
         self.is_scheduled() || self.standby > 0
@@ -291,6 +297,7 @@ impl fmt::Display for Plan {
         let Self { seed, starter, ignores_cancellation, skews, failing_host, .. } = self;
         let Self { ttl, standby, retries, retry_delay, at_least, at_most, catch_up, .. } = self;
         writeln!(f, "seed {seed}: {starter:?}, skews {skews:?}, failing host {failing_host:?}")?;
+        writeln!(f, "tries in child processes: {}", self.has_children())?;
         writeln!(
             f,
             "ttl {ttl}, standby {standby}, retries {retries}, retry_delay {retry_delay}, at_least {at_least}, \

@@ -1,5 +1,6 @@
 //! The program on a host: it schedules or calls the job through the public API, and notes what its work does.
 
+use std::error::Error;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,13 +9,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use leasehold::bindings::job::{self, Description};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::schedule::{self, Schedule};
-use leasehold::jobs::{self, Rules, bound_by_attempts};
-use leasehold::{JobRun, Lease, Leasehold, LostReason, StopHandle};
+use leasehold::jobs::{self, JobOptions, Rules, bound_by_attempts};
+use leasehold::{JobRun, Lease, Leasehold, LockName, LostReason, StopHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::journal::{Ending, Process, Run};
 use super::plan::{Incident, OVERDUE, PERIOD, Plan, SECOND, Starter};
 use super::stage::Stage;
+use crate::jobs::cron::{self, Command, Kill, Started};
 use crate::jobs::fleet::{duration, millis};
 use crate::jobs::link::Link;
 
@@ -60,17 +62,56 @@ pub(super) fn describe(plan: &Plan, schedule: &str, period: usize) -> leasehold:
     Description::new(NAME.to_owned(), Rules::All, options)
 }
 
-impl Program {
-    pub(super) fn client(&self) -> Leasehold {
+impl Command for Program {
+    fn client_of(&self, link: &Arc<Link>, pid: u32) -> Leasehold {
         let host = self.process.host;
         let tag = format!("process{}", self.id);
-        self.stage.client(self.link.clone(), &format!("host-{host}"), tag, self.stage.plan.skews[host])
+        self.stage.client(link, &format!("host-{host}"), pid, tag, self.stage.plan.skews[host])
     }
 
-    pub(super) async fn run(&self, client: &Leasehold) {
-        if let Err(error) = self.try_run(client).await {
+    async fn execute(&self, _: &Link, run: Started<'_>) -> bool {
+        self.work(run.lease, run.period_start).await.is_ok()
+    }
+
+    /// The director kills only whole hosts.
+    fn draw_kill(&self) -> Option<Kill> {
+        None
+    }
+}
+
+impl Program {
+    pub(super) async fn run(self: &Rc<Self>, client: &Leasehold) {
+        let result = if self.stage.plan.has_children() {
+            Box::pin(self.cron(client)).await
+        } else {
+            Box::pin(self.try_run(client)).await.map_err(Into::into)
+        };
+        if let Err(error) = result {
             self.stage.journal.borrow_mut().errors.push(format!("process {} has failed: {error}", self.id));
         }
+    }
+
+    async fn cron(self: &Rc<Self>, client: &Leasehold) -> Result<(), Box<dyn Error>> {
+        let plan = &self.stage.plan;
+        let options = JobOptions {
+            once: Some(self.process.schedule.parse()?),
+            tz: Some("UTC".parse()?),
+            at_least: Some(duration(plan.at_least)),
+            overdue: Some(duration(OVERDUE)),
+            standby: Some(duration(plan.standby)),
+            retries: Some(plan.retries),
+            retry_delay: if plan.retries > 0 { Some(duration(plan.retry_delay)) } else { None },
+            ..JobOptions::default()
+        };
+        let line = cron::Line {
+            name: LockName::parse(NAME)?,
+            options,
+            ttl: duration(plan.ttl),
+            catch_up: duration(plan.catch_up),
+            command: self.clone(),
+            link: self.link.clone(),
+        };
+        line.run(client, &self.retired).await
     }
 
     /// Ignores the outcome of a call, because the checks judge what has run.

@@ -19,6 +19,7 @@ use super::journal::{Journal, Process, Run};
 use super::plan::{LEAD, Plan, Restart, SCHEDULES};
 use super::process::Program;
 use crate::host::{Host, HostHandle};
+use crate::jobs::cron::Command as _;
 use crate::jobs::fleet::{World, duration};
 use crate::jobs::link::Link;
 
@@ -62,7 +63,7 @@ pub(super) fn play(plan: &Rc<Plan>, restarts: &[Restart]) -> Result<Journal, Box
     Ok(LocalSet::new().block_on(&runtime, async {
         let stage = Rc::new(Stage {
             plan: plan.clone(),
-            world: World::new(plan.periods[0].at - LEAD),
+            world: World::new(plan.seed, plan.periods[0].at - LEAD),
             journal: RefCell::default(),
             started: Notify::new(),
             schedules: RefCell::new(vec![SCHEDULES[0]; plan.skews.len()]),
@@ -77,6 +78,8 @@ pub(super) fn play(plan: &Rc<Plan>, restarts: &[Restart]) -> Result<Journal, Box
         director.read_history().await;
         let mut journal = stage.journal.borrow_mut();
         journal.outages.clone_from(&stage.world.log().outages);
+        journal.occurrences.clone_from(&stage.world.log().occurrences);
+        journal.errors.append(&mut stage.world.log().errors);
         std::mem::take(&mut *journal)
     }))
 }
@@ -90,12 +93,10 @@ impl Stage {
         sleep(duration(time - self.now())).await;
     }
 
-    pub(super) fn client(&self, link: Arc<Link>, host: &str, tag: String, skew: i64) -> Leasehold {
-        // The library would look any other pid up on the real machine.
-        let pid = 0;
+    pub(super) fn client(&self, link: &Arc<Link>, host: &str, pid: u32, tag: String, skew: i64) -> Leasehold {
         let owner =
             Owner { host: host.to_owned(), user: "user".to_owned(), pid, program: "job".to_owned(), tag };
-        Leasehold::builder().on_local_set().owner(owner).clock(self.world.clock(skew)).store(link)
+        Leasehold::builder().on_local_set().owner(owner).clock(self.world.clock(skew)).store(link.store())
     }
 
     /// Returns the schedule in a host's file.
@@ -130,9 +131,10 @@ impl Stage {
         self.controls.borrow_mut().push(Controls { link: link.clone(), retired: retired.clone() });
         self.journal.borrow_mut().processes.push(process.clone());
         let exit = link.killed.clone().drop_guard();
-        let program = Program { stage: self, id, process, link: link.clone(), retired };
+        let program = Rc::new(Program { stage: self, id, process, link: link.clone(), retired });
         let main = async move {
-            let client = program.client();
+            // The library would look a usual pid up on the real machine.
+            let client = program.client_of(&program.link, 0);
             program.link.stopped.run_until_cancelled(Box::pin(program.run(&client))).await;
             sleep(EXIT_DELAY).await;
             drop(exit);

@@ -67,11 +67,13 @@ impl Plan {
                 let planned = (at + rng.i64(period / 4..period * 3)).min(self.start + self.length + period);
                 let until = later_downtimes.fold(planned, i64::min);
                 let fault_mix = FaultMix::draw(rng);
+                let caller =
+                    if self.seed % 2 == 1 { Caller::Cron { until } } else { Caller::Scheduler { until } };
                 schedulers.push(Firing {
                     at,
                     line: 0,
                     host,
-                    caller: Caller::Scheduler { until },
+                    caller,
                     work: rng.i64(1..self.ttl * 3 / 2),
                     failure_percent: fault_mix.failure_percent(),
                     fault: fault_mix.draw_fault(self.ttl, false, rng),

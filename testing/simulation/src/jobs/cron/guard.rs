@@ -1,0 +1,57 @@
+//! Stands for the guard of a child that was killed: it records the run, and then releases the lease.
+
+use std::error::Error;
+use std::time::Duration;
+
+use leasehold::config::LockSettings;
+use leasehold::jobs::schedule::Firing;
+use leasehold::jobs::{HeldLease, Rules, RunEnd, Runner, SavedAttempt, WorkResult};
+use leasehold::{BootTime, LeaseTicket, Leasehold, Owner, Token};
+
+use super::Line;
+use crate::jobs::check::Event;
+
+/// What a child tells its guard when the work starts.
+pub(super) struct KilledRun {
+    /// The JSON of its attempt and its firing.
+    pub(super) saved: String,
+    pub(super) owner: Owner,
+    pub(super) token: Token,
+    pub(super) began: BootTime,
+    pub(super) ticket: Option<LeaseTicket>,
+}
+
+pub(super) async fn clean_up<C>(line: &Line<C>, client: &Leasehold, run: &KilledRun) {
+    let lease = match &run.ticket {
+        Some(ticket) => client.resume(ticket.clone()).await.ok(),
+        None => None,
+    };
+    if let Err(error) = Box::pin(record(line, client, run)).await {
+        line.link.fail(&format!("a guard cannot restore its run: {error}"));
+    }
+    if let Some(lease) = lease {
+        // After a failure, the lease expires.
+        drop(lease.unused().release().await);
+    }
+}
+
+async fn record<C>(line: &Line<C>, client: &Leasehold, run: &KilledRun) -> Result<(), Box<dyn Error>> {
+    let (saved, firing): (SavedAttempt, Firing) = serde_json::from_str(&run.saved)?;
+    let attempt = saved.restore(&line.name, Vec::new(), &LockSettings::default(), Rules::Command)?;
+    let attempt = firing.assign(attempt);
+    let runner = Runner { owner: &run.owner, token: run.token, retry_for: Duration::ZERO };
+    saved.resume(&attempt, client, runner)?;
+    let end = RunEnd::new(WorkResult::Killed, client.clock().now().since(run.began));
+    if attempt.finish(client, runner, &end, &ReleasedLater).await.record.write().await.is_ok() {
+        line.link.count(Event::KillRecordedByGuard);
+    }
+    Ok(())
+}
+
+struct ReleasedLater;
+
+impl HeldLease for ReleasedLater {
+    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+        Ok(())
+    }
+}
