@@ -48,6 +48,16 @@ def test_a_client_retries_by_repeating_its_acquire(serve):
     acquire(server, "a", once=DAILY["once"])
 
 
+def test_a_retry_that_is_not_due_and_may_not_wait_is_not_given_up(serve):
+    server = serve("--max-waiters", 1)
+    fields = {"once": DAILY["once"], "retries": 1, "retry_delay": "10m"}
+    expect(release(server, acquire(server, "a", **fields), {"succeeded": False}), 204)
+    start_waiting(server, "a", **fields)
+    problem(post(server, "a", **fields), 429, "LH0429")
+    found = job(server, "a")
+    assert (found["retrying"], found["last_start"]["attempt"]) == (True, 1)
+
+
 def test_a_late_success_counts_only_with_a_standby_that_has_not_taken_over(serve):
     server = serve()
     jobs = {"unclaimed": DAILY, "taken": DAILY, "without": {"once": DAILY["once"]}}

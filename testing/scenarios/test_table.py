@@ -22,6 +22,7 @@ for module in (
     "table_lock_choices",
     "table_jobs",
     "table_standby",
+    "table_begin",
     "table_keys",
 ):
     importlib.import_module(module)

@@ -137,13 +137,13 @@ final class Driver {
     }
 
     private static String jobCode(JobRun run) throws IOException, InterruptedException {
-        run.setFailureReason("no rows");
         String ending = userCode();
         if (ending.equals("describe")) {
             System.out.println(run.attempt() + " " + run.periodStart().orElse(Instant.EPOCH).getEpochSecond());
             ending = INPUT.readLine();
         }
         if (ending.equals("fail")) {
+            run.setFailureReason("no rows");
             throw new CancellationException();
         }
         if (ending.equals("await_loss")) {

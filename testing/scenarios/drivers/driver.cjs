@@ -31,12 +31,12 @@ async function awaitLoss({ signal }) {
 }
 
 async function jobCode(run) {
-  run.setFailureReason("no rows");
   let ending = await ask("held");
   if (ending === "describe") {
     ending = await ask(`${run.attempt} ${Math.floor((run.periodStart?.getTime() ?? 0) / 1000)}`);
   }
   if (ending === "fail") {
+    run.setFailureReason("no rows");
     throw new JobFailed();
   }
   if (ending === "await_loss") {

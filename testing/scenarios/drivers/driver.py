@@ -26,10 +26,13 @@ def user_code(state: str = "held") -> str:
 
 
 def job_code(run: leasehold.JobRun) -> None:
-    run.set_failure_reason("no rows")
-    ending = user_code()
-    if ending == "describe":
-        ending = user_code(f"{run.attempt} {int(run.period_start.timestamp()) if run.period_start else 0}")
+    try:
+        ending = user_code()
+        if ending == "describe":
+            ending = user_code(f"{run.attempt} {int(run.period_start.timestamp()) if run.period_start else 0}")
+    except JobFailed:
+        run.set_failure_reason("no rows")
+        raise
     if ending == "await_loss":
         run.lost.wait()
 
@@ -53,7 +56,8 @@ def call(client: leasehold.Client) -> str:
     if KIND == "schedule":
         stop = threading.Event()
         signal.signal(signal.SIGTERM, lambda *_: stop.set())
-        make_job(client).schedule_with_lease(job_code, catch_up=duration("catch_up"), stop=stop)
+        # Java and Node.js have this grace by default.
+        make_job(client).schedule_with_lease(job_code, catch_up=duration("catch_up"), stop=stop, stop_grace="5s")
         sys.exit()
     if KIND == "job":
         result = make_job(client).run_with_lease(job_code)

@@ -1,0 +1,120 @@
+"""Limits the sequential round trips to Redis of a job and of an idempotent call. `pytest -s` prints the counts."""
+
+import contextlib
+import threading
+import time
+import uuid
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import api
+import pytest
+from features import STORES
+from front_ends import Options
+from programs import library_drivers
+from relay import Relay
+from rows import MINUTE, PERIOD
+from scene import Scene
+from support import TIMEOUT, Processes
+
+Counts = dict[str, int]
+
+# The command's counts include its login. A server's cache of pauses expires within each of these slow round trips.
+JOB_LIMITS: dict[str, Counts] = {
+    "rust": {"plain": 4, "busy": 5, "first": 8, "done": 3, "standby": 8},
+    "cli": {"plain": 6, "busy": 8, "first": 10, "done": 5, "standby": 10},
+    "http": {"plain": 8, "busy": 3, "first": 11, "done": 4, "standby": 11},
+}
+# The harness's `combined.rs` has the library's. The command makes no idempotent calls.
+HTTP_CALL_LIMITS = {"first": 9, "repeat": 2}
+
+# A stall can split a round trip in two, but cannot merge two. So the lowest count of at most this many samples stands.
+MAX_SAMPLES = 8
+# In seconds. Requests that are closer together than this belong to one round trip.
+QUIET_TIME = 0.05
+
+
+class RoundTrips:
+    """Holds back the store's replies until the client has stopped sending, and counts how often that happens."""
+
+    def __init__(self, relay: Relay) -> None:
+        self.count = 0
+        self._last_request = self._last_answered = 0.0
+        self._lock = threading.Lock()
+        relay.before_request = self._note_request
+        relay.stall(self._delay_reply)
+
+    def _note_request(self) -> None:
+        self._last_request = time.monotonic()
+
+    def _delay_reply(self) -> bool:
+        with self._lock:
+            if self._last_request > self._last_answered:
+                while (left := self._last_request + QUIET_TIME - time.monotonic()) > 0:
+                    time.sleep(left)
+                self._last_answered = self._last_request
+                self.count += 1
+        return False
+
+
+def assert_within(limits: Mapping[str, int], sample: Callable[[], Counts]) -> None:
+    lowest = sample()
+    for _ in range(MAX_SAMPLES - 1):
+        if all(lowest[case] <= limit for case, limit in limits.items()):
+            break
+        lowest = {case: min(count, lowest[case]) for case, count in sample().items()}
+    print(lowest)
+    assert {case: count for case, count in lowest.items() if count > limits[case]} == {}
+
+
+def count_jobs(scene: Scene) -> Counts:
+    trips = RoundTrips(scene.relay)
+
+    def count(expected: str, options: Options) -> int:
+        call = scene.prepare("job", **options | {"ttl": 10 * MINUTE, "connected": True})
+        before = trips.count
+        outcome = scene.begin(call).outcome()
+        if outcome == "held":
+            outcome = call.end()
+        assert outcome == expected, call.messages()
+        return trips.count - before
+
+    scene.configure(top=f'timeout = "{TIMEOUT // 2}s"')
+    counts = {
+        "plain": count("released", Options()),
+        "first": count("released", Options(period=PERIOD)),
+        "done": count("done", Options(period=PERIOD)),
+    }
+    scene.other.job(scene.name, period=PERIOD).forget()
+    counts["standby"] = count("released", Options(period=PERIOD, standby=10 * MINUTE))
+    scene.hold()
+    counts["busy"] = count("skipped", Options())
+    return counts
+
+
+@pytest.mark.parametrize("front_end", JOB_LIMITS)
+def test_round_trips_of_a_job(front_end: str, tmp_path_factory: pytest.TempPathFactory) -> None:
+    def sample() -> Counts:
+        directory = tmp_path_factory.mktemp("trips")
+        drivers = library_drivers(directory, with_java=False)
+        with contextlib.ExitStack() as cleanup:
+            return count_jobs(Scene(STORES["redis"], front_end, drivers, directory, cleanup, is_relayed=True))
+
+    assert_within(JOB_LIMITS[front_end], sample)
+
+
+def test_round_trips_of_an_idempotent_request(tmp_path: Path) -> None:
+    with Relay(STORES["redis"].url) as relay, Processes(tmp_path) as processes:
+        server = processes.serve(f"--timeout={TIMEOUT // 2}s", store=relay.url)
+        trips = RoundTrips(relay)
+
+        def sample() -> Counts:
+            key = f"charge:{uuid.uuid4()}"
+            before = trips.count
+            lease = api.acquire(server, key, idempotent=True)
+            api.expect(api.release(server, lease, {"result": 17}), 204)
+            after_first = trips.count
+            assert api.refused(server, key, "done", idempotent=True)["result"] == 17
+            return {"first": after_first - before, "repeat": trips.count - after_first}
+
+        assert_within(HTTP_CALL_LIMITS, sample)
