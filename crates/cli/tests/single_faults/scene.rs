@@ -40,6 +40,8 @@ pub(crate) struct Injection {
     pub(crate) phase: Phase,
     /// Counted from the start of the phase, so that a varying number of earlier requests does not shift it.
     pub(crate) request: u64,
+    /// How many requests the victim sent while it waited for the rival, in the run without a fault.
+    pub(crate) while_waiting: u64,
 }
 
 pub(crate) struct Scene<'a> {
@@ -50,6 +52,8 @@ pub(crate) struct Scene<'a> {
     is_armed: bool,
     /// The victim's request count at the start of each phase that it has reached.
     phase_starts: Vec<u64>,
+    /// How many requests the victim had sent when a rival that was first ended its work.
+    pub(crate) while_waiting: u64,
 }
 
 impl<'a> Scene<'a> {
@@ -62,7 +66,8 @@ impl<'a> Scene<'a> {
         injection: Option<Injection>,
         starting: &Mutex<()>,
     ) -> Self {
-        let mut scene = Self { sandbox, work, injection, is_armed: false, phase_starts: Vec::new() };
+        let mut scene =
+            Self { sandbox, work, injection, is_armed: false, phase_starts: Vec::new(), while_waiting: 0 };
         let turn = starting.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut victim, mut rival) = scene.start_clients();
         drop(turn);
@@ -142,13 +147,18 @@ impl<'a> Scene<'a> {
     }
 
     /// Returns when the victim works, or never will. If the rival is first, its work ends after a while.
-    fn wait_for_victims_turn(&self, victim: &mut Client<'_>, rival: &Client<'_>) {
+    fn wait_for_victims_turn(&mut self, victim: &mut Client<'_>, rival: &Client<'_>) {
         self.until("a client works", || self.sandbox.logged("start") > 0 || victim.has_exited());
         if !rival.is_working() {
             return;
         }
         let elapsed = stopwatch();
-        self.until("the rival has worked", || elapsed() > RIVAL_WORKS);
+        // A waiter that polls sends fewer requests on a busy machine, so the rival also waits for their number.
+        let expected = self.injection.map_or(0, |injection| injection.while_waiting);
+        self.until("the rival has worked", || {
+            elapsed() > RIVAL_WORKS && (self.has_fired() || self.proxy().counts().requests >= expected)
+        });
+        self.while_waiting = self.proxy().counts().requests;
         rival.end_work();
         if !self.work.is_keyed() {
             self.until("the victim works", || victim.has_started_work() || victim.has_exited());

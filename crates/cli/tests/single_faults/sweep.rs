@@ -32,6 +32,7 @@ pub(crate) fn run(store: Store, work: Work, phases: &[Phase], faults: &[Fault]) 
     let sweep = Arc::new(Sweep { work, starting: Mutex::new(()), fired: 0.into(), missed: 0.into() });
     let sandbox = Sandbox::new(&backend, "count");
     let without_fault = Scene::play(&sandbox, work, None, &sweep.starting);
+    let while_waiting = without_fault.while_waiting;
     let mut cases = Vec::new();
     for &phase in phases {
         let requests = without_fault.requests(phase);
@@ -40,7 +41,7 @@ pub(crate) fn run(store: Store, work: Work, phases: &[Phase], faults: &[Fault]) 
         assert!(requests >= least, "only {requests} requests were seen {phase:?} the work");
         for request in 0..requests {
             for &fault in faults {
-                cases.push(case(sweep.clone(), Injection { fault, phase, request }));
+                cases.push(case(sweep.clone(), Injection { fault, phase, request, while_waiting }));
             }
         }
     }
@@ -57,7 +58,7 @@ fn cases_at_once(store: Store) -> usize {
 }
 
 fn case(sweep: Arc<Sweep>, injection: Injection) -> Case {
-    let Injection { fault, phase, request } = injection;
+    let Injection { fault, phase, request, while_waiting: _ } = injection;
     let label = format!("{:?}: {fault:?} at request {request} {phase:?} the work", sweep.work);
     Case::new(label, move |sandbox| {
         let scene = Scene::play(sandbox, sweep.work, Some(injection), &sweep.starting);
