@@ -75,7 +75,7 @@ pub fn verify(plan: &Plan, log: &Log) -> Verdict {
 fn check_overlaps(plan: &Plan, log: &Log, verdict: &mut Verdict) {
     let mut runs_by_key: BTreeMap<Option<i64>, Vec<&Run>> = BTreeMap::new();
     for process in &log.processes {
-        runs_by_key.entry(plan.key_at(&process.firing, process.wall)).or_default().extend(&process.runs);
+        runs_by_key.entry(plan.key_of(&process.firing)).or_default().extend(&process.runs);
     }
     for runs in runs_by_key.values_mut() {
         runs.sort_by_key(|run| run.from);

@@ -234,13 +234,16 @@ impl Plan {
     /// Returns the period that a firing is for, if the host's clock showed `wall`.
     pub(super) fn period_at(&self, firing: &Firing, wall: i64) -> Period {
         let periods = &self.hosts[firing.host].periods[firing.line];
+        // A call has its key before it starts, however long that takes.
+        let wall =
+            if self.lines[firing.line].has_keys { firing.at + self.hosts[firing.host].skew } else { wall };
         let time = wall + self.lines[firing.line].tolerance;
         periods[periods.partition_point(|period| period.start <= time).saturating_sub(1)]
     }
 
-    /// Returns the key of a firing, if its line has keys.
-    pub(super) fn key_at(&self, firing: &Firing, wall: i64) -> Option<i64> {
-        if self.lines[firing.line].has_keys { Some(self.period_at(firing, wall).id) } else { None }
+    /// Returns the key of a firing, if its line has keys. It is the id of the period in which the host's clock is.
+    pub(super) fn key_of(&self, firing: &Firing) -> Option<i64> {
+        if self.lines[firing.line].has_keys { Some(self.period_at(firing, firing.at).id) } else { None }
     }
 
     fn draw_firings(&self, rng: &mut Rng) -> Vec<Firing> {
@@ -295,10 +298,10 @@ impl Plan {
             fault: fault_mix.draw_fault(self.ttl, line.inner_zone.is_some(), rng),
             ..on_time
         };
-        if !line.has_keys {
-            return Some(firing);
-        }
-        let caller = pick(&mut shared, &[Caller::Once, Caller::Idempotent]);
+        let Some(key) = self.key_of(&firing) else { return Some(firing) };
+        // All calls with a key use the same API, because `once` stores no result for `idempotent` to return. An early or late
+        // call has the key of another period.
+        let caller = if key / line.schedule.length() % 2 == 0 { Caller::Once } else { Caller::Idempotent };
         let fault =
             if rng.u8(..3) == 0 { Some(self.draw_fault_of_combined_request(rng)) } else { firing.fault };
         Some(Firing { caller, fault, ..firing })

@@ -117,8 +117,7 @@ impl Program {
     }
 
     fn key(&self) -> String {
-        let wall = self.link.note(|process, _| process.wall);
-        format!("{NAME}-{}", self.plan.key_at(&self.firing, wall).unwrap_or_default())
+        format!("{NAME}-{}", self.plan.key_of(&self.firing).unwrap_or_default())
     }
 
     async fn once(&self, client: &Leasehold) -> Outcome {
