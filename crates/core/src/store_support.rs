@@ -30,7 +30,7 @@ pub use claim_kind::ClaimKind;
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };
-pub use default_file::{Lookup, absolute_variable, default_database};
+pub use default_file::{Lookup, PROCESS_VARIABLES, absolute_variable, default_database};
 pub use dial::connect_promptly;
 pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};

@@ -8,6 +8,9 @@ use crate::sys;
 /// Reads an environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
+/// Reads the variables of this process.
+pub const PROCESS_VARIABLES: Lookup<'static> = &|name| std::env::var_os(name);
+
 /// Reads an absolute path from an environment variable. Ignores a relative one, as the XDG specification
 /// requires, because it would depend on the working directory.
 pub fn absolute_variable(lookup: Lookup<'_>, name: &str) -> Option<PathBuf> {

@@ -18,6 +18,7 @@ pub use self::{
     probe::speaks_tls,
     system::to_pem,
 };
+use super::Lookup;
 use crate::url::files::RotatedFile;
 use crate::{StoreUrl, UrlError};
 
@@ -68,7 +69,8 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Combines files that a store has found under its own option names with the URL's `server_name`.
+    /// Combines files that a store has found under its own option names with the URL's `server_name`. The system's
+    /// CAs are those of this process.
     ///
     /// # Errors
     ///
@@ -89,17 +91,21 @@ impl TlsOptions {
             _ => verify,
         };
         let server_name = url.options.get("server_name").cloned();
-        let system = SystemCas::current();
+        let system = SystemCas::default();
         Ok(Self { verify, ca, identity, server_name, adds_system_roots: false, system, needs_tls_1_3: false })
     }
 
     /// Parses the options of a URL whose scheme says whether it `is_encrypted`, and reads the files that they
-    /// name. Returns `None` if it is not encrypted.
+    /// name. Returns `None` if it is not encrypted. The `variables` may name other CAs for the system's.
     ///
     /// # Errors
     ///
     /// Fails if a file cannot be read, or if an option is invalid or would have no effect.
-    pub fn from_url(url: &StoreUrl, is_encrypted: bool) -> Result<Option<Self>, UrlError> {
+    pub fn from_url(
+        url: &StoreUrl,
+        is_encrypted: bool,
+        variables: Lookup<'_>,
+    ) -> Result<Option<Self>, UrlError> {
         if !is_encrypted {
             let mut names = ["ca", "cert", "key", "server_name", "tls_verify"].into_iter();
             let Some(name) = names.find(|name| url.options.contains_key(*name)) else { return Ok(None) };
@@ -113,7 +119,8 @@ impl TlsOptions {
         let open =
             |name| url.options.get(name).map(|path| RotatedFile::open(name, path.as_ref())).transpose();
         let verify = Verify::from_url(url)?.unwrap_or(Verify::Full);
-        Self::new(url, verify, open("ca")?, client_identity(open("cert")?, open("key")?)?).map(Some)
+        let options = Self::new(url, verify, open("ca")?, client_identity(open("cert")?, open("key")?)?)?;
+        Ok(Some(Self { system: SystemCas::named_by(variables), ..options }))
     }
 
     /// Returns how much is verified. It is [`Verify::Issuer`] only with a CA file.
@@ -138,7 +145,7 @@ mod tests {
     fn parse(query: &str, is_encrypted: bool) -> Result<Option<Verify>, UrlError> {
         let query = query.replace("FILE", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"));
         let url = format!("redis+cluster://h?{query}").parse()?;
-        Ok(TlsOptions::from_url(&url, is_encrypted)?.map(|options| options.verify()))
+        Ok(TlsOptions::from_url(&url, is_encrypted, &|_| None)?.map(|options| options.verify()))
     }
 
     #[test]

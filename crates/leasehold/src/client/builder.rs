@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{SystemCas, fetched_secret, load_secret};
+use leasehold_core::store_support::{fetched_secret, load_secret};
 use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
@@ -285,8 +285,7 @@ impl Builder {
         let clock = shared.clock.clone();
         let opener = move || {
             let variables = |name: &str| for_store.get(name);
-            let open = || open::open(&url, clock, detached, few_connections, &variables);
-            let Opened { store, created } = SystemCas::named_by(&variables).during(open)?;
+            let Opened { store, created } = open::open(&url, clock, detached, few_connections, &variables)?;
             drop(ca_file);
             // Received below, after the store has opened.
             drop(created_sender.send(created));

@@ -56,10 +56,7 @@ pub(crate) struct Opened {
 /// Opens the store at `url`. Unless `detached` is set, its leases end when this process exits, if the store
 /// supports that. May block on file I/O.
 #[cfg_attr(
-    not(all(
-        feature = "sqlite",
-        any(feature = "postgres", all(feature = "mysql", feature = "kubernetes-base"))
-    )),
+    not(all(feature = "sqlite", any(feature = "postgres", feature = "mysql"))),
     expect(unused_variables, reason = "each of the last three concerns only some stores")
 )]
 pub(crate) fn open(
@@ -90,12 +87,12 @@ pub(crate) fn open(
         | Scheme::RedissSentinel
         | Scheme::RedisCluster
         | Scheme::RedissCluster => {
-            let store = leasehold_redis::RedisStore::open_with(url, clock)?;
+            let store = leasehold_redis::RedisStore::open_with_variables(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "redis")]
         Scheme::RedlockRedis | Scheme::RedlockRediss => {
-            let nodes = leasehold_redis::RedisNodes::open_with(url, &clock)?;
+            let nodes = leasehold_redis::RedisNodes::open_with_variables(url, &clock, variables)?;
             let extra_time = nodes.extra_time();
             let stores = nodes.stores.into_iter().map(|store| Arc::new(store) as Arc<dyn Store>).collect();
             let quorum = Quorum::builder(stores).clock(clock).label(nodes.label).nodes_keep_tombstones();
@@ -105,17 +102,17 @@ pub(crate) fn open(
         }
         #[cfg(feature = "etcd")]
         Scheme::Etcd | Scheme::Etcds => {
-            let store = leasehold_etcd::EtcdStore::open_with(url, clock)?;
+            let store = leasehold_etcd::EtcdStore::open_with_variables(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "mysql")]
         Scheme::Mysql | Scheme::Mariadb => {
-            let store = leasehold_mysql::open_dyn(url, clock, few_connections)?;
+            let store = leasehold_mysql::open_dyn(url, clock, few_connections, variables)?;
             Ok(Opened { store, created: None })
         }
         #[cfg(feature = "zookeeper")]
         Scheme::Zookeeper | Scheme::Zookeepers => {
-            let store = leasehold_zookeeper::ZooKeeperStore::open_with(url, clock)?;
+            let store = leasehold_zookeeper::ZooKeeperStore::open_with_variables(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "postgres")]
@@ -129,7 +126,7 @@ pub(crate) fn open(
         }
         #[cfg(feature = "mongodb-base")]
         Scheme::Mongodb | Scheme::MongodbSrv => {
-            Ok(Opened { store: leasehold_mongodb::open_dyn(url, clock)?, created: None })
+            Ok(Opened { store: leasehold_mongodb::open_dyn(url, clock, variables)?, created: None })
         }
         other => Err(left_out::error(other).into()),
     }

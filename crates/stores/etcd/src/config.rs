@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Patience, TlsClient, TlsOptions};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
@@ -29,7 +29,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Parses the URL and reads the files that it names.
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options: _ } = url;
         let encrypted = match scheme {
@@ -39,7 +39,7 @@ impl Settings {
                 return Err(UrlError::new(format!("{url} is not an etcd URL"), "etcd://host1,host2,host3"));
             }
         };
-        let tls = TlsOptions::from_url(url, encrypted)?.map(TlsClient::new).transpose()?;
+        let tls = TlsOptions::from_url(url, encrypted, variables)?.map(TlsClient::new).transpose()?;
         let login = match (user.clone(), url.password_or_file()?) {
             (Some(user), Some(password)) => Some((user, password)),
             (None, None) => None,
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse(&text.parse()?, &|_| None)
     }
 
     #[test]

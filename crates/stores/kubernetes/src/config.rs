@@ -40,7 +40,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // No `..`, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts, path, options } = url;
         let is_plain =
@@ -68,8 +68,8 @@ impl Settings {
         Ok(Self {
             namespace,
             kubeconfig,
-            place: Place::of(&|name| std::env::var_os(name)),
-            system_cas: SystemCas::current(),
+            place: Place::of(variables),
+            system_cas: SystemCas::named_by(variables),
             context: option("context"),
             timeout: url.timeout()?,
             is_timeout_explicit: option("timeout").is_some(),
@@ -78,11 +78,6 @@ impl Settings {
             pace: Arc::default(),
             is_namespace_checked: Arc::default(),
         })
-    }
-
-    /// Finds the cluster by these variables, instead of the process's.
-    pub(crate) fn with_variables(self, variables: Lookup<'_>) -> Self {
-        Self { place: Place::of(variables), ..self }
     }
 
     /// Runs the login plug-in, if there is one, and waits for it. The first request reports any failure.
@@ -186,7 +181,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse(&text.parse()?, &|_| None)
     }
 
     #[test]

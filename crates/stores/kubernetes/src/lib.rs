@@ -20,7 +20,7 @@ mod store;
 use std::sync::Arc;
 
 use leasehold_adapter::Adapter;
-use leasehold_core::store_support::Lookup;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 use self::config::Settings;
@@ -41,7 +41,7 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 ///
 /// As [`open`].
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
-    Ok(with_settings(Settings::parse(url)?, clock))
+    Ok(with_settings(Settings::parse(url, PROCESS_VARIABLES)?, clock))
 }
 
 fn with_settings(settings: Settings, clock: Clock) -> impl Store + use<> {
@@ -56,7 +56,7 @@ fn with_settings(settings: Settings, clock: Clock) -> impl Store + use<> {
 /// It blocks while a login plug-in runs, because no timeout of a request applies here.
 #[doc(hidden)]
 pub fn open_dyn(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Arc<dyn Store>> {
-    let settings = Settings::parse(url)?.with_variables(variables);
+    let settings = Settings::parse(url, variables)?;
     settings.log_in_now();
     Ok(Arc::new(with_settings(settings, clock)))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold_adapter::{Profile, Timing};
 use leasehold_core::store_support::{
-    RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, check_unix_socket,
+    Lookup, RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, check_unix_socket,
 };
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
@@ -66,7 +66,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // No `..`, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
         let hosts = match scheme {
@@ -141,7 +141,7 @@ impl Settings {
         };
         Ok(Self {
             connection,
-            system_cas: SystemCas::current(),
+            system_cas: SystemCas::named_by(variables),
             password,
             database,
             collection,
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse(&text.parse()?, &|_| None)
     }
 
     #[test]

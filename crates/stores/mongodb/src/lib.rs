@@ -17,6 +17,7 @@ mod store;
 use std::sync::Arc;
 
 use leasehold_adapter::Adapter;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 /// Creates a store from a `mongodb:` or `mongodb+srv:` URL. It connects at the first request.
@@ -34,13 +35,16 @@ pub fn open(url: &StoreUrl) -> Result<impl Store + use<>> {
 ///
 /// As [`open`].
 pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<impl Store + use<>> {
-    let settings = config::Settings::parse(url)?;
+    Ok(with_settings(config::Settings::parse(url, PROCESS_VARIABLES)?, clock))
+}
+
+fn with_settings(settings: config::Settings, clock: Clock) -> impl Store + use<> {
     let handshake = settings.handshake.clone();
-    Ok(conn::SlowStart { store: Adapter::with_clock(store::MongoDb(settings), clock), handshake })
+    conn::SlowStart { store: Adapter::with_clock(store::MongoDb(settings), clock), handshake }
 }
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
 #[doc(hidden)]
-pub fn open_dyn(url: &StoreUrl, clock: Clock) -> Result<Arc<dyn Store>> {
-    Ok(Arc::new(open_with(url, clock)?))
+pub fn open_dyn(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Arc<dyn Store>> {
+    Ok(Arc::new(with_settings(config::Settings::parse(url, variables)?, clock)))
 }

@@ -5,7 +5,7 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::check_unix_socket;
+use leasehold_core::store_support::{Lookup, check_unix_socket};
 use leasehold_core::{Check, Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 use sqlx::ConnectOptions;
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Server {
 
 impl Settings {
     /// Parses the URL and reads the files that it names.
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // No `..` in the pattern, so a new URL field cannot be ignored by accident.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options: _ } = url;
         if !matches!(scheme, Scheme::Mysql | Scheme::Mariadb) {
@@ -65,7 +65,7 @@ impl Settings {
             return Err(UrlError::new("the URL has no database", help));
         }
         let password = url.password_or_file()?;
-        let (tls, common, warning) = tls::configure(url)?;
+        let (tls, common, warning) = tls::configure(url, variables)?;
         let common = common
             .username(&user)
             .database(path)
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse(&text.parse()?, &|_| None)
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
+use leasehold_core::store_support::Lookup;
 use leasehold_core::{Check, Clock, Secret, StoreErrorKind, StoreUrl, UrlError};
 use leasehold_sql::{
     Answer, Cell, Connection, Failure, Hosts, Pace, Precedence, Recovery, Result, Row, Standing, Statement,
@@ -69,8 +70,8 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(url: &StoreUrl) -> Result<Self, UrlError> {
-        let settings = Settings::parse(url)?;
+    pub(crate) fn new(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
+        let settings = Settings::parse(url, variables)?;
         let pace = Arc::new(Pace::for_url(url));
         let names = settings.servers.iter().map(|server| server.name.clone()).collect();
         let hosts =

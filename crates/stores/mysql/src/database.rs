@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Check, Health, StoreErrorKind, StoreUrl, UrlError};
 use leasehold_sql::{
     Database, Dialect, Failure, GateSql, Hosts, ListenCallback, Pace, Result, SingleShortcuts, Statement,
@@ -20,6 +21,12 @@ const MAX_IDLE: Duration = Duration::from_secs(25);
 #[derive(Debug, Clone)]
 pub struct MySql {
     connector: Arc<Connector>,
+}
+
+impl MySql {
+    pub(crate) fn new(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
+        Ok(Self { connector: Arc::new(Connector::new(url, variables)?) })
+    }
 }
 
 #[async_trait]
@@ -40,7 +47,7 @@ impl Database for MySql {
     const FIND_LAYOUT_TABLE: Option<&'static str> = Some("SHOW TABLES LIKE '{t}layout'");
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        Ok(Self { connector: Arc::new(Connector::new(url)?) })
+        Self::new(url, PROCESS_VARIABLES)
     }
 
     fn label(&self) -> &str {

@@ -40,6 +40,7 @@ mod error;
 use std::sync::Arc;
 
 pub use database::MySql;
+use leasehold_core::store_support::Lookup;
 use leasehold_core::{Clock, Result, Store, StoreUrl};
 
 /// A store that keeps locks in MySQL or MariaDB tables. Clones share one connection pool.
@@ -47,8 +48,13 @@ pub type MySqlStore = leasehold_sql::SqlStore<MySql>;
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
 #[doc(hidden)]
-pub fn open_dyn(url: &StoreUrl, clock: Clock, few_connections: bool) -> Result<Arc<dyn Store>> {
-    let store = MySqlStore::open_with(url, clock)?;
+pub fn open_dyn(
+    url: &StoreUrl,
+    clock: Clock,
+    few_connections: bool,
+    variables: Lookup<'_>,
+) -> Result<Arc<dyn Store>> {
+    let store = MySqlStore::of(MySql::new(url, variables)?, clock)?;
     let store = if few_connections { store.few_connections() } else { store };
     Ok(Arc::new(store))
 }

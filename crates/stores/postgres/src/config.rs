@@ -7,7 +7,7 @@ pub(crate) mod tls;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, check_unix_socket};
+use leasehold_core::store_support::{Lookup, SystemCas, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
 
@@ -53,7 +53,10 @@ pub(crate) struct Settings {
 impl Settings {
     /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
-        Self::parse_in(url, &|name| variables(name)?.into_string().ok().filter(|value| !value.is_empty()))
+        let env = |name: &str| variables(name)?.into_string().ok().filter(|value| !value.is_empty());
+        let mut settings = Self::parse_in(url, &env)?;
+        settings.tls.options.system = SystemCas::named_by(variables);
+        Ok(settings)
     }
 
     /// The environment never chooses the server, database or schema: two processes with the same URL must

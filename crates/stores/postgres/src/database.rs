@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::Lookup;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Check, StoreUrl, UrlError};
 use leasehold_sql::{Database, Dialect, GateSql, Hosts, ListenCallback, Pace, Result, Shortcuts, Statement};
 
@@ -46,7 +46,7 @@ impl Database for Postgres {
     );
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
-        Self::new(url, &|name| std::env::var_os(name))
+        Self::new(url, PROCESS_VARIABLES)
     }
 
     fn label(&self) -> &str {

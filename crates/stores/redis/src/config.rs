@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Patience, TlsClient, TlsOptions, check_unix_socket};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The maximum TTL of a lease.
@@ -154,7 +154,7 @@ impl Topology {
 
 impl Settings {
     /// Parses the URL and reads the files that it names.
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
         let tls = match scheme {
@@ -169,7 +169,7 @@ impl Settings {
                 ));
             }
         };
-        let tls = TlsOptions::from_url(url, tls)?.map(TlsClient::new).transpose()?;
+        let tls = TlsOptions::from_url(url, tls, variables)?.map(TlsClient::new).transpose()?;
         let (topology, database) = match scheme {
             Scheme::RedisUnix if path.is_empty() => {
                 return Err(UrlError::new(
@@ -329,7 +329,7 @@ fn database(path: &str, example: &str) -> Result<i64, UrlError> {
 /// Returns the settings of a plain `rediss:` URL.
 #[cfg(test)]
 pub(crate) fn default_tls() -> Tls {
-    let options = TlsOptions::from_url(&"rediss://h".parse().unwrap(), true).unwrap();
+    let options = TlsOptions::from_url(&"rediss://h".parse().unwrap(), true, &|_| None).unwrap();
     options.map(|options| TlsClient::new(options).unwrap())
 }
 
@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings> {
-        Ok(Settings::parse(&text.parse().unwrap())?)
+        Ok(Settings::parse(&text.parse().unwrap(), &|_| None)?)
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::Patience;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES, Patience};
 use leasehold_core::{Clock, Result, Scheme, StoreUrl, UrlError};
 
 use crate::config::{DEFAULT_PORT, MAX_TTL, Settings};
@@ -45,6 +45,12 @@ impl RedisNodes {
     /// Returns an error if the URL is invalid (for example, if it lists a server twice) or a file that it
     /// names cannot be read.
     pub fn open_with(url: &StoreUrl, clock: &Clock) -> Result<Self> {
+        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
+    }
+
+    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
+    #[doc(hidden)]
+    pub fn open_with_variables(url: &StoreUrl, clock: &Clock, variables: Lookup<'_>) -> Result<Self> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts, path, options } = url;
         let node_scheme = match scheme {
@@ -90,8 +96,8 @@ impl RedisNodes {
             let path = path.clone();
             let hosts = vec![host.clone()];
             let options = node_options.clone();
-            let mut settings =
-                Settings::parse(&StoreUrl { scheme: node_scheme, user, password, hosts, path, options })?;
+            let node = StoreUrl { scheme: node_scheme, user, password, hosts, path, options };
+            let mut settings = Settings::parse(&node, variables)?;
             settings.meter = Some(Arc::new(Patience::of(url)?));
             let quorum = quorum.get_or_insert_with(|| Quorum::new(&url.hosts, &settings.prefix, epoch));
             RedisStore::new(settings, &Dialer::default(), Some(quorum.clone()), clock.clone())

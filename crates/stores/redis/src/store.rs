@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Direct, Doctor,
     Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind,
@@ -44,7 +44,13 @@ impl RedisStore {
     ///
     /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        Self::new(Settings::parse(url)?, &Dialer::default(), None, clock)
+        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
+    }
+
+    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
+    #[doc(hidden)]
+    pub fn open_with_variables(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
+        Self::new(Settings::parse(url, variables)?, &Dialer::default(), None, clock)
     }
 
     /// Like [`open_with`](Self::open_with), but opens connections through `dial`.
@@ -53,7 +59,7 @@ impl RedisStore {
     ///
     /// Same as [`open`](Self::open).
     pub fn open_through(url: &StoreUrl, clock: Clock, dial: Arc<dyn Dial>) -> Result<Self> {
-        Self::new(Settings::parse(url)?, &Dialer(Some(dial)), None, clock)
+        Self::new(Settings::parse(url, PROCESS_VARIABLES)?, &Dialer(Some(dial)), None, clock)
     }
 
     pub(crate) fn new(

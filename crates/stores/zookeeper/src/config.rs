@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Patience, TlsClient, TlsOptions};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// ZooKeeper's default `tickTime`.
@@ -49,7 +49,7 @@ pub(crate) enum Login {
 
 impl Settings {
     /// Parses the URL and reads the files that it names.
-    pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
+    pub(crate) fn parse(url: &StoreUrl, variables: Lookup<'_>) -> Result<Self, UrlError> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user: _, password: _, hosts: _, path, options } = url;
         if !matches!(scheme, Scheme::Zookeeper | Scheme::Zookeepers) {
@@ -59,8 +59,9 @@ impl Settings {
             ));
         }
         let login = login(url)?;
-        let tls =
-            TlsOptions::from_url(url, *scheme == Scheme::Zookeepers)?.map(TlsClient::new).transpose()?;
+        let tls = TlsOptions::from_url(url, *scheme == Scheme::Zookeepers, variables)?
+            .map(TlsClient::new)
+            .transpose()?;
         let inherits_acl = match options.get("acl").map(String::as_str) {
             None | Some("creator") => false,
             Some("root") => true,
@@ -135,7 +136,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Settings, UrlError> {
-        Settings::parse(&text.parse()?)
+        Settings::parse(&text.parse()?, &|_| None)
     }
 
     #[test]

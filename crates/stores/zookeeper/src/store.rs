@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::{ClaimKind, never_connected};
+use leasehold_core::store_support::{ClaimKind, Lookup, PROCESS_VARIABLES, never_connected};
 use leasehold_core::{
     BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
     Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner,
@@ -50,7 +50,13 @@ impl ZooKeeperStore {
     ///
     /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        Ok(Self(Arc::new(Context::new(Settings::parse(url)?, clock))))
+        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
+    }
+
+    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
+    #[doc(hidden)]
+    pub fn open_with_variables(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
+        Ok(Self(Arc::new(Context::new(Settings::parse(url, variables)?, clock))))
     }
 
     async fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {

@@ -1,17 +1,11 @@
 //! The system's CAs, which a caller's `SSL_CERT_FILE` and `SSL_CERT_DIR` replace.
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 
 use crate::store_support::Lookup;
 
 const FILE: &str = "SSL_CERT_FILE";
 const DIRECTORIES: &str = "SSL_CERT_DIR";
-
-thread_local! {
-    /// The stores' public constructors take only a URL, so this is how they learn of a caller's variables.
-    static CURRENT: RefCell<SystemCas> = RefCell::default();
-}
 
 /// Where a store finds the system's CAs. The default is wherever the process does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,20 +26,6 @@ impl SystemCas {
         let directories = variables(DIRECTORIES).unwrap_or_default();
         let directories = std::env::split_paths(&directories).filter(is_set).collect();
         Self { file, directories }
-    }
-
-    /// Makes these the [current](Self::current) ones while `open` runs.
-    pub fn during<T>(self, open: impl FnOnce() -> T) -> T {
-        let before = CURRENT.replace(self);
-        let opened = open();
-        CURRENT.set(before);
-        opened
-    }
-
-    /// Returns those of the store that this thread is opening.
-    #[must_use]
-    pub fn current() -> Self {
-        CURRENT.with_borrow(Clone::clone)
     }
 
     /// Reads the certificates that a caller has named. Returns `None` if the process's apply.

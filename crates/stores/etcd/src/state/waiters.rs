@@ -465,7 +465,7 @@ mod tests {
 
     fn connection() -> Connection {
         let url = "etcd://127.0.0.1:1".parse().unwrap();
-        Connection::new(&crate::config::Settings::parse(&url).unwrap()).unwrap()
+        Connection::new(&crate::config::Settings::parse(&url, &|_| None).unwrap()).unwrap()
     }
 
     fn deleted(key: &str, revision: i64) -> KeyEvent {

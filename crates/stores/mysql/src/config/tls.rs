@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{
-    Loaded, RotatedFile, TlsClient, TlsOptions, Verify, client_identity, to_pem,
+    Loaded, Lookup, RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, client_identity, to_pem,
 };
 use leasehold_core::{Check, Code, Scheme, StoreUrl, UrlError};
 use leasehold_sql::{aliased, invalid_option};
@@ -70,7 +70,10 @@ impl DriverOptions {
 
 /// Reads the certificate files that the URL names, and returns them with the driver's other TLS options and any
 /// warning about them.
-pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOptions, Option<Check>), UrlError> {
+pub(super) fn configure(
+    url: &StoreUrl,
+    variables: Lookup<'_>,
+) -> Result<(TlsClient, MySqlConnectOptions, Option<Check>), UrlError> {
     let name = |names: &[&'static str]| aliased(url, names).map(|found| found.map(|(name, _)| name));
     let mut ca = name(&["ca", "ssl-ca", "ssl_ca", "sslca"])?;
     let mut cert = name(&["cert", "ssl-cert", "ssl_cert", "sslcert"])?;
@@ -95,7 +98,8 @@ pub(super) fn configure(url: &StoreUrl) -> Result<(TlsClient, MySqlConnectOption
         file.map(|(name, path)| RotatedFile::open(name, path.as_ref())).transpose()
     };
     // The driver does its own verification, so `Verify` has no effect here.
-    let files = TlsOptions::new(url, Verify::Full, open(ca)?, client_identity(open(cert)?, open(key)?)?)?;
+    let mut files = TlsOptions::new(url, Verify::Full, open(ca)?, client_identity(open(cert)?, open(key)?)?)?;
+    files.system = SystemCas::named_by(variables);
     let warning = warning(url, mode, ca.and_then(|name| url.options.get(name)).map(String::as_str));
     Ok((TlsClient::new(files)?, options.enable_cleartext_plugin(sends_cleartext(url, mode)?), warning))
 }
