@@ -69,6 +69,17 @@ struct Call {
 }
 
 impl Call {
+    /// Returns a request, and the future of its response. Dropping that gives the request up.
+    fn new(
+        kind: Kind,
+        names: Vec<LockName>,
+        statements: Vec<Statement>,
+    ) -> (Self, impl Future<Output = Response>) {
+        let (reply, response) = oneshot::channel();
+        let response = async { response.await.unwrap_or_else(|_| Err(Failure::shut_down())) };
+        (Self { kind, names, statements, reply }, response)
+    }
+
     fn text_bytes(&self) -> usize {
         let values = self.statements.iter().flat_map(|statement| &statement.values);
         values.map(|value| if let Value::Text(Some(text)) = value { text.len() } else { 0 }).sum()
@@ -116,9 +127,9 @@ impl<D: Database> Client<D> {
         names: &[LockName],
         statements: Vec<Statement>,
     ) -> Response {
-        let (reply, response) = oneshot::channel();
-        self.enqueue(Call { kind, names: names.to_vec(), statements, reply });
-        response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
+        let (call, response) = Call::new(kind, names.to_vec(), statements);
+        self.enqueue(call);
+        response.await
     }
 
     /// Like [`send`](Self::send), for a request that has found a row locked and would delay the others again.
@@ -128,9 +139,9 @@ impl<D: Database> Client<D> {
         names: &[LockName],
         statements: Vec<Statement>,
     ) -> Response {
-        let (reply, response) = oneshot::channel();
-        self.send_alone(Call { kind, names: names.to_vec(), statements, reply });
-        response.await.unwrap_or_else(|_| Err(Failure::shut_down()))
+        let (call, response) = Call::new(kind, names.to_vec(), statements);
+        self.send_alone(call);
+        response.await
     }
 
     fn enqueue(self: &Arc<Self>, call: Call) {

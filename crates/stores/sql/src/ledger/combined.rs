@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::slice;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{BootTime, Claim, ClaimId, LockName, Marker, MarkerOutcome, UnlessMarked};
+use leasehold_core::{Claim, ClaimId, LockName, Marker, MarkerOutcome, UnlessMarked};
 use tokio::sync::oneshot;
 
 use super::{decode_marker, marker_id, put_statements, write};
@@ -16,7 +15,7 @@ use crate::conn::pipeline::Kind;
 use crate::conn::pool::Priority;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
-use crate::ops::shortcuts::{ShortcutState, Statements, granted_status};
+use crate::ops::shortcuts::{Pause, ShortcutState, Statements, granted_status};
 use crate::schema::rows::decode_token;
 use crate::schema::statement::{Row, Statement, Value};
 
@@ -28,7 +27,8 @@ const PAUSE: Duration = Duration::from_secs(10);
 pub(crate) struct MarkedClaims<D: Database> {
     context: Arc<Context<D>>,
     lane: Lane<Job>,
-    paused_until: Mutex<BootTime>,
+    /// It is not that of the shortcuts: a user without the grants for markers keeps those for plain locks.
+    pause: Pause,
 }
 
 #[derive(Debug)]
@@ -40,14 +40,16 @@ struct Job {
 
 impl<D: Database> MarkedClaims<D> {
     pub(crate) fn new(context: Arc<Context<D>>) -> Arc<Self> {
-        Arc::new(Self { context, lane: Lane::default(), paused_until: Mutex::default() })
+        Arc::new(Self { context, lane: Lane::default(), pause: Pause::default() })
     }
 
     pub(crate) async fn claim(self: &Arc<Self>, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
         let client = &self.context.client;
-        let is_paused = client.clock.now() < *self.paused_until.lock().ignore_poison();
         let is_plain = claim.succeeds.is_none() && claim.proposed.is_none();
-        let Some(shortcuts) = self.context.usable_shortcuts().filter(|_| is_plain && !is_paused) else {
+        if !is_plain || !self.pause.is_over(client.clock.now()) {
+            return Ok(UnlessMarked::Declined);
+        }
+        let Some(shortcuts) = self.context.usable_shortcuts() else {
             return Ok(UnlessMarked::Declined);
         };
         client.pool.keep_connection(true);
@@ -115,7 +117,7 @@ impl<D: Database> MarkedClaims<D> {
             Err(failure) if failure.recovery() == Recovery::Away => return Err(failure.unknown()),
             Err(failure) => {
                 if failure.recovery() != Recovery::Again {
-                    *self.paused_until.lock().ignore_poison() = client.clock.now().after(PAUSE);
+                    self.pause.begin(client.clock.now(), PAUSE);
                 }
                 return Ok(BTreeMap::new());
             }

@@ -41,6 +41,22 @@ pub(crate) enum Statements {
     Single(SingleQueries),
 }
 
+/// The time after a refusal during which some statements are not tried.
+#[derive(Debug, Default)]
+pub(crate) struct Pause {
+    until: Mutex<BootTime>,
+}
+
+impl Pause {
+    pub(crate) fn begin(&self, now: BootTime, length: Duration) {
+        *self.until.lock().ignore_poison() = now.after(length);
+    }
+
+    pub(crate) fn is_over(&self, now: BootTime) -> bool {
+        now >= *self.until.lock().ignore_poison()
+    }
+}
+
 /// The statements, and what decides whether they are tried.
 #[derive(Debug)]
 pub(crate) struct ShortcutState {
@@ -49,7 +65,7 @@ pub(crate) struct ShortcutState {
     /// The leases whose releases are never settled, but worth a statement too: anchored ones that a statement has
     /// granted, and those that were granted after a wait.
     unsettled: Mutex<HashSet<ClaimId>>,
-    paused_until: Mutex<BootTime>,
+    pause: Pause,
     /// Set once transactions are known to work.
     has_transactions: OnceCell<()>,
 }
@@ -70,7 +86,7 @@ impl ShortcutState {
             statements,
             contended: ContendedLocks::default(),
             unsettled: Mutex::default(),
-            paused_until: Mutex::default(),
+            pause: Pause::default(),
             has_transactions: OnceCell::new(),
         })
     }
@@ -109,9 +125,7 @@ impl ShortcutState {
 impl<D: Database> Context<D> {
     /// Returns the shortcuts, if they are worth trying.
     pub(crate) fn usable_shortcuts(&self) -> Option<&ShortcutState> {
-        self.shortcuts
-            .as_ref()
-            .filter(|it| self.client.clock.now() >= *it.paused_until.lock().ignore_poison())
+        self.shortcuts.as_ref().filter(|it| it.pause.is_over(self.client.clock.now()))
     }
 
     /// Fails unless the tables exist and transactions work. A pooler in statement mode would let a shortcut grant a
@@ -338,7 +352,7 @@ impl<D: Database> Context<D> {
             Err(failure) if passage.is_some_and(|passage| passage.was_turned_away(&failure)) => Err(failure),
             // Conflicts count too: they are frequent if the database's default isolation level is stricter.
             Err(failure) => {
-                *shortcuts.paused_until.lock().ignore_poison() = self.client.clock.now().after(PAUSE);
+                shortcuts.pause.begin(self.client.clock.now(), PAUSE);
                 tracing::debug!(
                     target: "leasehold_sql::pool",
                     why = failure.message(),
