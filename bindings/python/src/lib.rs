@@ -29,7 +29,7 @@ mod process;
 
 mod sys;
 
-use leasehold_fence::{mysql, postgres, sqlite};
+use leasehold_fence::{mysql, work};
 use pyo3::prelude::*;
 
 #[pymodule(name = "_native")]
@@ -65,11 +65,12 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     db::add_constants(module)?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add("STALE_TOKEN_CODE", leasehold::Code::STALE_TOKEN.to_string())?;
-    let fences = [
-        ("mysql", (mysql::TABLE, mysql::SHOW_TOKEN)),
-        ("postgres", (postgres::TABLE, postgres::SHOW_TOKEN)),
-        ("sqlite", (sqlite::TABLE, sqlite::SHOW_TOKEN)),
-    ];
-    module.add("FENCE_SQL", std::collections::BTreeMap::from(fences))?;
+    let mut fences = std::collections::BTreeMap::new();
+    for name in ["mysql", "postgres", "sqlite"] {
+        let dialect = leasehold::bindings::db::dialect(name)
+            .map_err(|error| convert::to_exception(module.py(), &error))?;
+        fences.insert(name, (work::fence_table(dialect), work::show_token(dialect)));
+    }
+    module.add("FENCE_SQL", fences)?;
     module.add("MYSQL_HIGHEST_TOKEN", mysql::HIGHEST_TOKEN)
 }

@@ -12,7 +12,7 @@ use super::session::{Outcome, Session};
 
 const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
 const CLAIMED: &str = "{text}, {text}, {text}, NULL, {now} + {number}";
-pub(super) const READ: &str = "\
+const READ: &str = "\
 SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
 WHERE name = {text} AND slot = {text}";
 const TAKE: &str = "\
@@ -174,8 +174,29 @@ impl RowKey {
     pub(super) async fn read<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<Option<Record>, D> {
         // A plain read would see MySQL's snapshot, which may be older than the row.
         let is_locking = session.dialect() == Dialect::MySql && !fault!("db_reads_without_lock");
-        let read = format!("{READ}{}", if is_locking { " FOR UPDATE" } else { "" });
-        let cells = session.rows(&read, &[&self.name, &self.slot]).await?.into_iter().next();
+        self.select(session, if is_locking { " FOR UPDATE" } else { "" }).await
+    }
+
+    /// Returns the row if its work has finished and it has not expired. `lock` is the query's locking clause.
+    pub(super) async fn finished<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        lock: &str,
+    ) -> Outcome<Option<Row>, D> {
+        let Some(Record { run, result: Some(result), left: Some(left) }) = self.select(session, lock).await?
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Row { slot: self.slot.clone(), run, result, left }))
+    }
+
+    async fn select<D: Database>(
+        &self,
+        session: &mut Session<'_, D>,
+        lock: &str,
+    ) -> Outcome<Option<Record>, D> {
+        let cells =
+            session.rows(&format!("{READ}{lock}"), &[&self.name, &self.slot]).await?.into_iter().next();
         let Ok([Some(run), result, Some(left_ms)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
             return Ok(None);
         };

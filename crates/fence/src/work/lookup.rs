@@ -1,9 +1,7 @@
 //! Reads or expires the row of an idempotent call without claiming it.
 
-use std::time::Duration;
-
 use super::database::{Database, Dialect, StatementKind};
-use super::done::{READ, Row, RowKey};
+use super::done::{Row, RowKey};
 use super::failure::{Cause, Fault, Stop};
 use super::session::{Outcome, Session};
 use super::sql::Placeholders;
@@ -49,10 +47,10 @@ impl RowAccess {
         // The statement fails inside a transaction.
         let has_own_level =
             is_mysql && !self.is_joined && session.change(MYSQL_READ_COMMITTED, &[]).await.is_ok();
-        let mut read = self.select(session, "").await;
+        let mut read = self.key.finished(session, "").await;
         if is_mysql && !has_own_level && matches!(read, Ok(Some(_))) {
             // The caller's level may be READ UNCOMMITTED. The row exists, so this locks no gap.
-            read = self.select(session, " LOCK IN SHARE MODE").await;
+            read = self.key.finished(session, " LOCK IN SHARE MODE").await;
         }
         let fault = match read {
             Ok(row) => {
@@ -68,16 +66,6 @@ impl RowAccess {
         if is_contended && !self.is_joined { Ok(None) } else { Err(fault.into_stop()) }
     }
 
-    async fn select<D: Database>(&self, session: &mut Session<'_, D>, lock: &str) -> Outcome<Option<Row>, D> {
-        let RowKey { name, slot, keep: _ } = &self.key;
-        let cells = session.rows(&format!("{READ}{lock}"), &[name, slot]).await?.into_iter().next();
-        let Ok([Some(run), Some(result), Some(left)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
-            return Ok(None);
-        };
-        let left = left.parse().ok().filter(|left| *left > 0).map(Duration::from_millis);
-        Ok(left.map(|left| Row { slot: slot.clone(), run, result, left }))
-    }
-
     /// Lets the row expire now, and returns whether its work was done.
     ///
     /// # Errors
@@ -91,8 +79,7 @@ impl RowAccess {
             self.is_clean = expired.as_ref().err().is_none_or(is_harmless);
             return expired.map_err(Fault::into_stop);
         }
-        let begin = if session.dialect() == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" };
-        if let Err(fault) = session.run(StatementKind::Begin, begin, &[]).await {
+        if let Err(fault) = session.begin_writing().await {
             self.is_clean = is_harmless(&fault);
             return Err(fault.into_stop());
         }

@@ -37,6 +37,12 @@ impl<D: Database> Session<'_, D> {
         })
     }
 
+    /// Begins a transaction that will write. SQLite takes its lock at once, because it cannot wait for it after a read.
+    pub(super) async fn begin_writing(&mut self) -> Outcome<(), D> {
+        let begin = if self.dialect() == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" };
+        self.run(StatementKind::Begin, begin, &[]).await.map(drop)
+    }
+
     /// Returns the number of affected rows.
     pub(super) async fn change(&mut self, template: &str, params: &[&str]) -> Outcome<u64, D> {
         Ok(match self.run(StatementKind::Change, template, params).await? {

@@ -46,6 +46,16 @@ pub fn fence_table(dialect: Dialect) -> &'static str {
     }
 }
 
+/// Returns the statement that records a token in `leasehold_fence`, unless a higher one is there.
+#[must_use]
+pub fn show_token(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Postgres => postgres::SHOW_TOKEN,
+        Dialect::MySql => mysql::SHOW_TOKEN,
+        Dialect::Sqlite => sqlite::SHOW_TOKEN,
+    }
+}
+
 /// Returns a query for the ids of the sessions that others are waiting for at a fence.
 #[must_use]
 pub fn blockers(dialect: Dialect) -> Option<&'static str> {

@@ -1,6 +1,6 @@
 //! Deletes the rows that have expired.
 
-use super::database::{Database, Dialect, StatementKind};
+use super::database::{Database, StatementKind};
 use super::failure::{Fault, Stop};
 use super::session::{Outcome, Session};
 use super::sql::Placeholders;
@@ -21,10 +21,9 @@ const DELETE: &str =
 /// The first error. It has tried to roll back; earlier transactions stay committed.
 pub async fn sweep<D: Database>(database: &mut D, placeholders: Placeholders) -> Result<u64, Stop<D::Error>> {
     let session = &mut Session { database, placeholders };
-    let begin = if session.dialect() == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" };
     let mut total = 0;
     loop {
-        session.run(StatementKind::Begin, begin, &[]).await.map_err(Fault::into_stop)?;
+        session.begin_writing().await.map_err(Fault::into_stop)?;
         match sweep_batch(session).await {
             Ok(0) => return Ok(total),
             Ok(deleted) => total += deleted,
