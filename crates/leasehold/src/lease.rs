@@ -101,6 +101,11 @@ impl Extras {
     }
 }
 
+/// Fails if any of these leases is lost.
+pub(crate) fn check_all<'a>(leases: impl IntoIterator<Item = &'a Lease>) -> Result<(), Lost> {
+    leases.into_iter().try_for_each(|lease| lease.check().map(drop))
+}
+
 impl Lease {
     pub(crate) fn new(shared: Arc<LeaseInner>, client: Arc<Client>) -> Self {
         let span = span::lease_span(&shared);

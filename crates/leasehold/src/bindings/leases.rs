@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{join_all, select_all, try_join_all};
 use leasehold_core::{Error, Lost, LostReason, Result};
 
-use crate::lease::Lease;
+use crate::lease::{Lease, check_all};
 use crate::primitives::run::{LeaseGroup, release_after_run};
 
 /// Returns second handles to the leases, which do not release them when they are dropped.
@@ -28,7 +28,7 @@ pub(super) fn view_with_origin(lease: &Lease) -> Lease {
 
 /// Fails if any lease is lost.
 pub fn check(leases: &[Lease]) -> Result<(), Lost> {
-    leases.iter().try_for_each(|lease| lease.check().map(drop))
+    check_all(leases)
 }
 
 /// Returns whether a release would free a lock that is still held.
@@ -53,9 +53,9 @@ pub async fn ensure(leases: &[Lease], validity: Duration) -> Result<()> {
 
 /// Renews every lease now, which shows whether the store still has it.
 pub async fn renew(leases: &[Lease]) -> Result<()> {
-    leases.iter().try_for_each(|lease| lease.check().map(drop))?;
+    check(leases)?;
     try_join_all(leases.iter().map(Lease::renew_now)).await?;
-    leases.iter().try_for_each(|lease| lease.check().map(drop))?;
+    check(leases)?;
     Ok(())
 }
 

@@ -68,6 +68,12 @@ impl Leasehold {
         wrap election(name: impl AsRef<str>) -> Election;
         wrap job(name: impl AsRef<str>) -> Job;
         wrap idempotent(key: impl AsRef<str>) -> Idempotent;
+        /// Older API: use [`Leasehold::idempotent`] instead.
+        ///
+        wrap once(key: impl AsRef<str>) -> Once;
+        /// Older API: use [`Leasehold::job`] instead.
+        ///
+        wrap once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
         wrap scope(label: impl AsRef<str>) -> Scope;
         block_wrap resume(ticket: LeaseTicket) -> Lease;
         block_wrap take_over(ticket: LeaseTicket) -> Lease;
@@ -90,20 +96,6 @@ impl Leasehold {
         getter namespace() -> &str;
         getter clock() -> &Clock;
         getter created_store() -> Option<&str>;
-    }
-
-    /// Older API: use [`Leasehold::idempotent`] instead.
-    ///
-    /// Blocking version of [`Leasehold::once`](crate::Leasehold::once).
-    pub fn once(&self, key: impl AsRef<str>) -> Once {
-        self.0.once(key).into()
-    }
-
-    /// Older API: use [`Leasehold::job`] instead.
-    ///
-    /// Blocking version of [`Leasehold::once_per`](crate::Leasehold::once_per).
-    pub fn once_per(&self, period: impl AsRef<str>, name: impl AsRef<str>) -> Once {
-        self.0.once_per(period, name).into()
     }
 
     /// Runs `work` with the store's ledger. `work` is async and runs on the client's background thread.

@@ -6,7 +6,7 @@
 /// |---|---|---|
 /// | `option` | `self` | the handle with the option set |
 /// | `getter`, `delegate` | `&self` | the inner result; `getter` adds `#[must_use]` |
-/// | `wrap` | `&self` | the inner result, converted to its blocking type |
+/// | `wrap` | `&self` | the inner result, converted to its blocking type; a doc comment may precede it |
 /// | `block`, `block_mut`, `block_owned` | `&self`, `&mut self`, `self` | the future's output, blocking this thread |
 /// | `block_wrap` | `&self` | the acquired value as its blocking type, blocking this thread |
 /// | `block_wrap_optional` | `&self` | the same in an `Option` |
@@ -35,7 +35,8 @@ macro_rules! mirror {
         }
         mirror!($inner $($rest)*);
     };
-    ($inner:literal wrap $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+    ($inner:literal $(#[$doc:meta])* wrap $name:ident($($arg:ident: $type:ty),*) -> $output:ty; $($rest:tt)*) => {
+        $(#[$doc])*
         #[doc = mirror!(@doc $inner, $name)]
         pub fn $name(&self, $($arg: $type),*) -> $output {
             self.0.$name($($arg),*).into()

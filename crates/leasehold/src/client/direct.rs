@@ -4,9 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{
-    Claim, ClaimId, Direct, LockDelay, LockName, Op, QueuePolicy, Release, ReleaseMode, Result,
-};
+use leasehold_core::{Claim, ClaimId, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
@@ -48,7 +46,7 @@ impl Client {
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
-        let is_combined = options.policy == QueuePolicy::Now && waiter.request.marker_check.is_some();
+        let is_combined = waiter.combined_check().is_some();
         if !can_block || !is_plain || is_combined || waiter.is_set() || !options.allows_direct_claim() {
             return None;
         }

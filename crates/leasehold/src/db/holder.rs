@@ -11,7 +11,7 @@ use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
 use crate::jobs::outcome::{Committed, Remembered};
 use crate::jobs::run::attempt::Attempt;
-use crate::lease::Lease;
+use crate::lease::{Lease, check_all};
 use crate::markers::{self, SlotMarker};
 use crate::primitives::kept::Kept;
 
@@ -49,7 +49,7 @@ impl Holder {
         &self.leases[0]
     }
 
-    fn marker(&self, remembered: Option<String>) -> Result<Option<(SlotMarker, Duration)>> {
+    fn marker(&self, remembered: Option<String>) -> Result<Option<SlotMarker>> {
         let Some(Run { client, attempt, .. }) = &self.run else { return Ok(None) };
         attempt.planned_marker(client, self.lease().token(), remembered)
     }
@@ -57,9 +57,9 @@ impl Holder {
     /// Returns the row of work that has a period or a key.
     pub(super) fn row_key(&self) -> Result<Option<RowKey>> {
         let Some(Run { client, attempt, .. }) = &self.run else { return Ok(None) };
-        let Some((slot, (_, keep))) = attempt.slot().zip(self.marker(None)?) else { return Ok(None) };
+        let Some(slot) = attempt.slot() else { return Ok(None) };
         let name = key_text(attempt.full_name(client)?.as_str())?;
-        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep }))
+        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep: attempt.marker_lifetime() }))
     }
 
     /// Returns the text to remember for the value of finished work.
@@ -79,7 +79,7 @@ impl Holder {
         if self.request().is_some() {
             return Ok(remembered.unwrap_or_default());
         }
-        let text = self.marker(remembered)?.map(|(marker, _)| marker.text().to_owned()).unwrap_or_default();
+        let text = self.marker(remembered)?.map(|marker| marker.text().to_owned()).unwrap_or_default();
         let Some(id) = self.run.as_ref().and_then(|run| run.attempt.rerun_id()) else { return Ok(text) };
         let mut fields: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
         fields.insert(RERUN.to_owned(), id.into());
@@ -143,7 +143,7 @@ impl work::Holder for Holder {
     }
 
     fn check(&self) -> Result<(), Lost> {
-        self.leases.iter().try_for_each(|lease| lease.check().map(drop))
+        check_all(&self.leases)
     }
 
     fn check_kept(&self) -> Result<(), Lost> {
@@ -153,7 +153,7 @@ impl work::Holder for Holder {
     async fn judge(&self, row: &Row) -> Result<Verdict> {
         let Some(Run { client, attempt, .. }) = &self.run else { return Ok(Verdict::Done) };
         let now = client.clock().wall_micros();
-        let beside = self.marker(None)?.and_then(|(marker, _)| marker.key_beside(&row.result, now));
+        let beside = self.marker(None)?.and_then(|marker| marker.key_beside(&row.result, now));
         if let Some(slot) = beside.as_deref().map(key_text).transpose()?.filter(|slot| *slot != row.slot) {
             return Ok(Verdict::OtherSlot(slot));
         }
@@ -165,6 +165,7 @@ impl work::Holder for Holder {
             // The firing's row stays, and the rerun commits once under its own.
             return Ok(Verdict::OtherSlot(key_text(&format!("{}~{id}", row.slot))?));
         }
+        // A row for another request must fail here, where the transaction is still rolled back.
         self.replay(row).map(|_| Verdict::Done)
     }
 }

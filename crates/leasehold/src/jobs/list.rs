@@ -20,9 +20,7 @@ use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};
 use super::facts::listing::{self, Stored};
 use super::facts::pauses;
 use super::facts::pauses::past::PastPauses;
-pub use super::facts::search::{
-    SEARCHED_RECORDS, Search, newest_records, search_history, search_history_under,
-};
+pub use super::facts::search::{SEARCHED_RECORDS, Search, newest_records};
 use super::policy::Rules;
 use super::settings::{JobOptions, JobSettings};
 use crate::client::Leasehold;
@@ -131,7 +129,7 @@ impl Index {
         search.bookmark(client, config, &listed).await
     }
 
-    /// Reads those of `names` that are jobs, in order. They may also come from [`search_history`].
+    /// Reads those of `names` that are jobs, in order. They may also come from a [`Search`].
     ///
     /// What it finds out is written to the list, if the store allows that.
     pub async fn jobs(

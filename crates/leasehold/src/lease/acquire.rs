@@ -143,7 +143,7 @@ impl Acquire {
     fn not_acquired(&self, waiter: &Waiter, error: &Error) {
         if let Some(check) = &waiter.request.marker_check {
             // The caller of such a try goes on with an ordinary acquire.
-            let is_declined = waiter.options().policy == QueuePolicy::Now && matches!(error, Error::Busy(_));
+            let is_declined = waiter.combined_check().is_some() && matches!(error, Error::Busy(_));
             if is_declined || check.has_found_marker() {
                 return;
             }

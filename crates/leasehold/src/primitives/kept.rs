@@ -21,7 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::client::Client;
 use crate::engine::options::AcquireOptions;
 use crate::engine::state::caller::Caller;
-use crate::lease::Lease;
+use crate::lease::{Lease, check_all};
 
 thread_local! {
     /// The innermost transaction whose work is being polled on this thread.
@@ -87,7 +87,7 @@ impl Kept {
 
     /// Fails if one of the leases is lost.
     pub(crate) fn check(&self) -> Result<(), Lost> {
-        self.state().watched.values().try_for_each(|lease| lease.check().map(drop))
+        check_all(self.state().watched.values())
     }
 
     /// Releases the leases that it owns. The transaction has ended, so a failure is only logged.

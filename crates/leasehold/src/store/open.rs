@@ -198,22 +198,3 @@ pub(crate) async fn create_schema(url: &StoreUrl) -> Result<()> {
         _ => Ok(()),
     }
 }
-
-/// Returns the URL schemes that this build supports.
-pub(crate) fn built_in() -> Vec<&'static str> {
-    let sqlite = cfg!(feature = "sqlite").then_some("sqlite:");
-    let redis: &[&str] = if cfg!(feature = "redis") {
-        &["redis:", "valkey:", "tair:", "redis+sentinel:", "redis+cluster:", "redlock+redis:"]
-    } else {
-        &[]
-    };
-    let etcd = cfg!(feature = "etcd").then_some("etcd:");
-    let zookeeper = cfg!(feature = "zookeeper").then_some("zookeeper:");
-    let postgres = cfg!(feature = "postgres").then_some("postgres:");
-    let mysql: &[&str] = if cfg!(feature = "mysql") { &["mysql:", "mariadb:"] } else { &[] };
-    let all = sqlite.into_iter().chain(redis.iter().copied()).chain(etcd).chain(zookeeper).chain(postgres);
-    let kubernetes = cfg!(feature = "kubernetes-base").then_some("kubernetes:");
-    let mongodb: &[&str] = if cfg!(feature = "mongodb-base") { &["mongodb:", "mongodb+srv:"] } else { &[] };
-    let all = all.chain(mysql.iter().copied()).chain(kubernetes).chain(mongodb.iter().copied());
-    all.chain(["memory:"]).collect()
-}

@@ -101,9 +101,9 @@ impl World {
     }
 
     async fn jobs(&self) -> Vec<JobStatus> {
-        let (candidates, _) =
-            job_list::search_history(&self.client, &self.config, RecordId(0), 1000).await.unwrap();
-        self.read(candidates).await
+        let mut search = job_list::Search::default();
+        self.index().await.search(&self.client, &self.config, &mut search, "", 1000).await.unwrap();
+        self.read(search.found().clone()).await
     }
 
     /// Reads the list without searching the history.
@@ -111,9 +111,13 @@ impl World {
         self.read(BTreeSet::new()).await
     }
 
-    async fn read(&self, mut names: BTreeSet<LockName>) -> Vec<JobStatus> {
+    async fn index(&self) -> job_list::Index {
         let store = self.config.store(None).ok().map(|choice| choice.url);
-        let index = job_list::Index::read(&self.client, &self.config, store.as_ref()).await.unwrap();
+        job_list::Index::read(&self.client, &self.config, store.as_ref()).await.unwrap()
+    }
+
+    async fn read(&self, mut names: BTreeSet<LockName>) -> Vec<JobStatus> {
+        let index = self.index().await;
         names.extend(index.names().cloned());
         index.jobs(&self.client, &self.config, &names).await.unwrap()
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, QueuePolicy, Result, State};
+use leasehold_core::{BootTime, Claim, ClaimStatus, OnResult, Op, Result, State};
 
 use crate::engine::context::Engine;
 use crate::engine::ops::deliver::{self, Granted};
@@ -25,9 +25,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 type Members = RefCell<Vec<Option<Admitted>>>;
 
 pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted) {
-    if let Some(check) =
-        waiter.request.marker_check.clone().filter(|_| waiter.options().policy == QueuePolicy::Now)
-    {
+    if let Some(check) = waiter.combined_check().cloned() {
         let owned = engine.clone();
         engine.spawn_tracked(async move {
             if let Some(FirstAttempt { claim, sent, response }) =

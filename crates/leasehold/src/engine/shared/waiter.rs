@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{BootTime, Error};
+use leasehold_core::{BootTime, Error, QueuePolicy};
 use smallvec::SmallVec;
 
 use crate::engine::options::AcquireOptions;
@@ -56,6 +56,14 @@ impl Waiter {
 
     pub(crate) fn is_set(&self) -> bool {
         self.request.locks.len() > 1
+    }
+
+    /// Returns the check that is sent in one request with the claim. Only a try has one; a wait checks when it is woken.
+    pub(crate) fn combined_check(&self) -> Option<&Arc<MarkerCheck>> {
+        if self.options().policy != QueuePolicy::Now {
+            return None;
+        }
+        self.request.marker_check.as_ref()
     }
 
     pub(crate) fn deadline(&self) -> Option<BootTime> {

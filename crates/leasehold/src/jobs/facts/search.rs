@@ -140,32 +140,6 @@ pub async fn newest_records(
     }
 }
 
-/// Searches the newest `limit` records after `after` for names that may be jobs. Also returns the newest record's id.
-pub async fn search_history(
-    client: &Leasehold,
-    config: &Config,
-    after: RecordId,
-    limit: usize,
-) -> Result<(BTreeSet<LockName>, RecordId)> {
-    search_history_under(client, config, "", after, limit).await
-}
-
-/// Like [`search_history`], for a caller that needs only the names that start with `prefix`.
-pub async fn search_history_under(
-    client: &Leasehold,
-    config: &Config,
-    prefix: &str,
-    after: RecordId,
-    limit: usize,
-) -> Result<(BTreeSet<LockName>, RecordId)> {
-    let records = unless_unsupported(match client.with_ledger(MayHaveUnlisted).await {
-        Ok(true) => newest_records(client, prefix, after, limit).await,
-        Ok(false) => records_under_rules(client, config, prefix, after, limit).await,
-        Err(error) => Err(error),
-    })?;
-    Ok((jobs_in(client, config, &records), records.last().map_or(after, |(id, _)| *id)))
-}
-
 fn unless_unsupported(records: Result<Records>) -> Result<Records> {
     match records {
         Err(Error::Unsupported(_)) => Ok(Vec::new()),

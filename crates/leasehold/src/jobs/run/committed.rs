@@ -49,16 +49,20 @@ impl Attempt {
         }
     }
 
-    /// Returns the marker that its success would write, and how long that lasts.
+    /// Returns the marker that its success would write.
     pub(crate) fn planned_marker(
         &self,
         client: &Leasehold,
         token: Token,
         remembered: Option<String>,
-    ) -> Result<Option<(SlotMarker, Duration)>> {
+    ) -> Result<Option<SlotMarker>> {
         let runner = Runner { owner: client.owner(), token, retry_for: Duration::ZERO };
-        let marker = self.slot_marker(client, runner, remembered)?;
-        Ok(marker.map(|marker| (marker, self.state().observations.marker.lifetime)))
+        self.slot_marker(client, runner, remembered)
+    }
+
+    /// Returns how long the marker of its slot lasts.
+    pub(crate) fn marker_lifetime(&self) -> Duration {
+        self.state().observations.marker.lifetime
     }
 
     /// Returns its name with the namespace.

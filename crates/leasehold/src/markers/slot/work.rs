@@ -74,12 +74,17 @@ impl PeriodSlot {
     }
 
     pub(crate) fn relation_to(&self, work: &Work) -> Relation {
-        let Some(theirs) = work.slot() else {
-            return if work.key == self.key { Relation::Same } else { Relation::Other };
-        };
-        if self.is_same_as(&theirs) {
+        match work.slot() {
+            Some(theirs) => self.relation_to_slot(&theirs),
+            None if work.key == self.key => Relation::Same,
+            None => Relation::Other,
+        }
+    }
+
+    fn relation_to_slot(&self, theirs: &Self) -> Relation {
+        if self.is_same_as(theirs) {
             Relation::Same
-        } else if self.is_followed_by(&theirs) {
+        } else if self.is_followed_by(theirs) {
             Relation::Later
         } else if theirs.is_followed_by(self) {
             Relation::Earlier
@@ -92,17 +97,20 @@ impl PeriodSlot {
     /// from a host with a wrong clock, and must not stop the job until then.
     pub(crate) fn is_superseded_by(&self, work: &Work, now_micros: u64) -> bool {
         let horizon = shifted(timestamp(now_micros), millis(self.keep()));
-        let is_later = || self.relation_to(work) == Relation::Later || self.is_left_behind_by(work);
-        work.at_ms <= horizon.as_millisecond() && is_later()
-    }
-
-    /// Returns whether another version of this schedule has shared this firing, and `work` is a later one of that version.
-    /// Its run has removed the attempts at this firing.
-    fn is_left_behind_by(&self, work: &Work) -> bool {
-        if self.task.is_none() || work.task.is_none() {
+        if work.at_ms > horizon.as_millisecond() {
             return false;
         }
-        let Some((start, theirs)) = self.start().zip(work.slot()) else { return false };
+        let Some(theirs) = work.slot() else { return false };
+        self.relation_to_slot(&theirs) == Relation::Later || self.is_left_behind_by(&theirs)
+    }
+
+    /// Returns whether another version of this schedule has shared this firing, and `theirs` is a later one of that version.
+    /// Its run has removed the attempts at this firing.
+    fn is_left_behind_by(&self, theirs: &Self) -> bool {
+        if self.task.is_none() || theirs.task.is_none() {
+            return false;
+        }
+        let Some(start) = self.start() else { return false };
         let shared = theirs.at_time(start);
         self.is_edit_of(&shared) && shared.start() < theirs.start()
     }

@@ -2,16 +2,32 @@
 
 use leasehold_core::{Code, ConfigError, Scheme};
 
-/// The Cargo feature of each store, and whether this build has the store.
-const STORES: [(&str, bool); 8] = [
-    ("sqlite", cfg!(feature = "sqlite")),
-    ("redis", cfg!(feature = "redis")),
-    ("etcd", cfg!(feature = "etcd")),
-    ("zookeeper", cfg!(feature = "zookeeper")),
-    ("postgres", cfg!(feature = "postgres")),
-    ("mysql", cfg!(feature = "mysql")),
-    ("kubernetes", cfg!(feature = "kubernetes-base")),
-    ("mongodb", cfg!(feature = "mongodb-base")),
+/// A store that a build may leave out.
+struct Optional {
+    /// The Cargo feature that adds it.
+    feature: &'static str,
+    is_built: bool,
+    /// Its schemes, without their variants for TLS.
+    schemes: &'static str,
+}
+
+const STORES: [Optional; 8] = [
+    Optional { feature: "sqlite", is_built: cfg!(feature = "sqlite"), schemes: "sqlite:" },
+    Optional {
+        feature: "redis",
+        is_built: cfg!(feature = "redis"),
+        schemes: "redis: valkey: tair: redis+sentinel: redis+cluster: redlock+redis:",
+    },
+    Optional { feature: "etcd", is_built: cfg!(feature = "etcd"), schemes: "etcd:" },
+    Optional { feature: "zookeeper", is_built: cfg!(feature = "zookeeper"), schemes: "zookeeper:" },
+    Optional { feature: "postgres", is_built: cfg!(feature = "postgres"), schemes: "postgres:" },
+    Optional { feature: "mysql", is_built: cfg!(feature = "mysql"), schemes: "mysql: mariadb:" },
+    Optional { feature: "kubernetes", is_built: cfg!(feature = "kubernetes-base"), schemes: "kubernetes:" },
+    Optional {
+        feature: "mongodb",
+        is_built: cfg!(feature = "mongodb-base"),
+        schemes: "mongodb: mongodb+srv:",
+    },
 ];
 
 /// The command that installs this build again, with `{stores}` in place of the list of stores. The builds for pip,
@@ -20,11 +36,13 @@ const REINSTALL: Option<&str> = option_env!("LEASEHOLD_BUILD_REINSTALL");
 
 /// Returns the error for a URL with `scheme`. Its help says how to get the store.
 pub(super) fn error(scheme: Scheme) -> ConfigError {
-    let present: Vec<&str> = STORES.iter().filter(|(_, is_built)| *is_built).map(|(name, _)| *name).collect();
+    let built = || STORES.iter().filter(|store| store.is_built);
+    let present: Vec<&str> = built().map(|store| store.feature).collect();
+    let supported: Vec<&str> = built().map(|store| store.schemes).chain(["memory:"]).collect();
     let fix = fix(scheme, &present, REINSTALL);
     ConfigError::new(format!("this build does not support {}: URLs", scheme.as_str()))
         .code(Code::URL)
-        .help(format!("{fix}; supported: {}", super::built_in().join(" ")))
+        .help(format!("{fix}; supported: {}", supported.join(" ")))
 }
 
 /// Says how to add the store of `scheme` to a build that has the stores `present`.
@@ -85,7 +103,7 @@ mod tests {
     #[test]
     fn every_scheme_but_memory_belongs_to_a_listed_store() {
         for &scheme in Scheme::ALL {
-            let is_listed = STORES.iter().any(|(name, _)| feature(scheme) == Some(*name));
+            let is_listed = STORES.iter().any(|store| feature(scheme) == Some(store.feature));
             assert_eq!(is_listed, scheme != Scheme::Memory, "{}", scheme.as_str());
         }
     }
