@@ -11,6 +11,7 @@ use leasehold_core::{
 use crate::engine::claim::REFRESH;
 use crate::engine::claim::policy::{Kind, OnBusy, Outage, Outlasts, Policy};
 use crate::engine::context::Engine;
+use crate::engine::context::admission::Urgency;
 use crate::engine::ops::deliver::{self, Granted};
 use crate::engine::ops::driver::{Driver, FirstAttempt};
 use crate::engine::ops::refusal::{self, Refusal};
@@ -188,8 +189,9 @@ async fn share_marker(engine: &Engine, waiter: &Waiter, check: &MarkerCheck) -> 
     let Marker { kind, name, key, .. } = &check.planned;
     let sent = engine.clock.now();
     let read = engine.store.ledger()?.marks_with_key(*kind, name, key);
-    let marker =
-        engine.call(Op::Ledger, Some(name), engine.latency.lookup(), read).await.ok()?.into_iter().next()?;
+    let read = engine.call(Op::Ledger, Some(name), engine.latency.lookup(), read);
+    // It goes before new work, because the lock may be waiting for this claim.
+    let marker = engine.in_turn(Urgency::Ordinary, read).await.ok()?.into_iter().next()?;
     let is_served = |other: &Waiter| {
         other.requested_at <= sent
             && other.request.marker_check.as_ref().is_some_and(|it| it.looks_for(&marker))
