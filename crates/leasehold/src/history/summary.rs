@@ -124,6 +124,8 @@ pub struct History {
     pub paused_ago: Option<Duration>,
     /// The newest skip among the recent records whose work was not done already.
     pub last_skip: Option<PastSkip>,
+    /// The key of that skip's slot, if it is one of the listed period.
+    pub(crate) skipped_slot: Option<String>,
     /// The age of the newest of the recent records that says that nobody will do a firing's work.
     pub(crate) missed_ago: Option<Duration>,
     /// The number of skips since the last successful run.
@@ -184,6 +186,8 @@ impl History {
         let mut skips = texts.iter().rev().filter(|(_, record, _)| record.kind == RecordKind::Skip);
         let undone = skips.clone().find(|(.., text)| text.reason != Some(SkipReason::Done));
         history.last_skip = undone.map(|(_, record, text)| PastSkip::of(text, record.age));
+        let listed = undone.filter(|(.., text)| text.is_for_listed_period());
+        history.skipped_slot = listed.and_then(|(.., text)| text.slot.clone());
         let missed = skips.find(|(.., text)| text.is_missed());
         history.missed_ago = missed.map(|(_, record, _)| record.age);
         history.ignores_pauses =

@@ -91,6 +91,8 @@ pub struct JobStatus {
     pub first_seen: Duration,
     /// How long ago the last run started, and on which host.
     pub last_start: Option<(Duration, String)>,
+    /// The key of that run's slot, if the list of jobs has it.
+    started_slot: Option<String>,
     /// Which attempt that run was.
     pub last_attempt: Option<LastAttempt>,
     /// For how long that run has held the lock, and on which host, if it still does.
@@ -111,6 +113,8 @@ pub struct JobStatus {
     pub skips: u64,
     /// The last skip whose work was not done already, unless a run has started since.
     pub last_skip: Option<PastSkip>,
+    /// The key of that skip's slot, if it is one of the job's period.
+    skipped_slot: Option<String>,
     /// When it was last recorded that nobody will do a firing's work.
     missed_at: Option<u64>,
     /// When a scheduler last showed that it has the job.
@@ -188,6 +192,7 @@ impl JobStatus {
             other_zone: other_zone(entry, definition, at),
             overdue_limit,
             first_seen,
+            started_slot: started_slot(entry, last_start.as_ref()),
             last_start,
             last_attempt: entry.last_run.as_ref().and_then(|run| {
                 let count = run.count?;
@@ -206,6 +211,7 @@ impl JobStatus {
             failed_sibling: None,
             skips: history.skips,
             last_skip,
+            skipped_slot: history.skipped_slot.clone(),
             missed_at: history.missed_ago.map(before),
             active_at: before(active_ago),
             next_due: if is_due_already { Some(counted_from) } else { next_due },
@@ -225,11 +231,16 @@ impl JobStatus {
         job
     }
 
+    /// Returns the time of something that has this age.
+    fn time_of(&self, age: Duration) -> u64 {
+        self.at.saturating_sub(micros(age))
+    }
+
     /// Makes it due one period later if a marker shows that period as done, by a host whose clock is a little ahead.
     pub(super) fn skip_done_period(&mut self, done: &[Marker]) {
         let Some((timetable, due)) = self.timetable.as_ref().zip(self.next_due) else { return };
         let schedule = &timetable.once;
-        let started = self.last_success.as_ref().map(|run| self.at.saturating_sub(micros(run.started_ago())));
+        let started = self.last_success.as_ref().map(|run| self.time_of(run.started_ago()));
         if started.is_none_or(|started| due.saturating_sub(started) > micros(MAX_EARLY_RUN)) {
             return;
         }
@@ -295,14 +306,13 @@ impl JobStatus {
     /// job that may start at any time of its period.
     #[must_use]
     pub fn next_start(&self) -> Option<u64> {
-        let before = |age: Duration| self.at.saturating_sub(micros(age));
         if let Some(failed) = self.unresolved_failure().filter(|_| self.is_retrying() && !self.is_running) {
             let delay = failed.retry_within?.saturating_sub(START_ALLOWANCE);
-            return Some(before(failed.ago).saturating_add(micros(delay)));
+            return Some(self.time_of(failed.ago).saturating_add(micros(delay)));
         }
         let timetable = self.timetable.as_ref().filter(|timetable| timetable.is_timed())?;
         let due = self.next_due?;
-        let tried = self.last_start.as_ref().and_then(|(ago, _)| timetable.period_end(before(*ago)));
+        let tried = self.last_start.as_ref().and_then(|(ago, _)| timetable.period_end(self.time_of(*ago)));
         let pause_end = self.pause.as_ref().filter(|_| self.is_paused()).map(|pause| micros(pause.lasting));
         let from = self.at.saturating_add(pause_end.unwrap_or(0));
         // A job that has never run need not wait for a new period.
@@ -330,16 +340,25 @@ impl JobStatus {
     /// Returns whether it is [due](Self::due_since), and no start or skip has reached the store since.
     #[must_use]
     pub fn is_untried(&self) -> bool {
-        let Some(due) = self.due_since() else { return false };
-        // The last success belongs to an earlier period, even if it began just before this one.
-        let is_last_success = |start: Duration| {
-            let is_same_run = |ok: &EndedRun| ok.ago <= start && ok.started_ago() < start + AGE_TOLERANCE;
-            self.last_success.as_ref().is_some_and(is_same_run)
+        let (Some(due), Some(schedule)) = (self.due_since(), &self.schedule) else { return false };
+        let due_slot = schedule.slot(due);
+        // A rounded age cannot tell 01:59:59 from 02:00:00, but the slot can. The keys of one period sort by time.
+        let is_since_due = |ago: Duration, slot: Option<&str>| {
+            let is_for_earlier_period = slot.is_some_and(|slot| slot < due_slot.key());
+            !is_for_earlier_period && self.time_of(ago.saturating_sub(AGE_TOLERANCE)) >= due
         };
-        let start = self.last_start.as_ref().map(|(ago, _)| *ago).filter(|ago| !is_last_success(*ago));
-        let skip = self.last_skip.as_ref().map(|skip| skip.ago);
-        let latest_time = |ago: Duration| self.at.saturating_sub(micros(ago.saturating_sub(AGE_TOLERANCE)));
-        start.into_iter().chain(skip).all(|ago| latest_time(ago) < due)
+        let has_started = self.last_start.as_ref().is_some_and(|(ago, _)| {
+            is_since_due(*ago, self.started_slot.as_deref()) && !self.is_start_of_last_success(*ago)
+        });
+        let has_skipped =
+            self.last_skip.as_ref().is_some_and(|skip| is_since_due(skip.ago, self.skipped_slot.as_deref()));
+        !has_started && !has_skipped
+    }
+
+    /// Returns whether the last success is the run that started this long ago. That run is for an earlier period than the
+    /// one that is due, even if an older version has stored no slot for it.
+    fn is_start_of_last_success(&self, ago: Duration) -> bool {
+        self.last_success.as_ref().is_some_and(|ok| ok.ago <= ago && ok.started_ago() < ago + AGE_TOLERANCE)
     }
 
     /// Returns whether its last run failed, and no other attempt is due or running.
@@ -381,6 +400,16 @@ impl JobStatus {
         ];
         states.into_iter().find(|(is, _)| *is).map_or(JobState::Ok, |(_, state)| state)
     }
+}
+
+/// Returns the key of the slot of the last start, unless only the history knows of that start.
+fn started_slot(entry: &Entry, last_start: Option<&(Duration, String)>) -> Option<String> {
+    let (listed_ago, listed_host) = entry.started.as_ref()?;
+    let (ago, host) = last_start?;
+    if listed_host != host || *listed_ago > *ago + AGE_TOLERANCE {
+        return None;
+    }
+    Some(entry.last_run.as_ref()?.work.key.clone())
 }
 
 /// Returns the other zone of a job whose zone has changed so lately that hosts may still differ.

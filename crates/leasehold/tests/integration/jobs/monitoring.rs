@@ -7,7 +7,8 @@ use leasehold::history::{SkipReason, micros};
 use leasehold::jobs::list::{JobState, JobStatus, read_one};
 use leasehold::jobs::schedule::{Firings, Progress, ScheduledJob, Scheduler};
 use leasehold::jobs::{JobOptions, JobSettings, Rules};
-use leasehold::{Leasehold, Zone};
+use leasehold::markers::OnceSpec;
+use leasehold::{JobOutcome, Leasehold, Zone};
 
 use super::schedule::Fleet;
 use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
@@ -105,6 +106,35 @@ async fn a_due_job_is_untried_until_it_starts() {
         fail(&job).await;
         world.clock.advance(MINUTE);
         assert!(!world.job().await.is_untried(), "{succeeded_before:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_failure_or_a_skip_just_before_a_period_is_no_try_at_that_period() {
+    for is_skipped in [false, true] {
+        let world = World::new();
+        let job = world.client.job("a").period("hourly");
+        let try_once = async || {
+            if is_skipped {
+                let held = world.client.lock("a").acquire().await.unwrap();
+                let outcome = job.run(async |_| Ok::<_, ()>(())).await.unwrap();
+                assert!(matches!(outcome, JobOutcome::Skipped(_)), "{outcome:?}");
+                held.release().await.unwrap();
+            } else {
+                fail(&job).await;
+            }
+        };
+        succeed(&job).await;
+        world.clock.advance(HOUR - SECOND);
+        let slot = "hourly".parse::<OnceSpec>().unwrap().slot(world.clock.wall_micros(), &Zone::default());
+        leasehold::jobs::forget(&world.client, &name("a"), &slot).await.unwrap();
+        try_once().await;
+        world.clock.advance(SECOND);
+        let status = world.job().await;
+        assert_eq!(status.last_skip.is_some(), is_skipped);
+        assert!(status.is_untried(), "skipped: {is_skipped}");
+        try_once().await;
+        assert!(!world.job().await.is_untried(), "skipped: {is_skipped}");
     }
 }
 
