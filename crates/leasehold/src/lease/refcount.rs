@@ -74,6 +74,19 @@ impl ScopeState {
         Self { label: label.into(), entries: Mutex::default() }
     }
 
+    /// Returns the scope's lease of a lock, unless it is lost.
+    fn valid_lease(&self, key: &Key) -> Option<Arc<LeaseInner>> {
+        let shared = self.entries().get(key)?.held.as_ref()?.shared.clone();
+        // Check outside the mutex: detecting a loss wakes listeners, which may run arbitrary code.
+        shared.check().ok()?;
+        Some(shared)
+    }
+
+    /// Returns whether the scope has a valid lease of this lock.
+    pub(crate) fn holds(&self, client: &Client, name: &LockName) -> bool {
+        self.valid_lease(&(client.id(), name.clone())).is_some()
+    }
+
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.entries().is_empty()
@@ -153,13 +166,7 @@ impl<'a> ScopedAcquire<'a> {
 
     /// Returns another lease on the lock if the scope already holds it.
     pub(crate) fn join(&self, options: &AcquireOptions) -> Result<Option<Lease>> {
-        let shared = {
-            let entries = self.scope.entries();
-            let held = entries.get(&self.key).and_then(|entry| entry.held.as_ref());
-            held.map(|held| held.shared.clone())
-        };
-        // Check outside the mutex: detecting a loss wakes listeners, which may run arbitrary code.
-        let Some(shared) = shared.filter(|shared| shared.check().is_ok()) else { return Ok(None) };
+        let Some(shared) = self.scope.valid_lease(&self.key) else { return Ok(None) };
         let mut entries = self.scope.entries();
         let held = entries.get_mut(&self.key).and_then(|entry| entry.held.as_mut());
         let Some(held) = held.filter(|held| held.shared.id == shared.id) else { return Ok(None) };

@@ -10,6 +10,7 @@ use futures_util::future::{Either, select};
 use leasehold_core::{Busy, Error, LockName, Result, StoreErrorKind, fault};
 
 use crate::lease::Lease;
+use crate::primitives::kept;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{LeaseGroup, Outcome, run_under};
 use crate::telemetry::event::Event;
@@ -146,7 +147,11 @@ async fn guarded(lock: &Lock, acquire: impl Future<Output = Result<Lease>>) -> R
     client.shared.queues.check_open()?;
     lock.options(false)?;
     let name = lock.full_name()?;
-    breaker.admit(name, client.clock().now())?;
+    // A lease that the caller's scope or transaction already has needs no request, and still protects the work.
+    let is_reentry = lock.scope.as_ref().is_some_and(|scope| scope.holds(client, name));
+    if !is_reentry && !kept::is_kept(client, name) {
+        breaker.admit(name, client.clock().now())?;
+    }
     let mut unanswered = None;
     let result =
         match select(pin!(acquire), pin!(probe::beside(name, client, breaker, &mut unanswered))).await {

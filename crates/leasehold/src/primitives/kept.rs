@@ -117,6 +117,11 @@ impl Kept {
     }
 }
 
+/// Returns whether the transaction whose work is being polled keeps a lease of this lock, or an enclosing one does.
+pub(crate) fn is_kept(client: &Client, name: &LockName) -> bool {
+    current().is_some_and(|kept| kept.owner_of(&(client.id(), name.clone())).is_some())
+}
+
 fn current() -> Option<Arc<Kept>> {
     // Thread-locals are unavailable while a thread exits.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::Result;
+use leasehold_core::{LockName, Result};
 
 use crate::client::{Client, Leasehold};
 use crate::engine::options::AcquireOptions;
@@ -77,6 +77,11 @@ impl Scope {
     /// Returns the scope's identity. Its address is unique while it holds or waits for a lock.
     fn id(&self) -> ScopeId {
         ScopeId { id: Arc::as_ptr(&self.inner).addr(), label: self.inner.label.clone() }
+    }
+
+    /// Returns whether the scope has a valid lease of the lock with this full name.
+    pub(crate) fn holds(&self, client: &Client, name: &LockName) -> bool {
+        self.inner.holds(client, name)
     }
 
     /// Acquires a lock through this scope. All acquire methods of a scoped lock call this.

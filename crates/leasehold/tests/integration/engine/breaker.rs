@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Error, FallbackLease, Held, Leasehold, Op};
+use leasehold::{Error, FallbackLease, Held, Lease, Leasehold, Op};
 
 use crate::support::simulated::{queued, timed};
 
@@ -51,6 +51,25 @@ async fn one_acquire_per_interval_tries_the_store() {
     for _ in 0..2 {
         assert!(acquire(&sim, &client).await.0);
     }
+}
+
+#[tokio::test]
+async fn a_scope_reenters_its_lock_while_the_breaker_is_open() {
+    let sim = Sim::new();
+    let client = sim.host_with("a", |builder| builder.timeout(TIMEOUT).circuit_breaker(INTERVAL));
+    let lock = client.scope("me").lock("held").ttl(INTERVAL);
+    let first = timed(&sim, lock.acquire()).await.0.unwrap();
+    sim.cut_off(&client);
+    assert_eq!(acquire(&sim, &client).await, (false, true));
+
+    let lock = lock.fail_open();
+    let again = timed(&sim, lock.acquire()).await.0.unwrap();
+    assert_eq!(again.lease().map(Lease::token), Some(first.token()));
+
+    sim.advance(INTERVAL - TIMEOUT).await;
+    first.check().unwrap_err();
+    let (lost, took) = timed(&sim, lock.acquire()).await;
+    assert!(matches!(lost, Ok(Held::Open(_))) && took.is_zero(), "{lost:?} after {took:?}");
 }
 
 #[tokio::test]
