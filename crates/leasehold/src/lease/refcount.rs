@@ -241,7 +241,9 @@ fn cannot_widen(name: &LockName, held: LockMode, wanted: LockMode) -> ConfigErro
     let help = if held == LockMode::UPGRADEABLE {
         "upgrade the lease that the scope holds instead of acquiring another"
     } else {
-        "acquire it upgradeable, or in full, the first time; or release it and acquire it again"
+        // Only Rust has upgradeable locks, and this hint reaches every language.
+        "acquire it in full the first time, as a write lock or with all the permits that it needs; or release it and \
+         acquire it again"
     };
     let message = format!(
         "{name}: this scope holds the lock as {held} and cannot also acquire it as {wanted}: two such \

@@ -39,8 +39,8 @@ fn stronger_mode_covers_weaker_but_not_the_reverse() {
             second.release().await.unwrap();
         }
         let grows = [
-            (LockMode::SHARED, LockMode::EXCLUSIVE, "upgradeable"),
-            (LockMode::SHARED, LockMode::UPGRADEABLE, "upgradeable"),
+            (LockMode::SHARED, LockMode::EXCLUSIVE, "write lock"),
+            (LockMode::SHARED, LockMode::UPGRADEABLE, "write lock"),
             (LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, "upgrade the lease"),
             (one, two, "in full"),
             (one, LockMode::EXCLUSIVE, "in full"),
