@@ -176,7 +176,12 @@ async fn resolve(
         Ok(name) => !is_done(name).await? && is_done(&call).await?,
         Err(_) => once.is_some() || is_done(&call).await?,
     };
-    if is_call { Ok((call, Some(done))) } else { Ok((typed?, once)) }
+    if is_call {
+        return Ok((call, Some(done)));
+    }
+    let name =
+        typed.map_err(|failure| failure.also("no idempotent call with this key has a stored result"))?;
+    Ok((name, once))
 }
 
 async fn has_done_marker(client: &Leasehold, name: &LockName) -> Result<bool, Failure> {
@@ -192,14 +197,14 @@ async fn newest_marker(client: &Leasehold, name: &LockName) -> Option<Marker> {
 }
 
 fn missing_period(name: &LockName, newest: Option<&Marker>, global: &Global) -> Failure {
+    let Some(marker) = newest else {
+        let message = format!("nothing to forget: {name} has no stored result and no marker");
+        return Failure::usage(leasehold::Code::VALUE, message).hint(
+            "it may be forgotten already, or have expired; to reset failed attempts, give their --once",
+        );
+    };
     let message =
         "nothing to forget: --once is not given, and neither a rule nor the list of jobs has a period";
-    let failure = Failure::usage(leasehold::Code::VALUE, message);
-    let command = |key: &str| settings::command(global, &["forget", name.as_str(), "--once-key", key]);
-    match newest {
-        Some(marker) => failure.hint(command(&sanitize(&marker.key))).also("deletes its newest marker"),
-        None => failure.hint(format!(
-            "{name} has no marker and no stored result; to reset a job's attempts, give its --once"
-        )),
-    }
+    let command = settings::command(global, &["forget", name.as_str(), "--once-key", &sanitize(&marker.key)]);
+    Failure::usage(leasehold::Code::VALUE, message).hint(command).also("deletes its newest marker")
 }

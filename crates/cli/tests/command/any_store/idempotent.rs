@@ -95,6 +95,19 @@ fn forget_prefers_a_name_to_the_key_that_looks_like_it() {
 }
 
 #[test]
+fn a_second_forget_says_that_no_result_is_stored() {
+    let env = Fixture::any_store();
+    let client = Leasehold::connect(&env.url()).unwrap();
+    for key in ["charge:1", "a b"] {
+        call(&client.idempotent(key), "first").unwrap();
+        assert_eq!(env.run(&["forget", key]).exit_code(), 0);
+        let output = env.run(&["forget", key]);
+        assert_eq!(output.exit_code(), 64, "{output:?}");
+        assert!(output.stderr.contains("stored result") && !output.stderr.contains("job"), "{output:?}");
+    }
+}
+
+#[test]
 fn forget_without_a_period_suggests_the_newest_marker() {
     let env = Fixture::any_store();
     assert_eq!(env.run(&["run", "import", "--once-key", "order-17", "--", "true"]).exit_code(), 0);
