@@ -19,6 +19,8 @@ pub(crate) struct Lease {
     /// Never empty. They are released if they are dropped here.
     leases: Owned<Vec<leasehold::Lease>>,
     tokens: Vec<(String, u64)>,
+    /// The names in `tokens`, with their namespace.
+    full_names: Vec<String>,
     /// Whether Python code has got the leases and must release them, which it need not for those of a job.
     is_received: bool,
     /// The engine knows the holder by the address of this waker, which therefore must not be reused.
@@ -47,7 +49,8 @@ impl Lease {
     pub(crate) fn new(names: &[String], leases: Vec<leasehold::Lease>, holder: Waker) -> Self {
         let tokens =
             names.iter().zip(&leases).map(|(name, lease)| (name.clone(), lease.token().get())).collect();
-        Self { leases: Owned::new(leases), tokens, is_received: false, _holder: holder }
+        let full_names = leases.iter().take(names.len()).map(|lease| lease.name().to_string()).collect();
+        Self { leases: Owned::new(leases), tokens, full_names, is_received: false, _holder: holder }
     }
 
     /// `views` has the lease of the job `name` first.
@@ -101,6 +104,11 @@ impl Lease {
     #[getter]
     fn tokens(&self) -> Vec<(String, u64)> {
         self.tokens.clone()
+    }
+
+    #[getter]
+    fn full_names(&self) -> Vec<String> {
+        self.full_names.clone()
     }
 
     #[getter]

@@ -95,6 +95,21 @@ def django_connection(engine):
     del django.db.connections["shop"]
 
 
+@pytest.mark.parametrize("name", ["shop:stock", "stock"], ids=["of Rust", "of older clients"])
+def test_a_lease_in_a_namespace_shares_the_fence_of_other_holders(login, name):
+    with (
+        contextlib.closing(sqlite3.connect(**login("sqlite"))) as connection,
+        leasehold.connect("memory:", namespace="shop") as client,
+        client.lock("stock") as lease,
+    ):
+        leasehold.fence(connection, lease)
+        recorded = connection.execute("SELECT token FROM leasehold_fence WHERE resource = ?", [name]).fetchall()
+        assert recorded == [(lease.token,)]
+        leasehold.fence(connection, name, lease.token + 1)
+        with pytest.raises(leasehold.StaleToken, match=f"written to {name}"):
+            leasehold.fence(connection, lease)
+
+
 def test_only_a_lower_committed_token_is_stale(connection, resource):
     leasehold.fence(connection, resource, 9)
     connection.rollback()

@@ -76,12 +76,22 @@ def fence(connection: Any, resource: str | _base.Held, token: int | None = None)
 def fences_of(resource: object, token: object) -> list[_commits.Fence]:
     """Checks the arguments of a fence. All callers take several names in the same order, so they cannot deadlock."""
     if isinstance(resource, _base.Held) and token is None:
-        return [_commits.Fence(*each, _grants.find(*each)) for each in sorted(resource._native.tokens)]
+        return _fences_of_lease(resource._native)
     if not isinstance(resource, str) or isinstance(token, bool) or not isinstance(token, int):
         raise TypeError("expected a lease alone, or a resource that is a str and a token that is an int")
     if not 1 <= token <= _MAX_TOKEN:
         raise ValueError(f"{token} is not a fencing token")
     return [_commits.Fence(resource, token, _grants.find(resource, token))]
+
+
+def _fences_of_lease(lease: _native.Lease) -> list[_commits.Fence]:
+    """Returns a fence for each name with its namespace, as Rust has it, and without, as older clients have it."""
+    fences: dict[str, _commits.Fence] = {}
+    for (name, token), full_name in zip(lease.tokens, lease.full_names, strict=True):
+        grants = _grants.find(name, token)
+        fences.setdefault(name, _commits.Fence(name, token, grants))
+        fences[full_name] = _commits.Fence(full_name, token, grants)
+    return [fences[name] for name in sorted(fences)]
 
 
 def run_fences(connection: Any, fences: list[_commits.Fence]) -> None:

@@ -287,7 +287,9 @@ pub(crate) fn connection_wait(wait: Option<Duration>, ttl: Duration) -> Duration
 /// Returns the fences of `leases`, in the order of their names.
 ///
 /// Each lease has one under its name with the namespace, so that holders in different languages fence each other.
-/// `aliases` are the names without it, in the order of `leases`. The `fence` functions of the bindings use those.
+/// `aliases` are the names without it, in the order of `leases`. The bindings pass them, because their older `fence`
+/// functions use only those. Rust passes none, so two namespaces can share a database without making each other's
+/// tokens stale.
 fn fences(leases: &[&Lease], aliases: &[String]) -> Vec<Fence> {
     let short = aliases.iter().cloned().zip(leases);
     let full = leases.iter().map(|lease| (lease.name().to_string(), lease));

@@ -244,6 +244,16 @@ async fn fence_has_the_name_with_the_namespace() {
 }
 
 #[tokio::test]
+async fn fence_of_another_namespace_stops_nothing() {
+    let client = Leasehold::builder().namespace("shop").connect("memory:").await.unwrap();
+    let mut shop = Shop::new();
+    let others = "INSERT INTO leasehold_fence VALUES ('a', 9007199254740991), ('bank:a', 9007199254740991)";
+    shop.connection.execute_batch(others).unwrap();
+    client.lock("a").run_in(DAY, &mut shop, async |_, shop| shop.book()).await.unwrap().unwrap();
+    assert_eq!(shop.payments(), 1);
+}
+
+#[tokio::test]
 async fn job_checks_the_fence_of_each_configured_lock() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "[[lock]]\nmatch = 'b'\nalso = ['a']").unwrap();

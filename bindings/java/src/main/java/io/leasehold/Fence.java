@@ -55,7 +55,7 @@ public final class Fence {
      * @throws SQLException if the database fails, or lacks the {@linkplain #table table}
      */
     public static void fence(Connection connection, Lease lease) throws SQLException {
-        fence(connection, Arguments.required(lease, "lease").tokens(), Optional.of(lease));
+        fence(connection, Arguments.required(lease, "lease").fences(), Optional.of(lease));
     }
 
     /**
@@ -70,7 +70,7 @@ public final class Fence {
      */
     public static void commit(Connection connection, Lease lease) throws SQLException {
         try {
-            record(connection, Arguments.required(lease, "lease").tokens(), Optional.of(lease), Optional.empty());
+            record(connection, Arguments.required(lease, "lease").fences(), Optional.of(lease), Optional.empty());
             lease.check();
         } catch (LeaseLostException | StaleTokenException refusal) {
             try {

@@ -3,9 +3,11 @@ package io.leasehold;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
@@ -20,6 +22,8 @@ public final class Lease implements AutoCloseable {
     private static final AtomicLong HANDOFFS = new AtomicLong();
 
     private final Map<String, Long> tokens;
+    /** Each name in {@code tokens}, and the same with its namespace. */
+    private final Map<String, String> fullNames;
     private final List<LiveLeases.Key> keys;
     private final long handle;
     /** The engine's grants: this lease itself, unless it is made of leases that transactions keep. */
@@ -47,6 +51,10 @@ public final class Lease implements AutoCloseable {
             read.put(reply.text(), reply.number());
         }
         tokens = Collections.unmodifiableMap(read);
+        fullNames = new HashMap<>();
+        for (String name : read.keySet()) {
+            fullNames.put(name, reply.withNamespace(name));
+        }
         keys = read.entrySet().stream().map(it -> new LiveLeases.Key(it.getKey(), it.getValue())).toList();
         handle = reply.number();
         parts = List.of(this);
@@ -58,6 +66,8 @@ public final class Lease implements AutoCloseable {
         Map<String, Long> chosen = new LinkedHashMap<>();
         byName.forEach((name, part) -> chosen.put(name, part.tokens.get(name)));
         tokens = Collections.unmodifiableMap(chosen);
+        fullNames = new HashMap<>();
+        byName.forEach((name, part) -> fullNames.put(name, part.fullNames.get(name)));
         keys = List.of();
         parts = byName.values().stream().distinct().toList();
         handle = parts.get(0).handle;
@@ -105,6 +115,16 @@ public final class Lease implements AutoCloseable {
     /** {@return the fencing token of each lock, in name order} */
     public Map<String, Long> tokens() {
         return tokens;
+    }
+
+    /**
+     * Returns the token for each name with its namespace, as Rust has it, and without, as older clients have it. They
+     * are sorted, so that two transactions cannot deadlock.
+     */
+    Map<String, Long> fences() {
+        Map<String, Long> fences = new TreeMap<>(tokens);
+        tokens.forEach((name, token) -> fences.put(fullNames.get(name), token));
+        return fences;
     }
 
     /**

@@ -62,6 +62,11 @@ final class Reply {
         return new String(text, StandardCharsets.UTF_8);
     }
 
+    /** Returns a lock's name with the client's namespace. */
+    String withNamespace(String name) {
+        return namespace.isEmpty() ? name : namespace + ":" + name;
+    }
+
     /** Reads a lock's full name, and returns it without the client's namespace. */
     String shortName() {
         String name = text();

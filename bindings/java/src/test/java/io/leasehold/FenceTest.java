@@ -61,6 +61,22 @@ class FenceTest extends WithClients {
         }
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"shop:stock", "stock"})
+    void aLeaseInANamespaceSharesTheFenceOfRustAndOfOlderClients(String name) throws Exception {
+        try (Ledger ledger = new Ledger("sqlite"); Connection connection = ledger.source().getConnection();
+                Leasehold shop = Leasehold.builder().url(url).namespace("shop").connect();
+                Lease lease = shop.lock("stock").acquire()) {
+            connection.setAutoCommit(false);
+            Fence.fence(connection, lease);
+            assertThat(Ledger.number(connection, "SELECT token FROM leasehold_fence WHERE resource = '" + name + "'"))
+                    .isEqualTo(lease.token());
+            Fence.fence(connection, name, lease.token() + 1);
+            assertThatThrownBy(() -> Fence.fence(connection, lease)).isInstanceOf(StaleTokenException.class)
+                    .hasMessageContaining("written to " + name);
+        }
+    }
+
     @Test
     void aLossBeforeTheCommitRollsBackAndALaterOneSaysSo() throws Exception {
         try (Ledger ledger = new Ledger("sqlite"); Connection connection = ledger.source().getConnection()) {
