@@ -174,6 +174,18 @@ fn a_skip_does_not_record_the_placeholder_as_a_run() {
     scheduler.stop();
 }
 
+#[test]
+fn watch_does_not_show_the_placeholder() {
+    let Some(env) = Fixture::any_server() else { return };
+    let scheduler = start_held_back(&env, "");
+    let watched = env.run(&["watch", "report", "--json", "--timeout", "100ms"]);
+    assert_eq!(env.status("report")["holders"][0]["command"], "leasehold cron");
+    assert_eq!((watched.exit_code(), watched.stdout.as_str()), (0, ""), "{watched:?}");
+    env.write("go", "");
+    assert_runs_once(&env);
+    scheduler.stop();
+}
+
 /// A sweep, or a further connection of a scheduler, may add to any one firing.
 #[test]
 #[cfg_attr(xtask, alone, without(redis, mariadb, mysql))]
