@@ -14,7 +14,8 @@ use leasehold::config::{
     Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, SignalScope,
     StoreChoice, StoreDown, Wait, exact,
 };
-use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note, Scheme};
+use leasehold::jobs::schedule::TryClaim;
+use leasehold::{BootTime, Busy, Clock, Code, Error, LockMode, LockName, Note};
 use leasehold_query::format;
 
 use self::options::Options;
@@ -218,16 +219,15 @@ impl Plan {
         option_against_standby(self.busy, self.store_down).is_some()
     }
 
-    /// Returns whether its scheduler may claim the lock for it. On other stores than Redis and the SQL servers, a takeover
-    /// would cost more than it saves. Under a `layout`, other programs would see the scheduler's lease as a run.
+    /// Returns whether its scheduler may claim the lock for it.
     pub(crate) fn may_take_over(&self) -> bool {
-        let url = &self.store.url;
-        let is_costly = matches!(
-            url.scheme,
-            Scheme::Sqlite | Scheme::Memory | Scheme::Kubernetes | Scheme::Mongodb | Scheme::MongodbSrv
-        );
-        let is_plain_try = self.mode == LockMode::EXCLUSIVE && self.also.is_empty() && self.wait.is_none();
-        is_plain_try && !is_costly && !url.options.contains_key("layout")
+        let claim = TryClaim {
+            url: &self.store.url,
+            mode: self.mode,
+            has_other_locks: !self.also.is_empty(),
+            waits: self.wait.is_some(),
+        };
+        claim.can_take_over()
     }
 
     /// Iterates over the lock names, primary first.

@@ -1,9 +1,10 @@
-//! The rules of a job, as functions that do no I/O and change nothing.
+//! The rules of a job, as functions that do no I/O and read no clock.
 //!
 //! | module | question |
 //! |---|---|
 //! | [`next`] | Does a run claim its lock, wait, or skip? A caller, a standby and a scheduler all ask this. |
 //! | [`settle`] | What does the ending of a run write, and how is it recorded? |
+//! | [`scheduler`] | Which firing does a scheduler pursue, and what does it do next? |
 //! | [`limits`] | How many attempts may follow, and when? |
 //! | [`observations`] | What does a run know that no store does? |
 //! | [`overdue`] | When is a job's work missing? |
@@ -13,5 +14,6 @@ pub(crate) mod limits;
 pub(crate) mod next;
 pub(crate) mod observations;
 pub(crate) mod overdue;
+pub(crate) mod scheduler;
 pub(crate) mod settle;
 pub(crate) mod timetable;

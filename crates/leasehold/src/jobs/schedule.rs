@@ -1,16 +1,15 @@
 //! Starts a job at each of its firings.
 //!
-//! A [`Scheduler`] computes the firings, and stands by for each like any other run. Its caller makes one try for each
-//! [`Firing`] that it returns. The libraries make that try in their own process, and `leasehold cron` in a child `run`.
-//! Before it starts a process, it may [claim](Scheduler::claim) the lock for it.
+//! A [`Scheduler`] computes the firings, and stands by for each like any other run. When the job can start, it offers a try as
+//! a [`Firing`]. The libraries make that try in their own process. `leasehold cron` is a [`Launcher`], which starts a child
+//! `run` for it.
+//!
+//! This module does the I/O. The rules are in `decide/scheduler`.
 
-mod answer;
-mod due;
 mod firing;
-mod firings;
 mod inbox;
-mod job;
 mod lane;
+mod launcher;
 pub(crate) mod lifetime;
 pub(crate) mod local;
 mod placeholder;
@@ -19,10 +18,14 @@ mod register;
 mod reporter;
 mod requested;
 mod scheduler;
+mod siblings;
+mod watcher;
 
 pub use self::firing::Firing;
-pub use self::firings::Firings;
-pub use self::job::ScheduledJob;
-pub use self::placeholder::{Claimed, Placeholder};
+pub use self::launcher::Launcher;
 pub use self::progress::Progress;
 pub use self::scheduler::Scheduler;
+pub use crate::jobs::decide::scheduler::firings::Firings;
+pub use crate::jobs::decide::scheduler::line::ScheduledJob;
+pub use crate::jobs::decide::scheduler::placeholder::TryClaim;
+pub use crate::jobs::decide::scheduler::step::TryResult;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use leasehold::config::exact;
-use leasehold::jobs::schedule::{Claimed, Progress, Scheduler};
+use leasehold::jobs::schedule::{Firing, Launcher, Progress, Scheduler, TryResult};
 use leasehold::{Clock, Code, Leasehold, LockName};
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -202,62 +202,43 @@ impl Line {
         Box::pin(self.start_runs(client)).await;
     }
 
-    /// Waits for a turn. A line with `--overlap` waits only until its next firing, because its marker may then expire.
-    async fn next_turn(&self) -> Option<Turn> {
-        let Entry { job, overlaps, .. } = &*self.entry;
-        let turn = self.children.next_turn(&self.entry);
-        let now = Clock::system().wall_micros();
-        let Some(next) = job.firings.after(now).filter(|_| *overlaps) else { return turn.await };
-        let turn = tokio::time::timeout(Duration::from_micros(next - now), turn).await;
-        turn.unwrap_or_else(|_| {
-            self.printer.warn(format_args!(
-                "{} skips a firing, because as many jobs are running as --max-running allows",
-                job.name
-            ));
-            None
-        })
-    }
-
     async fn start_runs(&self, client: Leasehold) {
         let printer = self.printer;
-        let job = &self.entry.job;
         let warn = move |text: &str| printer.warn(text);
-        let mut scheduler = match Scheduler::new(client, job.clone(), self.progress.clone(), warn) {
-            Ok(scheduler) => scheduler,
-            Err(error) => {
-                printer.error(&error.into());
-                return;
-            }
-        };
-        while let Ok(mut firing) = scheduler.next_firing().await {
-            let turn = match self.children.free_turn() {
-                Some(turn) => turn,
-                None => match self.next_turn().await {
-                    Some(turn) if scheduler.is_still_due().await => turn,
-                    _ => continue,
+        match Scheduler::new(client, self.entry.job.clone(), self.progress.clone(), warn) {
+            Ok(mut scheduler) => scheduler.run(self).await,
+            Err(error) => printer.error(&error.into()),
+        }
+    }
+}
+
+impl Launcher for Line {
+    type Turn = Turn;
+
+    fn free_turn(&self) -> Option<Turn> {
+        self.children.free_turn()
+    }
+
+    async fn next_turn(&self) -> Option<Turn> {
+        self.children.next_turn(&self.entry).await
+    }
+
+    fn can_take_over(&self) -> bool {
+        self.entry.may_take_over && self.children.has_own_program()
+    }
+
+    fn start(&self, firing: &Firing, turn: Turn) -> impl Future<Output = TryResult> {
+        let started = self.children.start(&self.entry, firing, turn);
+        if let Err(error) = &started {
+            self.printer.warn(format_args!("{}: cannot start its run: {error}", self.entry.job.name));
+        }
+        async move {
+            match started {
+                Ok((pid, exited)) => match exited.await {
+                    Ok(code) => TryResult::Exited { pid, code },
+                    Err(_) => TryResult::Unknown,
                 },
-            };
-            let may_claim = self.entry.may_take_over && self.children.has_own_program();
-            let claimed = if may_claim { scheduler.claim(&mut firing).await } else { Claimed::LeftToTry };
-            let placeholder = match claimed {
-                Claimed::Won(placeholder) => Some(placeholder),
-                Claimed::Lost => continue,
-                Claimed::LeftToTry => None,
-            };
-            match self.children.start(&self.entry, &firing, turn) {
-                Ok((pid, exited)) if firing.has_standby() => match exited.await {
-                    Ok(exit::OK) => scheduler.note_clean_exit(pid),
-                    Ok(code) => scheduler.note_failure(format!("could not start: exit {code}")),
-                    Err(_) => {}
-                },
-                Ok(_) => {}
-                Err(error) => {
-                    printer.warn(format_args!("{}: cannot start its run: {error}", job.name));
-                    scheduler.note_failure(format!("could not start: {}", error.kind()));
-                }
-            }
-            if let Some(placeholder) = placeholder {
-                placeholder.finish().await;
+                Err(error) => TryResult::Failed(format!("could not start: {}", error.kind())),
             }
         }
     }

@@ -61,8 +61,6 @@ pub(super) struct Entry {
     pub(super) runs_without_store: bool,
     /// Whether the scheduler may claim the lock for its `run`.
     pub(super) may_take_over: bool,
-    /// Whether it has `--overlap`.
-    pub(super) overlaps: bool,
 }
 
 impl From<Problem> for Failure {
@@ -323,16 +321,7 @@ impl<'a> Reader<'a> {
             overrun_advice: if overlaps { "" } else { OVERRUN_ADVICE },
         };
         let runs_without_store = plan.store_down == StoreDown::Run;
-        Ok(Entry {
-            line: number,
-            job,
-            command,
-            config,
-            store: plan.store,
-            runs_without_store,
-            may_take_over,
-            overlaps,
-        })
+        Ok(Entry { line: number, job, command, config, store: plan.store, runs_without_store, may_take_over })
     }
 
     fn parse_run(&self, command: &LineCommand) -> Result<(Global, RunArgs), Failure> {

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{BootTime, LockName, MAX_DURATION, Marker, MarkerKind, Result};
+use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Leasehold;
 use crate::history::digest;
 use crate::markers::{self, PeriodSlot, Put, Relation, Remove, Work};
+
+/// How often a client that has schedulers reads the list. All its schedulers use those reads.
+pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Text {
@@ -23,7 +26,7 @@ struct Text {
 
 /// Identifies a request. It starts with a hash of the job's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RequestId(String);
+pub(crate) struct RequestId(pub(crate) String);
 
 pub(super) fn new_key(job: &str) -> String {
     format!("{}-{:016x}", digest(job), fastrand::u64(..))
@@ -48,14 +51,14 @@ pub(crate) async fn add(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -
     client.with_ledger(Put(marker)).await.map(drop)
 }
 
-/// Returns the requests for a job and the `slot`, from a read that began after `since`. A failed read finds none.
+/// Returns the requests for a job and the `slot`, from the client's last regular read. It sends a read of its own only if
+/// there has been none for three intervals, as at the start. A failed read finds none.
 pub(crate) async fn find(
     client: &Leasehold,
     job: &LockName,
     slot: impl Fn() -> PeriodSlot,
-    since: BootTime,
 ) -> Vec<RequestId> {
-    let all = read(client, since).await.unwrap_or_default();
+    let all = read_within(client, READ_INTERVAL * 3).await.unwrap_or_default();
     let prefix = digest(job.as_str());
     let is_for_slot =
         |text: Text| text.job == job.as_str() && slot().relation_to(&text.work) == Relation::Same;
@@ -65,8 +68,14 @@ pub(crate) async fn find(
     all.iter().filter(is_wanted).map(|marker| RequestId(marker.key.clone())).collect()
 }
 
-/// Returns the whole list, from a read that began after `since`, unless that has failed.
-pub(crate) async fn read(client: &Leasehold, since: BootTime) -> Option<Arc<[Marker]>> {
+/// Makes the regular read of the whole list, unless another has just been made. Returns `None` if it has failed.
+pub(crate) async fn read(client: &Leasehold) -> Option<Arc<[Marker]>> {
+    read_within(client, READ_INTERVAL / 2).await
+}
+
+/// Returns the whole list from a read that began less than `max_age` ago, unless that has failed.
+async fn read_within(client: &Leasehold, max_age: Duration) -> Option<Arc<[Marker]>> {
+    let since = client.clock().now().before(max_age);
     let read =
         || async { markers::list(client, MarkerKind::Once, &name(client).ok()?).await.ok().map(Arc::from) };
     client.client.schedulers.requests.get(client.clock(), since, read).await

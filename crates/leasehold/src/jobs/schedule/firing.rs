@@ -26,7 +26,7 @@ pub struct Firing {
     /// How long the scheduler stands by for this firing.
     standby_ms: u64,
     /// Whether the scheduler makes no further try.
-    pub(super) is_last: bool,
+    is_last: bool,
     /// A scheduler of version 0.1.3, whose executable has been replaced, sends none of the rest.
     #[serde(default)]
     slot: Option<FixedSlot>,
@@ -69,6 +69,15 @@ impl Firing {
         }
     }
 
+    /// Returns the firing for one try. `is_earlier` matters only if it is for a request.
+    pub(super) fn for_try(&self, is_last: bool, is_earlier: bool) -> Self {
+        let mut firing = Self { is_last, ..self.clone() };
+        if let Some(trigger) = &mut firing.trigger {
+            trigger.is_earlier = is_earlier;
+        }
+        firing
+    }
+
     /// Returns the time of the firing, in wall-clock microseconds.
     #[must_use]
     pub fn at(&self) -> u64 {
@@ -98,7 +107,7 @@ impl Firing {
         self.assign(Attempt::new(name, also, settings, self.at_micros))
     }
 
-    /// Takes over the job's lock, if the scheduler has [claimed](super::Scheduler::claim) it for this try and still has it.
+    /// Takes over the job's lock, if the scheduler has claimed a placeholder for this try and still has it.
     /// The lease has the options of `lock`, whose `name` has no namespace. After `None`, the try claims the lock itself.
     ///
     /// # Errors

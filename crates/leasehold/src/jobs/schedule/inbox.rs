@@ -4,26 +4,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{LockName, Result};
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::answer::answer;
-use super::job::ScheduledJob;
+use super::siblings::slot_of_firing;
 use crate::client::Leasehold;
 use crate::history::micros;
-use crate::jobs::decide::next::GRACE;
-use crate::jobs::facts::requests;
+use crate::jobs::decide::scheduler::answer::{self, Question};
+use crate::jobs::decide::scheduler::line::Line;
+use crate::jobs::facts::marker;
+use crate::jobs::facts::requests::{self, READ_INTERVAL};
 use crate::jobs::facts::triggers::{self, Answer, Listed, Order, Replies, StoredAnswer};
-use crate::jobs::settings::OnceSettings;
 use crate::markers::Relation;
-
-const READ_INTERVAL: Duration = Duration::from_secs(5);
-/// Some stores report ages in whole seconds. A request that was made after a run had ended must not join it.
-const AGE_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The reader of one client. It ends when its last scheduler drops it.
 #[derive(Debug)]
@@ -36,8 +31,7 @@ pub(super) struct Inbox {
 /// One scheduler, as the reader knows it.
 #[derive(Debug)]
 pub(super) struct Recipient {
-    pub(super) job: Arc<ScheduledJob>,
-    pub(super) once: OnceSettings,
+    line: Arc<Line>,
     /// A scheduler that is stopped takes no request.
     stop: CancellationToken,
     orders: Mutex<Vec<OpenOrder>>,
@@ -53,8 +47,8 @@ pub(super) struct OpenOrder {
 }
 
 impl Recipient {
-    pub(super) fn new(job: Arc<ScheduledJob>, once: OnceSettings, stop: CancellationToken) -> Self {
-        Self { job, once, stop, orders: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(line: Arc<Line>, stop: CancellationToken) -> Self {
+        Self { line, stop, orders: Mutex::default(), changed: Notify::new() }
     }
 
     pub(super) fn orders(&self) -> Vec<OpenOrder> {
@@ -71,7 +65,7 @@ impl Recipient {
 
     /// Returns whether the order is for one of its firings.
     fn has_firing_of(&self, client: &Leasehold, order: &Order) -> bool {
-        self.job.slot_of_firing(client, &self.once, order.at).relation_to(&order.work) == Relation::Same
+        slot_of_firing(client, &self.line, order.at).relation_to(&order.work) == Relation::Same
     }
 }
 
@@ -89,7 +83,7 @@ impl Inbox {
             Self { recipients: Mutex::default(), _reader: stop.drop_guard() }
         });
         let mut all = inbox.recipients.lock().ignore_poison();
-        let same_name = all.entry(recipient.job.name.to_string()).or_default();
+        let same_name = all.entry(recipient.line.job.name.to_string()).or_default();
         same_name.retain(|other| other.strong_count() > 0);
         same_name.push(Arc::downgrade(recipient));
         drop(all);
@@ -107,8 +101,7 @@ impl Inbox {
     /// Answers the new requests, and delivers the open ones. `before` has the jobs that had any at the last read, and the
     /// result has those that have any now.
     async fn serve(&self, client: &Leasehold, before: Vec<String>) -> Vec<String> {
-        let since = client.clock().now().before(READ_INTERVAL / 2);
-        let Some(markers) = requests::read(client, since).await else { return before };
+        let Some(markers) = requests::read(client).await else { return before };
         let mut by_job: BTreeMap<_, Vec<_>> = before.into_iter().map(|job| (job, Vec::new())).collect();
         // Oldest first, so that every scheduler lets the same request join the other.
         for listed in markers.iter().rev().filter_map(Listed::of) {
@@ -118,7 +111,9 @@ impl Inbox {
             let recipients = self.recipients(job);
             match recipients.first().filter(|_| !listed.is_empty()) {
                 // After an error, the next read tries again. A standby reports an outage.
-                Some(first) => drop(Box::pin(dispatch(client, &first.job.name, &recipients, listed)).await),
+                Some(first) => {
+                    drop(Box::pin(dispatch(client, &first.line.job.name, &recipients, listed)).await)
+                }
                 None => recipients.iter().for_each(|recipient| recipient.deliver(Vec::new())),
             }
         }
@@ -147,43 +142,50 @@ async fn dispatch(
     requests: &[Listed],
 ) -> Result<()> {
     let replies = Replies::read(client, job).await?;
-    let lines: Vec<_> = recipients.iter().map(|recipient| (&*recipient.job, &recipient.once)).collect();
+    let lines: Vec<_> = recipients.iter().map(|recipient| &*recipient.line).collect();
     let mut orders = vec![Vec::new(); recipients.len()];
     let mut joinable = Vec::new();
     for listed in requests {
         let StoredAnswer { answer, by, age } = if let Some(stored) = replies.answer(&listed.id) {
             stored
         } else {
-            // A short run can end before the next read finds a request that was made while it was open.
-            let open_then = replies.closed_within(listed.age.saturating_sub(AGE_TOLERANCE));
-            let open = Vec::from_iter(joinable.iter().chain(&open_then));
-            let own = answer(client, &lines, listed, &open).await?;
+            let own = own_answer(client, listed, &lines, &joinable, &replies).await?;
             triggers::answer(client, job, &listed.id, own).await?
         };
-        let order = match answer {
-            Answer::Taken(order) if order.trigger.id == listed.id && !replies.is_closed(&listed.id) => *order,
-            Answer::Taken(_)
-            | Answer::Done { .. }
-            | Answer::NoFiring { .. }
-            | Answer::MayHaveRun { .. }
-            | Answer::Started { .. }
-            | Answer::Withdrawn => {
-                requests::remove_key(client, listed.id.clone()).await;
-                continue;
-            }
+        let Some(order) = answer::open_order(&listed.id, answer, &replies) else {
+            requests::remove_key(client, listed.id.clone()).await;
+            continue;
         };
         let Some(index) = recipients.iter().position(|it| it.has_firing_of(client, &order)) else { continue };
-        let standby = recipients[index].job.standby();
-        // After its standby, nobody may be left to run it.
-        if age < standby.unwrap_or(GRACE) {
+        let scheduled = &recipients[index].line.job;
+        if answer::is_joinable(scheduled, age) {
             joinable.push(order.clone());
         }
-        // A job without a standby is tried once, by the scheduler that has answered.
-        if standby.is_some() || by == client.owner().id() {
+        if answer::pursues(scheduled, by == client.owner().id()) {
             let until = client.clock().wall_micros().saturating_add(micros(listed.left));
             orders[index].push(OpenOrder { order, until });
         }
     }
     recipients.iter().zip(orders).for_each(|(recipient, orders)| recipient.deliver(orders));
     Ok(())
+}
+
+/// Answers a request for the `lines` that have the job's name. `open` has the orders that an equal request would join.
+async fn own_answer(
+    client: &Leasehold,
+    listed: &Listed,
+    lines: &[&Line],
+    open: &[Order],
+    replies: &Replies,
+) -> Result<Answer> {
+    let question = match Question::new(listed, lines, client.clock().wall_micros()) {
+        Ok(question) => question,
+        Err(refusal) => return Ok(refusal),
+    };
+    let slot = slot_of_firing(client, question.line, question.at);
+    if let Some(joined) = question.join(&slot, open, replies) {
+        return Ok(joined);
+    }
+    let markers = marker::read(client, &question.line.job.name, &slot).await?;
+    Ok(question.answer(&slot, &markers))
 }

@@ -1,447 +1,309 @@
-//! Pursues one firing at a time: waits for it, and stands by until its work is done or the next one comes.
+//! The loop around the scheduler's [machine](machine::step). It carries out each action, and decides nothing.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{BootTime, Error, Result};
+use leasehold_core::{Error, Result};
 
-use super::due::{self, Due, MIN_WAIT};
 use super::firing::Firing;
-use super::job::ScheduledJob;
-use super::placeholder::{self, Claimed, Placeholder};
-use super::progress::{OpenFiring, Progress};
-use super::register::{REGISTER_EVERY, register};
+use super::placeholder::Placeholder;
+use super::progress::Progress;
+use super::register::register;
 use super::reporter::Reporter;
+use super::siblings::slot_of_firing;
+use super::watcher::Watcher;
 use crate::client::Leasehold;
 use crate::engine::options::jitter;
-use crate::history::{Outcome, RecordText, SkipReason, micros};
-use crate::jobs::decide::next::{GRACE, Next};
+use crate::history::RecordText;
+use crate::jobs::decide::scheduler::line::Line;
+use crate::jobs::decide::scheduler::machine::{self, Calendar, Context, State};
+use crate::jobs::decide::scheduler::step::{Action, Event, Report, Warning};
+use crate::jobs::decide::scheduler::waits::{self, Now};
 use crate::jobs::facts::requests::{self, RequestId};
-use crate::jobs::facts::triggers::Trigger;
-use crate::jobs::outcome::{GiveUp, Refusal};
-use crate::jobs::settings::OnceSettings;
+use crate::jobs::facts::triggers::{self, Source};
+use crate::jobs::outcome::GiveUp;
 
-/// How often an idle scheduler looks for the requests of `forget`, and the wall clock, which may be set.
-const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-/// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_BACKOFF`].
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// One failed start may be an accident, such as a refused connection.
-const FAILED_STARTS_TO_RECORD: u32 = 2;
+/// What all lanes of a scheduler have.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) client: Leasehold,
+    pub(super) line: Arc<Line>,
+    pub(super) progress: Progress,
+    pub(super) reporter: Reporter,
+}
 
 /// The firings of a job's schedule, or the one firing of a request.
 pub(super) struct Lane {
-    pub(super) client: Leasehold,
-    pub(super) job: Arc<ScheduledJob>,
-    pub(super) once: OnceSettings,
-    pub(super) progress: Progress,
-    pub(super) reporter: Reporter,
-    /// From the latest firing to the next, as last computed.
-    window: Range<u64>,
-    /// When the schedule was last registered.
-    registered_at: Option<u64>,
-    pub(super) due: Option<Box<Due>>,
+    pub(super) shared: Shared,
+    state: State,
+    calendar: Calendar,
+    /// The standby, while a firing is due.
+    watcher: Option<Box<Watcher>>,
+    /// The placeholder that was claimed for the try that is about to start.
+    placeholder: Option<Box<Placeholder>>,
 }
 
-/// The result of standing by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standby {
-    /// A try is worthwhile.
-    Ready,
-    /// The store has failed.
-    Failed,
-    /// The store has failed before the standby for a late firing could begin.
-    NotBegun,
-    Over,
-}
-
-fn backoff(setbacks: u32) -> Duration {
-    jitter(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(setbacks)).min(MAX_BACKOFF))
+/// Why the loop has returned to its caller.
+enum Pause {
+    Offer(Box<Firing>),
+    Start,
+    /// The lane has nothing to hand over.
+    Nothing,
 }
 
 impl Lane {
-    pub(super) fn new(
-        client: Leasehold,
-        (job, once): (Arc<ScheduledJob>, OnceSettings),
-        progress: Progress,
-        reporter: Reporter,
-    ) -> Self {
-        Self { client, job, once, progress, reporter, window: 0..0, registered_at: None, due: None }
+    pub(super) fn new(shared: Shared) -> Self {
+        Self { shared, state: State::Idle, calendar: Calendar::default(), watcher: None, placeholder: None }
     }
 
-    /// Makes the firing at the start of `window` due for a request, which expires at its end.
-    pub(super) fn take_up_request(&mut self, trigger: Trigger, window: Range<u64>) {
-        let trigger = Trigger { is_earlier: self.is_earlier(window.start), ..trigger };
-        let since = self.client.clock().now();
-        let open =
-            OpenFiring { late: None, requests: Vec::new(), trigger: Some(trigger), since, has_failed: false };
-        self.due = Some(self.due_for(window, open));
+    /// Waits until a try is worthwhile. Returns `None` once the lane's request is finished. It is cancel safe.
+    pub(super) async fn next_try(&mut self) -> Result<Option<Firing>> {
+        match self.drive(Event::Resume).await? {
+            Pause::Offer(firing) => Ok(Some(*firing)),
+            Pause::Start | Pause::Nothing => Ok(None),
+        }
     }
 
-    /// Returns whether a firing of a later slot has come since this one.
-    pub(super) fn is_earlier(&self, at: u64) -> bool {
-        self.job.next_slot_firing(&self.once, at).is_some_and(|next| next <= self.now())
+    /// Passes an event about the try that was offered, and returns whether that try is to start.
+    pub(super) async fn may_start(&mut self, event: Event) -> bool {
+        matches!(self.drive(event).await, Ok(Pause::Start))
+    }
+
+    pub(super) fn take_placeholder(&mut self) -> Option<Box<Placeholder>> {
+        self.placeholder.take()
+    }
+
+    /// Passes an event whose action needs no wait: a new request, or the end of a try.
+    pub(super) fn tell(&mut self, event: Event) {
+        let action = self.step(event);
+        self.update_watcher(action);
     }
 
     /// Notes that another lane has ended its wait. It then looks at once, or frequent tries would keep it from looking.
-    pub(super) fn note_interruption(&self) {
-        self.due.iter().for_each(|due| due.standby.observations(|it| it.was_interrupted = true));
+    pub(super) fn note_interruption(&mut self) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.note_interruption();
+        }
     }
 
-    /// Waits until a try for the schedule is worthwhile.
-    pub(super) async fn next_firing(&mut self) -> Result<Firing> {
+    fn step(&mut self, event: Event) -> Action {
+        let now = now(&self.shared.client);
+        let mut position = self.shared.progress.position();
+        let mut context =
+            Context { line: &self.shared.line, calendar: &mut self.calendar, position: &mut position };
+        let (state, action) = machine::step(std::mem::take(&mut self.state), event, now, &mut context);
+        self.state = state;
+        action
+    }
+
+    /// Steps the machine until it needs the caller.
+    async fn drive(&mut self, mut event: Event) -> Result<Pause> {
         loop {
-            if self.due.is_none() {
-                self.due = Some(Box::pin(self.await_due()).await?);
+            let action = self.step(event);
+            match self.perform(action).await? {
+                ControlFlow::Continue(next) => event = next,
+                ControlFlow::Break(pause) => return Ok(pause),
             }
-            if let Some(firing) = Box::pin(self.next_try()).await? {
-                return Ok(firing);
-            }
-            self.close();
         }
     }
 
-    pub(super) async fn is_still_due(&mut self) -> bool {
-        let Some(due) = self.due.as_mut().filter(|due| !due.firing.is_last) else { return true };
-        let next = Box::pin(due.standby.look(&self.client, self.job.ttl)).await;
-        // Once the standby is over, only the try can report what is in the way.
-        let is_due = matches!(next, Ok(Next::Claim(_) | Next::Close(..)) | Err(_))
-            || self.client.clock().now() >= due.ends;
-        if !is_due {
-            due.tries.tried_after = None;
-        }
-        is_due
-    }
-
-    /// A last try always claims for itself, because it must report what is in its way. So does a try after a setback,
-    /// because the one before may have been unable to take over.
-    pub(super) async fn claim_for(&mut self, firing: &mut Firing) -> Claimed {
-        let Self { client, job, due, .. } = self;
-        let is_possible = job.also.is_empty() && client.capabilities().succession;
-        let Some(due) = due.as_mut().filter(|due| is_possible && !firing.is_last && due.tries.setbacks == 0)
-        else {
-            return Claimed::LeftToTry;
+    /// Carries out an action. It fails only if the client is closed.
+    async fn perform(&mut self, action: Action) -> Result<ControlFlow<Pause, Event>> {
+        let event = match action {
+            Action::Poll { registers, window } => Box::pin(self.poll(registers, window)).await?,
+            Action::Sleep(time) => {
+                self.sleep(time).await?;
+                Event::Done
+            }
+            Action::TakeUp { warning, registers } => Box::pin(self.take_up(warning, registers)).await?,
+            Action::Watch { until } => Box::pin(self.watch(until)).await?,
+            Action::Look => match &mut self.watcher {
+                Some(watcher) => Event::Watched(watcher.look(&self.shared.client).await),
+                None => Event::Resume,
+            },
+            Action::FindRequests { at } => Event::Polled(Ok(self.find_requests(at).await)),
+            Action::BackOff { backoff, record } => {
+                let time = backoff.limit(jitter(backoff.delay));
+                if let Some(text) = record {
+                    Box::pin(self.record(*text)).await;
+                }
+                self.sleep(time).await?;
+                Event::Done
+            }
+            Action::Report(report) => {
+                Box::pin(self.report(*report)).await?;
+                Event::Done
+            }
+            Action::ClaimPlaceholder { ttl } => Box::pin(self.claim_placeholder(ttl)).await,
+            Action::StoreResult { id, result } => {
+                let Shared { client, line, .. } = &self.shared;
+                // If this fails, another scheduler concludes the same, or the request expires.
+                drop(
+                    Box::pin(triggers::close(client, &line.job.name, &id, (Source::Scheduler, result))).await,
+                );
+                Event::Done
+            }
+            Action::BeginStandby(_) | Action::TrustProcess(_) | Action::Close(_) => {
+                self.update_watcher(action);
+                Event::Done
+            }
+            Action::Offer { is_last, is_earlier } => {
+                let firing = self.watcher.as_ref().map(|watcher| watcher.firing.for_try(is_last, is_earlier));
+                return Ok(ControlFlow::Break(firing.map(Box::new).map_or(Pause::Nothing, Pause::Offer)));
+            }
+            Action::Start => return Ok(ControlFlow::Break(Pause::Start)),
+            Action::Nothing | Action::End => return Ok(ControlFlow::Break(Pause::Nothing)),
         };
-        let clock = client.clock();
-        let Some(ttl) = placeholder::ttl(job.ttl, due.ends.since(clock.now())) else {
-            return Claimed::LeftToTry;
-        };
-        match clock.within(ttl, Box::pin(Placeholder::claim(client, &job.name, ttl))).await {
-            Some(Ok(placeholder)) => {
-                firing.placeholder = Some(Box::new(placeholder.reference.clone()));
-                Claimed::Won(Box::new(placeholder))
+        Ok(ControlFlow::Continue(event))
+    }
+
+    /// Carries out an action that begins, informs or ends the standby.
+    fn update_watcher(&mut self, action: Action) {
+        let Shared { client, line, reporter, .. } = &self.shared;
+        match (action, &mut self.watcher) {
+            (Action::BeginStandby(terms), _) => {
+                self.watcher = Some(Box::new(Watcher::new(client, line, &terms, reporter.clone())));
             }
-            Some(Err(Error::Busy(_))) => {
-                // It goes on as if it had seen the holder before.
-                due.tries.has_tried = false;
-                due.tries.tried_after = None;
-                Claimed::Lost
+            (Action::TrustProcess(pid), Some(watcher)) => watcher.trust_process(client, pid),
+            (Action::Close(requests), _) => {
+                self.watcher = None;
+                for request in requests {
+                    requests::remove(client, request);
+                }
             }
-            // The try reports what is wrong.
-            Some(Err(_)) | None => Claimed::LeftToTry,
+            _ => {}
         }
-    }
-
-    pub(super) fn note_failure(&mut self, reason: String) {
-        let Some(due) = self.due.as_mut().filter(|due| due.firing.has_standby()) else { return };
-        due.tries.failure = Some(reason);
-        due.open.has_failed = true;
-        // The firing has been found to count.
-        due.open.late = None;
-        let has_time = self.client.clock().wall_micros() < due.next_at;
-        // The last try may have failed only because its lock is busy.
-        if has_time && !due.firing.is_last && due.tries.failed_starts < FAILED_STARTS_TO_RECORD {
-            self.restart_standby();
-        }
-    }
-
-    pub(super) fn note_clean_exit(&mut self, pid: u32) {
-        let process = format!("{}/{pid}/", self.client.owner().host);
-        if let Some(due) = &self.due {
-            due.standby.observations(|observations| observations.exited_well = Some(process));
-        }
-    }
-
-    fn now(&self) -> u64 {
-        self.client.clock().wall_micros()
     }
 
     async fn sleep(&self, time: Duration) -> Result<()> {
-        self.client.client.sleep_while_open(time).await
+        self.shared.client.client.sleep_while_open(time).await
     }
 
-    /// Sleeps until the wall clock shows `time`, but at most for `limit`.
-    async fn sleep_towards(&self, time: u64, limit: Duration) -> Result<()> {
-        self.sleep(Duration::from_micros(time.saturating_sub(self.now())).min(limit).max(MIN_WAIT)).await
+    async fn poll(&self, registers: bool, window: Range<u64>) -> Result<Event> {
+        let poll = async {
+            if registers && let Err(error) = self.register().await {
+                return Event::Polled(Err(error));
+            }
+            Event::Polled(Ok(self.find_requests(window.start).await))
+        };
+        await_until(&self.shared.client, window.end, poll).await
     }
 
-    async fn await_time(&self, time: u64) -> Result<()> {
-        while self.now() < time {
-            self.sleep_towards(time, GRACE).await?;
+    async fn take_up(&self, warning: Option<Warning>, registers: bool) -> Result<Event> {
+        if let Some(warning) = warning {
+            self.warn(warning).await?;
         }
-        Ok(())
+        // The standby reports a failure.
+        let has_registered = registers && self.register().await.is_ok();
+        self.shared.reporter.reset();
+        Ok(Event::TakenUp { has_registered })
     }
 
-    /// Reports an error of the store. That of a closed client is returned instead.
-    async fn report_error(&self, error: &Error) -> Result<()> {
-        self.sleep(Duration::ZERO).await?;
-        self.reporter.error(error);
-        Ok(())
-    }
-
-    fn due_for(&self, window: Range<u64>, open: OpenFiring) -> Box<Due> {
-        Due::new(&self.client, (&*self.job, &self.once), window, open, &self.reporter)
-    }
-
-    fn restart_standby(&mut self) {
-        let Some(due) = self.due.take() else { return };
-        let Due { firing, next_at, open, tries, .. } = *due;
-        let open = OpenFiring { since: self.client.clock().now(), ..open };
-        self.progress.update(&open);
-        self.due.insert(self.due_for(firing.at()..next_at, open)).tries = tries;
-    }
-
-    pub(super) fn close(&mut self) {
-        self.progress.close();
-        let Some(due) = self.due.take() else { return };
-        due.open.requests.into_iter().for_each(|request| requests::remove(&self.client, request));
-    }
-
-    /// Waits for a firing, or for a request to run the latest one again.
-    async fn await_due(&mut self) -> Result<Box<Due>> {
-        let mut setbacks = 0;
-        loop {
-            let now = self.now();
-            if !self.window.contains(&now) {
-                self.window = self.job.firings.around(now);
-            }
-            let needs_registering =
-                self.registered_at.is_none_or(|at| now.abs_diff(at) >= micros(REGISTER_EVERY));
-            if let Some(open) = self.take_up() {
-                // A job that is always due is never idle. The standby reports a failure.
-                if needs_registering && self.job.allows_standby() && self.register().await.is_ok() {
-                    self.registered_at = Some(now);
-                }
-                self.reporter.reset();
-                return Ok(self.due_for(self.window.clone(), open));
-            }
-            let next_at = self.window.end;
-            // A store that hangs must not delay the next firing of a job that runs without it.
-            let idle = match select(pin!(self.while_idle(needs_registering)), pin!(self.await_time(next_at)))
-                .await
-            {
-                Either::Left((idle, _)) => Some(idle),
-                Either::Right((reached, _)) => reached.map(|()| None)?,
-            };
-            match idle {
-                None => {}
-                Some(Ok(is_requested)) => {
-                    if needs_registering {
-                        self.registered_at = Some(now);
-                    }
-                    if !is_requested {
-                        self.sleep_towards(next_at, self.until_next_read()).await?;
-                    }
-                }
-                Some(Err(error)) => {
-                    self.report_error(&error).await?;
-                    self.sleep_towards(next_at, backoff(setbacks)).await?;
-                    setbacks += 1;
-                }
-            }
-            if self.now() >= next_at {
-                self.progress.wake(self.now());
-            }
-        }
-    }
-
-    /// Takes up the latest firing, unless it has been dealt with.
-    fn take_up(&self) -> Option<OpenFiring> {
-        let at = self.window.start;
-        let firings = &self.job.firings;
-        let (open, up_since) = self.progress.take_up(at, self.client.clock().now())?;
-        if let Some(missed) = up_since.and_then(|time| firings.after(time)).filter(|time| *time < at) {
-            self.reporter.warn(format_args!(
-                "was delayed past its next firing, so this scheduler skips from {} to {}{}",
-                firings.describe(missed),
-                firings.describe(at),
-                self.job.overrun_advice
-            ));
-        }
-        Some(open)
+    async fn watch(&mut self, until: u64) -> Result<Event> {
+        let client = &self.shared.client;
+        let Some(watcher) = &mut self.watcher else { return Ok(Event::Overtaken) };
+        await_until(client, until, async { Event::Watched(watcher.watch(client).await) }).await
     }
 
     async fn register(&self) -> Result<()> {
-        let settings = due::listed_settings(&self.client, (&*self.job, &self.once));
-        Box::pin(register(&self.client, &self.job, &settings, &self.reporter)).await
+        let Shared { client, line, reporter, .. } = &self.shared;
+        Box::pin(register(client, line, reporter)).await
     }
 
-    /// Does what needs the store while the job is idle. Returns whether the latest firing is requested.
-    async fn while_idle(&self, needs_registering: bool) -> Result<bool> {
-        if needs_registering {
-            self.register().await?;
+    async fn find_requests(&self, at: u64) -> Vec<RequestId> {
+        let Shared { client, line, .. } = &self.shared;
+        Box::pin(requests::find(client, &line.job.name, || slot_of_firing(client, line, at))).await
+    }
+
+    async fn claim_placeholder(&mut self, ttl: Duration) -> Event {
+        let Shared { client, line, .. } = &self.shared;
+        let claim = Box::pin(Placeholder::claim(client, &line.job.name, ttl));
+        let claimed = client.clock().within(ttl, claim).await;
+        let is_busy = matches!(claimed, Some(Err(Error::Busy(_))));
+        self.placeholder = claimed.and_then(Result::ok).map(Box::new);
+        Event::Claimed { is_busy }
+    }
+
+    async fn report(&self, Report { warning, skip, record }: Report) -> Result<()> {
+        let Shared { client, line, reporter, .. } = &self.shared;
+        if let Some(warning) = warning {
+            self.warn(warning).await?;
         }
-        let clock = self.client.clock();
-        let found = self.requests(clock.now().before(IDLE_INTERVAL / 2)).await;
-        Ok(self.progress.reopen(found, clock.now()))
-    }
-
-    /// Returns the requests for the latest firing, from a read that began after `since`.
-    async fn requests(&self, since: BootTime) -> Vec<RequestId> {
-        let slot = || self.job.slot_of_firing(&self.client, &self.once, self.window.start);
-        Box::pin(requests::find(&self.client, &self.job.name, slot, since)).await
-    }
-
-    /// The idle schedulers of a client wake together, so that they share one read.
-    fn until_next_read(&self) -> Duration {
-        let since_boot = Duration::from_nanos(self.client.clock().now().as_nanos());
-        IDLE_INTERVAL - Duration::from_micros(micros(since_boot) % micros(IDLE_INTERVAL))
-    }
-
-    /// Waits until a try is worthwhile. Returns `None` once the firing is no longer due.
-    pub(super) async fn next_try(&mut self) -> Result<Option<Firing>> {
-        let clock = self.client.clock().clone();
-        loop {
-            let Some(due) = self.due.as_deref() else { return Ok(None) };
-            if due.tries.has_tried && (due.firing.is_last || clock.now() >= due.ends) {
-                if due.ends_early && due.firing.is_last {
-                    self.store_skip(due, SkipReason::Busy).await;
-                }
-                return Ok(None);
-            }
-            let standby = self.stand_by(due).await?;
-            let Some(due) = self.due.as_deref_mut() else { return Ok(None) };
-            // A try that fails before it stores its attempt, as for a wrong option, would fail again at once.
-            let is_fruitless = due.tries.tried_after.take() == Some(due.newest_token());
-            let failure = due.tries.failure.take();
-            match standby {
-                Standby::Over => return Ok(None),
-                Standby::Ready if !is_fruitless => {
-                    due.tries.has_tried = true;
-                    due.tries.tried_after = Some(due.newest_token());
-                    due.firing.is_last |= clock.now() >= due.ends;
-                    return Ok(Some(due.firing.clone()));
-                }
-                Standby::Ready => Box::pin(self.back_off(failure)).await?,
-                Standby::Failed => Box::pin(self.back_off(None)).await?,
-                Standby::NotBegun => {
-                    let delay = backoff(due.tries.setbacks);
-                    let next_at = due.next_at;
-                    due.tries.setbacks += 1;
-                    self.sleep_towards(next_at, delay).await?;
-                    if self.now() >= next_at {
-                        return Ok(None);
-                    }
-                    self.restart_standby();
-                }
-            }
-        }
-    }
-
-    /// Delays the next look. `failure` is that of a try that has stored no attempt.
-    async fn back_off(&mut self, failure: Option<String>) -> Result<()> {
-        let Some(due) = self.due.as_deref_mut() else { return Ok(()) };
-        let delay = backoff(due.tries.setbacks).min(due.ends.since(self.client.clock().now()));
-        due.tries.setbacks += 1;
-        due.tries.failed_starts += u32::from(failure.is_some());
-        if failure.is_some() && due.tries.failed_starts == FAILED_STARTS_TO_RECORD {
-            let text = RecordText { error: failure, ..RecordText::ended(Outcome::Failed) };
-            self.reporter.record(&self.client, &due.standby, text).await;
-        }
-        self.sleep(delay).await
-    }
-
-    /// Asks what to do about the firing, as any standby does. A job without a standby asks only about a late one.
-    async fn stand_by(&self, due: &Due) -> Result<Standby> {
-        let has_standby = due.firing.has_standby();
-        if !has_standby && due.open.late.is_none() {
-            return Ok(Standby::Ready);
-        }
-        let watch = Box::pin(due.standby.watch(&self.client, self.job.ttl));
-        // The standby is timed by the boot clock, so it would not notice a wall clock that is set forward.
-        let is_timed = has_standby && due.open.requests.is_empty();
-        let overtaken = due.next_at.saturating_add(if is_timed { micros(GRACE) } else { 0 });
-        let next = match select(watch, Box::pin(self.await_time(overtaken))).await {
-            Either::Left((next, _)) => next,
-            Either::Right((reached, _)) => return reached.map(|()| Standby::Over),
-        };
-        let time = || self.job.firings.describe(due.firing.at());
-        match next {
-            Ok(Next::Claim(_) | Next::Close(..) | Next::Wait(_)) => return Ok(Standby::Ready),
-            Ok(Next::Skip(refusal)) => Box::pin(self.report(due, &refusal)).await,
-            Ok(Next::Pass { is_missed: false }) => {}
-            Ok(Next::Pass { is_missed: true }) => {
-                // A request will run it in a moment.
-                if self.requests(self.client.clock().now().before(IDLE_INTERVAL / 2)).await.is_empty() {
-                    self.reporter.warn(format_args!(
-                        "has missed its firing at {}; a longer catch-up would run it",
-                        time()
-                    ));
-                    // Only as a record: a stored skip would keep that catch-up from running it.
-                    let late_ms = Some(self.now().saturating_sub(due.firing.at()) / 1000);
-                    let text = RecordText { late_ms, ..RecordText::skipped(SkipReason::Missed) };
-                    self.reporter.record(&self.client, &due.standby, text).await;
-                }
-            }
-            Err(error) => {
-                let is_requested = !due.open.requests.is_empty();
-                let is_in_grace = due.open.late.is_some_and(|late| late <= GRACE) && !is_requested;
-                let standby = match due.open.late {
-                    // Its try may run without the store.
-                    _ if !has_standby && is_in_grace => return Ok(Standby::Ready),
-                    late if is_requested || (late.is_some() && !due.has_read()) => Standby::NotBegun,
-                    _ if self.client.clock().now() < due.ends => Standby::Failed,
-                    _ => Standby::Over,
-                };
-                if standby != Standby::Over {
-                    return self.report_error(&error).await.map(|()| standby);
-                }
-                self.sleep(Duration::ZERO).await?;
-                self.reporter.warn(format_args!("may have missed its firing at {}: {error}", time()));
-            }
-        }
-        Ok(Standby::Over)
-    }
-
-    /// Records a skip that leaves the work undone, and warns of it unless something else does.
-    async fn report(&self, due: &Due, refusal: &Refusal) {
-        let standby = &due.standby;
-        // The attempts themselves tell a later scheduler of the other reasons.
-        let is_stored = match refusal {
-            Refusal::Done(_) | Refusal::Paused { is_done: true, .. } | Refusal::Postponed => return,
-            // No firing was skipped, and the last attempt has reported the result.
-            Refusal::GaveUp(GiveUp::NoRetryLeft { .. }) if due.open.trigger.is_some() => return,
-            Refusal::Paused { is_done: false, .. } => true,
-            Refusal::GaveUp(why @ GiveUp::BlockerBroken) => {
-                let time = self.job.firings.describe(due.firing.at());
-                let name = &self.job.name;
-                self.reporter.warn(format_args!(
-                    "has missed its firing at {time}: {why}; to run it, use: leasehold trigger {name}"
-                ));
-                true
-            }
-            Refusal::GaveUp(why) => {
-                if standby.warns_of(*why) {
-                    let slot = standby.slot().map_or("", |slot| slot.key());
-                    self.reporter.warn(format_args!("is not done for {slot}: {}", standby.explain(*why)));
-                }
-                *why == GiveUp::Unverified || (*why == GiveUp::OutOfTime && due.ends_early)
-            }
-        };
-        if is_stored {
-            self.store_skip(due, refusal.reason()).await;
-        }
-        self.reporter.record(&self.client, standby, RecordText::skipped(refusal.reason())).await;
-    }
-
-    async fn store_skip(&self, due: &Due, reason: SkipReason) {
-        if let Err(error) = due.standby.store_skip(&self.client, reason).await {
-            let time = self.job.firings.describe(due.firing.at());
-            self.reporter
+        if let Some(reason) = skip
+            && let Some(watcher) = &self.watcher
+            && let Err(error) = watcher.store_skip(client, reason).await
+        {
+            let time = line.job.firings.describe(watcher.firing.at());
+            reporter
                 .warn(format_args!("has skipped its firing at {time}, but a restart may run it: {error}"));
         }
+        if let Some(text) = record {
+            self.record(text).await;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, text: RecordText) {
+        if let Some(watcher) = &self.watcher {
+            watcher.record(&self.shared.client, text, &self.shared.reporter).await;
+        }
+    }
+
+    /// Logs a warning. If it is about an error and the client is closed, this fails instead.
+    async fn warn(&self, warning: Warning) -> Result<()> {
+        if matches!(warning, Warning::Outage(_) | Warning::MayHaveMissed { .. }) {
+            self.sleep(Duration::ZERO).await?;
+        }
+        let Shared { line, reporter, .. } = &self.shared;
+        let job = &line.job;
+        let time = |at| job.firings.describe(at);
+        match warning {
+            Warning::Outage(error) => reporter.error(&error),
+            Warning::MayHaveMissed { at, error } => {
+                reporter.warn(format_args!("may have missed its firing at {}: {error}", time(at)));
+            }
+            Warning::Delayed { from, to } => reporter.warn(format_args!(
+                "was delayed past its next firing, so this scheduler skips from {} to {}{}",
+                time(from),
+                time(to),
+                job.overrun_advice
+            )),
+            Warning::Missed { at } => reporter
+                .warn(format_args!("has missed its firing at {}; a longer catch-up would run it", time(at))),
+            Warning::BlockerBroken { at } => reporter.warn(format_args!(
+                "has missed its firing at {}: {}; to run it, use: leasehold trigger {}",
+                time(at),
+                GiveUp::BlockerBroken,
+                job.name
+            )),
+            Warning::GaveUp(why) => {
+                if let Some(watcher) = &self.watcher {
+                    watcher.warn_of(why, reporter);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn now(client: &Leasehold) -> Now {
+    let clock = client.clock();
+    Now { wall: clock.wall_micros(), boot: clock.now() }
+}
+
+/// Awaits `work`, unless the wall clock shows `time` first.
+async fn await_until(client: &Leasehold, time: u64, work: impl Future<Output = Event>) -> Result<Event> {
+    let overtaken = async {
+        while let Some(sleep) = waits::towards(time, now(client)) {
+            client.client.sleep_while_open(sleep).await?;
+        }
+        Ok(Event::Overtaken)
+    };
+    match select(pin!(work), pin!(overtaken)).await {
+        Either::Left((event, _)) => Ok(event),
+        Either::Right((overtaken, _)) => overtaken,
     }
 }

@@ -10,14 +10,15 @@ use futures_util::FutureExt as _;
 use leasehold_core::Result;
 
 use super::firing::Firing;
-use super::firings::Firings;
-use super::job::{ScheduledJob, no_period};
 use super::lifetime::after_grace;
 use super::progress::Progress;
 use super::scheduler::Scheduler;
 use crate::client::Leasehold;
 use crate::client::schedulers::ActiveSchedule;
 use crate::config::period::Zone;
+use crate::jobs::decide::scheduler::firings::Firings;
+use crate::jobs::decide::scheduler::line::{ScheduledJob, no_period};
+use crate::jobs::decide::scheduler::step::TryResult;
 use crate::jobs::facts::login::check_login;
 use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::job::stop::StopHandle;
@@ -49,8 +50,8 @@ impl Runs {
     pub(crate) async fn next(&mut self) -> Option<JobRun> {
         let Self { job, firings, scheduler, active, last } = self;
         match last.take().and_then(|run| run.end()) {
-            Some(AttemptEnd::Succeeded) => scheduler.note_success(),
-            Some(AttemptEnd::Failed) => scheduler.note_failure("failed".to_owned()),
+            Some(AttemptEnd::Succeeded) => scheduler.report(TryResult::Succeeded),
+            Some(AttemptEnd::Failed) => scheduler.report(TryResult::Failed("failed".to_owned())),
             Some(_) | None => {}
         }
         let begin = async {
@@ -63,7 +64,7 @@ impl Runs {
                         // A closed client is no failure.
                         job.client.client.sleep_while_open(Duration::ZERO).await.ok()?;
                         tracing::warn!(target: "leasehold::job", "{} could not start: {error}", job.name);
-                        scheduler.note_failure(format!("could not start: {}", error.code()));
+                        scheduler.report(TryResult::Failed(format!("could not start: {}", error.code())));
                     }
                 }
             }

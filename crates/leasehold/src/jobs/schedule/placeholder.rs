@@ -17,27 +17,10 @@ use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 use crate::primitives::mutex::Lock;
 
-const MAX_TTL: Duration = Duration::from_secs(10);
-/// A process needs about this long to start and log in.
-const MIN_TTL: Duration = Duration::from_millis(250);
-/// A placeholder lasts at most the rest of the standby divided by this, so that the others still have time for the firing.
-const STANDBY_DIVISOR: u32 = 3;
-
-/// The result of a scheduler's [claim](super::Scheduler::claim).
-#[derive(Debug)]
-pub enum Claimed {
-    /// Start the try. Keep this until it has ended.
-    Won(Box<Placeholder>),
-    /// Another client has the lock. Make no try.
-    Lost,
-    /// Start the try, which claims the lock itself.
-    LeftToTry,
-}
-
 /// A lease that keeps a job's lock until a try takes it over. Dropping it releases the lease in the background, and the try
 /// then claims the lock itself.
 #[derive(Debug)]
-pub struct Placeholder {
+pub(super) struct Placeholder {
     client: Leasehold,
     /// Without its namespace.
     name: LockName,
@@ -52,11 +35,6 @@ pub struct Placeholder {
 pub(super) struct Reference {
     holder: String,
     token: u64,
-}
-
-/// Returns the TTL of a placeholder, or `None` if the standby has too little time `left` for one.
-pub(super) fn ttl(job_ttl: Duration, left: Duration) -> Option<Duration> {
-    Some(job_ttl.min(MAX_TTL).min(left / STANDBY_DIVISOR)).filter(|ttl| *ttl >= MIN_TTL)
 }
 
 impl Placeholder {
@@ -85,7 +63,7 @@ impl Placeholder {
     }
 
     /// Releases the lease after its try has ended. If that has taken it over, this costs at most a read.
-    pub async fn finish(mut self) {
+    pub(super) async fn finish(mut self) {
         let left = self.time_left();
         if left.is_zero() {
             return;
@@ -134,19 +112,5 @@ impl Reference {
             Err(Error::Lost(_)) => Ok(None),
             taken => taken.map(Some),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_placeholder_leaves_the_others_time_for_the_firing() {
-        let seconds = Duration::from_secs;
-        assert_eq!(ttl(seconds(30), seconds(3600)), Some(seconds(10)));
-        assert_eq!(ttl(seconds(2), seconds(3600)), Some(seconds(2)));
-        assert_eq!(ttl(seconds(30), seconds(6)), Some(seconds(2)));
-        assert_eq!(ttl(seconds(30), Duration::from_millis(600)), None);
     }
 }

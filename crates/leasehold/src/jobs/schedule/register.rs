@@ -4,33 +4,30 @@ use std::time::Duration;
 
 use leasehold_core::Result;
 
-use super::job::ScheduledJob;
 use super::reporter::Reporter;
+use super::siblings::siblings;
 use crate::client::Leasehold;
 use crate::config::exact;
+use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
+use crate::jobs::decide::scheduler::waits::REGISTER_EVERY;
 use crate::jobs::facts::definition::{Counts, Definition};
 use crate::jobs::facts::entry::{self, Fact, Names};
 use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::{self, ClockOffset};
+use crate::jobs::policy::Role;
 use crate::jobs::settings::{JobSettings, Recording};
 
-/// A store that has lost its data learns the schedule again within this time.
-pub(super) const REGISTER_EVERY: Duration = Duration::from_secs(3600);
 /// The largest difference from the store's clock that passes without a warning.
 const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
 
-/// Stores the marker of the job's schedule. Also adds the job to the list with the scheduler's `settings`, so that it is
-/// overdue even if it never runs.
-pub(super) async fn register(
-    client: &Leasehold,
-    job: &ScheduledJob,
-    settings: &JobSettings,
-    reporter: &Reporter,
-) -> Result<()> {
+/// Stores the marker of the job's schedule. Also adds the job to the list, so that it is overdue even if it never runs.
+pub(super) async fn register(client: &Leasehold, line: &Line, reporter: &Reporter) -> Result<()> {
+    let job = &line.job;
+    let settings = listed_settings(client, line);
     let _turn = client.client.schedulers.turn().await;
     let two_periods = job.firings.as_period().period().keep();
     schedules::register(client, &job.name, job.firings.to_string(), two_periods).await?;
-    match add_to_list(client, job, settings, reporter).await {
+    match add_to_list(client, job, &settings, reporter).await {
         Err(error) if may_pass(&error) => return Err(error),
         // A user with an older version's permissions. Readers of the list find the job in the history.
         Ok(()) | Err(_) => {}
@@ -39,6 +36,14 @@ pub(super) async fn register(
         check_clock(client, reporter).await;
     }
     Ok(())
+}
+
+/// Returns the settings with which a scheduler puts its job into the list.
+fn listed_settings(client: &Leasehold, line: &Line) -> JobSettings {
+    let mut settings = line.job.settings.clone();
+    settings.policy.role = Role::Scheduler;
+    settings.siblings = siblings(client, line).iter().map(|(period, _)| period.to_string()).collect();
+    settings
 }
 
 async fn add_to_list(

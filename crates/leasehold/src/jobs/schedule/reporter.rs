@@ -1,14 +1,10 @@
-//! What a scheduler logs and records by itself, apart from its runs.
+//! What a scheduler logs by itself, apart from its runs.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold_core::{Error, LockName};
-
-use crate::client::Leasehold;
-use crate::history::RecordText;
-use crate::jobs::run::attempt::Attempt;
 
 /// Clones share their state.
 #[derive(Clone)]
@@ -37,14 +33,5 @@ impl Reporter {
 
     pub(super) fn reset(&self) {
         self.has_reported_error.store(false, Ordering::Relaxed);
-    }
-
-    /// Writes a record for the firing of `standby`, and warns if the job is overdue.
-    pub(super) async fn record(&self, client: &Leasehold, standby: &Attempt, text: RecordText) {
-        match standby.record(client, client.owner(), text).write().await {
-            Ok(warnings) => warnings.into_iter().for_each(|warning| self.warn(warning)),
-            Err(Error::Unsupported(_)) => {}
-            Err(error) => self.warn(format_args!("may have a record missing from its history: {error}")),
-        }
     }
 }

@@ -9,14 +9,14 @@ use leasehold_core::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::firing::Firing;
-use super::inbox::Recipient;
-use super::job::{ScheduledJob, no_period};
-use super::lane::Lane;
-use super::placeholder::Claimed;
+use super::lane::{Lane, Shared, now};
+use super::launcher::Launcher;
 use super::progress::Progress;
 use super::reporter::Reporter;
 use super::requested::Requested;
 use crate::client::Leasehold;
+use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
+use crate::jobs::decide::scheduler::step::{Event, TryResult};
 
 /// The loop of one job.
 pub struct Scheduler {
@@ -30,7 +30,7 @@ pub struct Scheduler {
 
 impl fmt::Debug for Scheduler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scheduler").field("job", &self.scheduled.job).finish_non_exhaustive()
+        f.debug_struct("Scheduler").field("job", &self.scheduled.shared.line.job).finish_non_exhaustive()
     }
 }
 
@@ -42,15 +42,26 @@ impl Scheduler {
         progress: Progress,
         warn: impl Fn(&str) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let once = job.settings.once.clone().ok_or_else(no_period)?;
         let reporter = Reporter::new(job.name.clone(), warn);
-        let scheduled = Lane::new(client, (Arc::new(job), once), progress, reporter);
+        let scheduled = Lane::new(Shared { client, line: Arc::new(Line::new(job)?), progress, reporter });
         Ok(Self { scheduled, requested: None, last_request: None, stop: CancellationToken::new() })
     }
 
     /// Makes it take no further request once `stop` is cancelled.
     pub(crate) fn stopped_by(self, stop: CancellationToken) -> Self {
         Self { stop, ..self }
+    }
+
+    /// Has the `launcher` start a process for each try, until the client is closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// A firing that is due stays due, and a process runs on. Its placeholder is released in the background.
+    pub async fn run(&mut self, launcher: &impl Launcher) {
+        while let Ok(firing) = self.next_firing().await {
+            // Boxed, so that it does not enlarge an idle scheduler.
+            Box::pin(launch(self.last_lane(), firing, launcher)).await;
+        }
     }
 
     /// Waits until the job can start. Make one try with the result, and then call this again.
@@ -64,12 +75,16 @@ impl Scheduler {
     /// A firing that is due stays due.
     pub async fn next_firing(&mut self) -> Result<Firing> {
         let Self { scheduled, requested, last_request, stop } = self;
-        let requested = requested.get_or_insert_with(|| {
-            let Lane { client, job, once, progress, reporter, .. } = &*scheduled;
-            let recipient = Recipient::new(job.clone(), once.clone(), stop.clone());
-            Requested::new(client.clone(), recipient, progress.clone(), reporter.clone())
-        });
-        let firing = match select(pin!(requested.next_firing()), pin!(scheduled.next_firing())).await {
+        let requested =
+            requested.get_or_insert_with(|| Requested::new(scheduled.shared.clone(), stop.clone()));
+        let by_schedule = async {
+            loop {
+                if let Some(firing) = scheduled.next_try().await? {
+                    return Ok(firing);
+                }
+            }
+        };
+        let firing = match select(pin!(requested.next_firing()), pin!(by_schedule)).await {
             Either::Left((firing, _)) | Either::Right((firing, _)) => firing?,
         };
         *last_request = firing.trigger.as_ref().map(|trigger| trigger.id.clone());
@@ -78,40 +93,9 @@ impl Scheduler {
         Ok(firing)
     }
 
-    /// Returns whether the last firing that was returned is still worth a try, after the caller has had to wait.
-    pub async fn is_still_due(&mut self) -> bool {
-        self.last_lane().is_still_due().await
-    }
-
-    /// Claims the lock for the last firing that was returned, so that only one scheduler starts a process for it. Call it
-    /// just before the start. The try must want an exclusive lock without a wait, and [take it over](Firing::take_over).
-    ///
-    /// # Cancel safety
-    ///
-    /// A lease that was granted is released in the background.
-    pub async fn claim(&mut self, firing: &mut Firing) -> Claimed {
-        self.last_lane().claim_for(firing).await
-    }
-
-    /// Notes why the last try has failed. That is recorded if tries keep failing before they can record it themselves.
-    ///
-    /// Like any run that has failed, the scheduler then stands by afresh, and leaves the next attempt to others for a while.
-    pub fn note_failure(&mut self, reason: String) {
-        self.last_lane().note_failure(reason);
-    }
-
-    /// Notes that the process of the last try has exited with 0. If it has left an attempt without an ending, its work has
-    /// succeeded, and the scheduler never repeats it.
-    pub fn note_clean_exit(&mut self, pid: u32) {
-        self.last_lane().note_clean_exit(pid);
-    }
-
-    /// Notes that the work of the last try has succeeded. The scheduler never repeats it, even if it is not marked as done.
-    pub(crate) fn note_success(&mut self) {
-        match self.requested.as_ref().zip(self.last_request.as_ref()) {
-            Some((requested, id)) => requested.note_success(id),
-            None => self.scheduled.close(),
-        }
+    /// Takes the result of the try for the last firing that was returned.
+    pub(crate) fn report(&mut self, result: TryResult) {
+        self.last_lane().tell(Event::TryEnded(result));
     }
 
     fn last_lane(&mut self) -> &mut Lane {
@@ -119,4 +103,40 @@ impl Scheduler {
         let last = self.last_request.as_deref();
         lanes.find(|(id, _)| Some(*id) == last).map_or(&mut self.scheduled, |(_, lane)| lane)
     }
+}
+
+/// Makes the try that a lane has offered in another process, unless the lane takes it back.
+async fn launch(lane: &mut Lane, mut firing: Firing, launcher: &impl Launcher) {
+    let Some(turn) = take_turn(lane, launcher).await else { return };
+    let can_take_over = launcher.can_take_over() && lane.shared.client.capabilities().succession;
+    if !lane.may_start(Event::Launching { can_take_over }).await {
+        return;
+    }
+    let placeholder = lane.take_placeholder();
+    firing.placeholder = placeholder.as_ref().map(|placeholder| Box::new(placeholder.reference.clone()));
+    let ended = launcher.start(&firing, turn);
+    if firing.has_standby() {
+        lane.tell(Event::TryEnded(ended.await));
+    }
+    if let Some(placeholder) = placeholder {
+        placeholder.finish().await;
+    }
+}
+
+/// Returns a turn, unless the try is no longer wanted after the wait for it.
+async fn take_turn<L: Launcher>(lane: &mut Lane, launcher: &L) -> Option<L::Turn> {
+    if let Some(turn) = launcher.free_turn() {
+        return Some(turn);
+    }
+    let Shared { client, line, reporter, .. } = &lane.shared;
+    let waited = match line.job.longest_wait_for_turn(now(client)) {
+        Some(limit) => client.clock().within(limit, launcher.next_turn()).await,
+        None => Some(launcher.next_turn().await),
+    };
+    let Some(turn) = waited else {
+        reporter.warn("skips a firing, because as many jobs are running as --max-running allows");
+        return None;
+    };
+    let turn = turn?;
+    if lane.may_start(Event::Delayed).await { Some(turn) } else { None }
 }

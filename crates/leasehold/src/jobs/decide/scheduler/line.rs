@@ -6,13 +6,13 @@ use std::time::Duration;
 use leasehold_core::{Code, ConfigError, LockName, MAX_DURATION};
 
 use super::firings::Firings;
-use crate::client::Leasehold;
+use super::waits::Now;
 use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone, timestamp};
 use crate::history::micros;
 use crate::jobs::facts::key::Fingerprint;
 use crate::jobs::settings::{JobSettings, OnceSettings};
-use crate::markers::{FixedSlot, PeriodSlot, Task};
+use crate::markers::{FixedSlot, Task};
 
 /// A job and its schedule.
 #[derive(Debug, Clone)]
@@ -48,51 +48,66 @@ impl ScheduledJob {
 
     /// Returns how long a firing is pursued unless the next comes first, or `None` if the job cannot have a standby.
     pub(super) fn standby(&self) -> Option<Duration> {
-        self.allows_standby().then(|| self.settings.standby().unwrap_or(MAX_DURATION))
+        if !self.allows_standby() {
+            return None;
+        }
+        Some(self.settings.standby().unwrap_or(MAX_DURATION))
     }
 
-    /// Returns the other periods that its table, or its client's program, has under the same name.
-    pub(super) fn all_siblings(&self, client: &Leasehold, own: &OnceSettings) -> Vec<(Period, Zone)> {
-        let active = client.client.schedulers.of_job(&self.name);
-        let active = active.iter().map(|schedule| (schedule.period.clone(), schedule.zone.clone()));
-        self.siblings
-            .iter()
-            .cloned()
-            .chain(active)
-            .filter(|(period, _)| period != own.spec.period())
-            .collect()
-    }
-
-    /// Returns the slot of the firing at this wall-clock time.
-    pub(super) fn slot(&self, once: &OnceSettings, at: u64, siblings: &[(Period, Zone)]) -> FixedSlot {
-        let at_same_instant =
-            siblings.iter().filter(|(period, zone)| period.start(timestamp(at), zone) == Some(timestamp(at)));
-        let task = self.task.as_ref().map(|task| Task {
-            id: if task.is_empty() {
-                String::new()
-            } else {
-                Fingerprint::new(self.name.as_str(), task).shortened()
-            },
-            siblings: at_same_instant.map(|(period, _)| period.to_string()).collect(),
-        });
-        once.slot(at).fixed(task)
-    }
-
-    /// Returns that slot as a run of this client has it.
-    pub(super) fn slot_of_firing(&self, client: &Leasehold, once: &OnceSettings, at: u64) -> PeriodSlot {
-        once.slot(at).fixed_as(self.slot(once, at, &self.all_siblings(client, once)))
-    }
-
-    /// Returns the first firing after this one that is for another slot.
-    pub(super) fn next_slot_firing(&self, once: &OnceSettings, at: u64) -> Option<u64> {
-        let tolerance = micros(once.tolerance);
-        let next_slot = once.spec.period().next_start(timestamp(at.saturating_add(tolerance)), &once.zone)?;
-        let next_slot = u64::try_from(next_slot.as_microsecond()).ok()?;
-        self.firings.after(next_slot.saturating_sub(tolerance + 1))
+    /// Returns how long a try may wait for its turn to start a process, if that is limited. A job whose runs may overlap
+    /// waits only until its next firing, because its marker may then expire.
+    pub(crate) fn longest_wait_for_turn(&self, now: Now) -> Option<Duration> {
+        if !self.settings.overlaps {
+            return None;
+        }
+        Some(now.until(self.firings.after(now.wall)?))
     }
 }
 
-pub(super) fn no_period() -> ConfigError {
+/// A scheduled job that is known to have a period or a key.
+#[derive(Debug)]
+pub(crate) struct Line {
+    pub(crate) job: ScheduledJob,
+    pub(crate) once: OnceSettings,
+}
+
+impl Line {
+    pub(crate) fn new(job: ScheduledJob) -> Result<Self, ConfigError> {
+        let once = job.settings.once.clone().ok_or_else(no_period)?;
+        Ok(Self { job, once })
+    }
+
+    /// Returns the slot of the firing at this wall-clock time. `siblings` are the other periods of the job's name.
+    pub(crate) fn slot(&self, at: u64, siblings: &[(Period, Zone)]) -> FixedSlot {
+        let at_same_instant =
+            siblings.iter().filter(|(period, zone)| period.start(timestamp(at), zone) == Some(timestamp(at)));
+        let task = self.job.task.as_ref().map(|task| Task {
+            id: if task.is_empty() {
+                String::new()
+            } else {
+                Fingerprint::new(self.job.name.as_str(), task).shortened()
+            },
+            siblings: at_same_instant.map(|(period, _)| period.to_string()).collect(),
+        });
+        self.once.slot(at).fixed(task)
+    }
+
+    /// Returns the first firing after this one that is for another slot.
+    pub(crate) fn next_slot_firing(&self, at: u64) -> Option<u64> {
+        let Self { job, once } = self;
+        let tolerance = micros(once.tolerance);
+        let next_slot = once.spec.period().next_start(timestamp(at.saturating_add(tolerance)), &once.zone)?;
+        let next_slot = u64::try_from(next_slot.as_microsecond()).ok()?;
+        job.firings.after(next_slot.saturating_sub(tolerance + 1))
+    }
+
+    /// Returns whether a firing of a later slot has come since the one at this time.
+    pub(super) fn is_earlier(&self, at: u64, now: Now) -> bool {
+        self.next_slot_firing(at).is_some_and(|next| next <= now.wall)
+    }
+}
+
+pub(crate) fn no_period() -> ConfigError {
     ConfigError::new("a scheduled job needs a period")
         .code(Code::VALUE)
         .help("give it a period such as daily, 15m or the cron expression 0 2 * * *")

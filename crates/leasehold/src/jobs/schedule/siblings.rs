@@ -1,0 +1,19 @@
+//! The other schedules that a job's name has in this process, which the slots of its firings depend on.
+
+use crate::client::Leasehold;
+use crate::config::period::{Period, Zone};
+use crate::jobs::decide::scheduler::line::Line;
+use crate::markers::PeriodSlot;
+
+/// Returns the other periods that the line's table, or its client's program, has under the same name.
+pub(super) fn siblings(client: &Leasehold, line: &Line) -> Vec<(Period, Zone)> {
+    let active = client.client.schedulers.of_job(&line.job.name);
+    let active = active.iter().map(|schedule| (schedule.period.clone(), schedule.zone.clone()));
+    let all = line.job.siblings.iter().cloned().chain(active);
+    all.filter(|(period, _)| period != line.once.spec.period()).collect()
+}
+
+/// Returns the slot of the firing at this wall-clock time, as a run of this client has it.
+pub(super) fn slot_of_firing(client: &Leasehold, line: &Line, at: u64) -> PeriodSlot {
+    line.once.slot(at).fixed_as(line.slot(at, &siblings(client, line)))
+}

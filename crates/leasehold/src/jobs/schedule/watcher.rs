@@ -1,0 +1,112 @@
+//! A scheduler's standby for one firing. It watches the other runs, and never takes the lock.
+
+use std::time::Duration;
+
+use leasehold_core::{Error, Result};
+
+use super::firing::Firing;
+use super::reporter::Reporter;
+use super::siblings::siblings;
+use crate::client::Leasehold;
+use crate::history::{RecordText, SkipReason};
+use crate::jobs::decide::next::Next;
+use crate::jobs::decide::scheduler::due::Terms;
+use crate::jobs::decide::scheduler::line::Line;
+use crate::jobs::decide::scheduler::step::Sight;
+use crate::jobs::outcome::GiveUp;
+use crate::jobs::policy::Role;
+use crate::jobs::run::attempt::{Assignment, Attempt};
+
+pub(super) struct Watcher {
+    standby: Attempt,
+    /// The TTL of the job's lock.
+    ttl: Duration,
+    /// What each try for the firing is made from.
+    pub(super) firing: Firing,
+}
+
+impl Watcher {
+    pub(super) fn new(client: &Leasehold, line: &Line, terms: &Terms, reporter: Reporter) -> Self {
+        let Line { job, once } = line;
+        let at = terms.window.start;
+        let assignment = assignment(client, line, terms);
+        let mut standby = Attempt::new(job.name.clone(), job.also.clone(), terms.settings(job), at)
+            .assigned(assignment.clone())
+            .on_retry(move |error| reporter.error(error));
+        if terms.late_start.is_some() {
+            standby = standby.asking_about(job.firings.to_string());
+        }
+        standby.begin_watching(client, job.ttl, terms.since);
+        standby.observations(|observations| {
+            observations.late_start = terms.late_start;
+            observations.is_requested = terms.is_requested;
+            observations.has_failed = terms.has_failed;
+        });
+        let firing = Firing::new(at, once, terms.standby.unwrap_or_default(), assignment);
+        Self { standby, ttl: job.ttl, firing }
+    }
+
+    /// Looks until the decision is no longer to wait.
+    pub(super) async fn watch(&mut self, client: &Leasehold) -> Box<Sight> {
+        let next = Box::pin(self.standby.watch(client, self.ttl)).await;
+        self.sight(next)
+    }
+
+    pub(super) async fn look(&mut self, client: &Leasehold) -> Box<Sight> {
+        let next = Box::pin(self.standby.look(client, self.ttl)).await;
+        self.sight(next)
+    }
+
+    fn sight(&self, next: Result<Next>) -> Box<Sight> {
+        self.standby.observations(|observations| {
+            let has_read = observations.marker.last_read.is_some();
+            Box::new(Sight { next, newest_token: observations.newest_token, has_read })
+        })
+    }
+
+    /// Makes the next watch look at once.
+    pub(super) fn note_interruption(&mut self) {
+        self.standby.observations(|observations| observations.was_interrupted = true);
+    }
+
+    /// Notes that the process with this id, on this host, has reported no failure.
+    pub(super) fn trust_process(&mut self, client: &Leasehold, pid: u32) {
+        let process = format!("{}/{pid}/", client.owner().host);
+        self.standby.observations(|observations| observations.exited_well = Some(process));
+    }
+
+    /// Warns that the standby has given up, unless something else reports that.
+    pub(super) fn warn_of(&self, why: GiveUp, reporter: &Reporter) {
+        if self.standby.warns_of(why) {
+            let slot = self.standby.slot().map_or("", |slot| slot.key());
+            reporter.warn(format_args!("is not done for {slot}: {}", self.standby.explain(why)));
+        }
+    }
+
+    pub(super) async fn store_skip(&self, client: &Leasehold, reason: SkipReason) -> Result<()> {
+        self.standby.store_skip(client, reason).await
+    }
+
+    /// Writes a record for the firing, and warns if the job is overdue.
+    pub(super) async fn record(&self, client: &Leasehold, text: RecordText, reporter: &Reporter) {
+        match self.standby.record(client, client.owner(), text).write().await {
+            Ok(warnings) => warnings.into_iter().for_each(|warning| reporter.warn(warning)),
+            Err(Error::Unsupported(_)) => {}
+            Err(error) => reporter.warn(format_args!("may have a record missing from its history: {error}")),
+        }
+    }
+}
+
+fn assignment(client: &Leasehold, line: &Line, terms: &Terms) -> Assignment {
+    let at = terms.window.start;
+    let siblings = siblings(client, line);
+    let next_start = if terms.trigger.is_some() { None } else { line.next_slot_firing(at) };
+    Assignment {
+        role: Role::Scheduler,
+        slot: Some(line.slot(at, &siblings)),
+        siblings: siblings.iter().map(|(period, _)| period.to_string()).collect(),
+        next_start: next_start.map(|time| line.job.firings.describe(time)),
+        next_at: Some(terms.window.end),
+        trigger: terms.trigger.clone(),
+    }
+}
