@@ -5,14 +5,14 @@
 mod child;
 mod guard;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::error::Error;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use leasehold::config::LockSettings;
-use leasehold::jobs::schedule::{Claimed, Firings, Progress, ScheduledJob, Scheduler};
+use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
 use leasehold::jobs::{JobOptions, JobSettings, Rules};
 use leasehold::{JobRun, Lease, Leasehold, LockName};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
@@ -73,6 +73,14 @@ pub(super) struct Line<C> {
     pub(super) link: Arc<Link>,
 }
 
+/// Starts the children of a line, one at a time.
+struct Children<C> {
+    line: Rc<Line<C>>,
+    /// A child has this for as long as it runs.
+    turn: Arc<Mutex<()>>,
+    last_pid: Cell<u32>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exit {
     Clean,
@@ -85,6 +93,36 @@ impl<'a> Started<'a> {
     }
 }
 
+impl<C: Command> Launcher for Children<C> {
+    type Turn = OwnedMutexGuard<()>;
+
+    fn free_turn(&self) -> Option<Self::Turn> {
+        self.turn.clone().try_lock_owned().ok()
+    }
+
+    async fn next_turn(&self) -> Option<Self::Turn> {
+        Some(self.turn.clone().lock_owned().await)
+    }
+
+    fn can_take_over(&self) -> bool {
+        true
+    }
+
+    fn start(&self, firing: &Firing, turn: Self::Turn) -> impl Future<Output = TryResult> {
+        let pid = self.last_pid.get() + 1;
+        self.last_pid.set(pid);
+        let firing = serde_json::json!(firing).to_string();
+        let child = spawn_local(self.line.clone().run_child(firing, pid, turn));
+        async move {
+            match child.await {
+                Ok(Exit::Clean) => TryResult::Exited { pid, code: 0 },
+                Ok(Exit::Failed) => TryResult::Exited { pid, code: 1 },
+                Err(error) => std::panic::resume_unwind(error.into_panic()),
+            }
+        }
+    }
+}
+
 impl<C: Command> Line<C> {
     /// Schedules the line until it is `retired`, and then waits for its child. Dropping it leaves that alone.
     pub(super) async fn run(
@@ -93,12 +131,13 @@ impl<C: Command> Line<C> {
         retired: &CancellationToken,
     ) -> Result<(), Box<dyn Error>> {
         let progress = Progress::new(client.clock().wall_micros());
-        let scheduler = Scheduler::new(client.clone(), self.job()?, progress, |_| {})?;
-        // A child has this for as long as it runs.
-        let turn = Arc::new(Mutex::new(()));
-        let start_runs = Box::pin(Rc::new(self).start_runs(scheduler, &turn));
-        retired.run_until_cancelled(start_runs).await.transpose()?;
-        drop(turn.lock().await);
+        let mut scheduler = Scheduler::new(client.clone(), self.job()?, progress, |_| {})?;
+        let children = Children { line: Rc::new(self), turn: Arc::default(), last_pid: Cell::new(FIRST_PID) };
+        if retired.run_until_cancelled(Box::pin(scheduler.run(&children))).await.is_some() {
+            return Err("the scheduler's client was closed".into());
+        }
+        drop(scheduler);
+        drop(children.turn.lock().await);
         Ok(())
     }
 
@@ -118,34 +157,6 @@ impl<C: Command> Line<C> {
             siblings: Arc::default(),
             overrun_advice: "",
         })
-    }
-
-    async fn start_runs(
-        self: Rc<Self>,
-        mut scheduler: Scheduler,
-        turn: &Arc<Mutex<()>>,
-    ) -> Result<(), Box<dyn Error>> {
-        let mut pid = FIRST_PID;
-        loop {
-            let mut firing = scheduler.next_firing().await?;
-            let placeholder = match scheduler.claim(&mut firing).await {
-                Claimed::Won(placeholder) => Some(placeholder),
-                Claimed::Lost => {
-                    self.link.count(Event::PlaceholderRefused);
-                    continue;
-                }
-                Claimed::LeftToTry => None,
-            };
-            pid += 1;
-            let turn = turn.clone().lock_owned().await;
-            match spawn_local(self.clone().run_child(serde_json::to_string(&firing)?, pid, turn)).await? {
-                Exit::Clean => scheduler.note_clean_exit(pid),
-                Exit::Failed => scheduler.note_failure("could not start: exit 1".to_owned()),
-            }
-            if let Some(placeholder) = placeholder {
-                placeholder.finish().await;
-            }
-        }
     }
 
     /// Runs a child for the JSON of a firing. If that is killed, its guard may go on after the scheduler has noticed.

@@ -237,6 +237,10 @@ impl Wrapper for Link {
                 self.count(Event::PlaceholderTakenOver);
                 self.reach(Milestone::TookOver);
             }
+            let is_placeholder = claim.owner.pid == 0;
+            if is_placeholder && !matches!(status.state, State::Granted(_)) {
+                self.count(Event::PlaceholderRefused);
+            }
             Ok(status)
         };
         self.send(Op::Claim, request).await
