@@ -24,6 +24,8 @@ use super::plan::{Fault, Milestone, Trigger};
 
 /// The longest time that a request or a response travels, in milliseconds.
 const MAX_LATENCY: i64 = 5;
+/// The program that owns a scheduler's placeholder. Its pid of 0 does not tell it from a simulated process.
+const PLACEHOLDER_PROGRAM: &str = "leasehold cron";
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -237,13 +239,13 @@ impl Wrapper for Link {
                 self.count(Event::PlaceholderTakenOver);
                 self.reach(Milestone::TookOver);
             }
-            let is_placeholder = claim.owner.pid == 0;
-            if is_placeholder && !matches!(status.state, State::Granted(_)) {
-                self.count(Event::PlaceholderRefused);
-            }
             Ok(status)
         };
-        self.send(Op::Claim, request).await
+        let status = self.send(Op::Claim, request).await?;
+        if claim.owner.program == PLACEHOLDER_PROGRAM && !matches!(status.state, State::Granted(_)) {
+            self.count(Event::PlaceholderRefused);
+        }
+        Ok(status)
     }
 
     async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
