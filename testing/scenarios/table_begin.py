@@ -10,7 +10,6 @@ from scene import Scene, daily_at, soon
 from support import until
 
 FAILS_AFTER_A_WAIT = "A command that has waited in vain exits with 75."
-IGNORES_THE_HOLDER = "A server asks about the holder only if the request had no wait."
 
 
 def skips(scene: Scene) -> list[dict[str, Any]]:
@@ -58,7 +57,6 @@ def a_waiter_for_a_key_that_gets_done_records_no_lease(scene: Scene) -> object:
 @row(
     ("skipped", [("timed_out", True)]),
     Differs(CLI, ("timed out", [("timed_out", True)]), FAILS_AFTER_A_WAIT),
-    Differs(HTTP, ("skipped", [("timed_out", False)]), IGNORES_THE_HOLDER),
     needs="redis",
 )
 def a_wait_that_runs_out_is_recorded(scene: Scene) -> object:
@@ -70,7 +68,6 @@ def a_wait_that_runs_out_is_recorded(scene: Scene) -> object:
 @row(
     ("skipped", True),
     Differs(CLI, ("timed out", False), FAILS_AFTER_A_WAIT),
-    Differs(HTTP, ("skipped", False), IGNORES_THE_HOLDER),
 )
 def a_wait_that_runs_out_behind_other_work_warns(scene: Scene) -> object:
     scene.configure('wait = "5s"')
@@ -107,7 +104,6 @@ def a_pause_outranks_a_busy_lock(scene: Scene) -> object:
 
 @row(
     ("held", "done"),
-    Differs(CLI, ("held", "held"), "An inner `run` ignores `--once`, with a warning."),
     Differs(HTTP, ("skipped", "skipped"), "A server cannot tell that its client descends from the holder."),
 )
 def a_job_obeys_its_period_under_a_plain_run(scene: Scene) -> object:
@@ -136,8 +132,6 @@ def an_outage_just_after_the_grant_starts_no_work(scene: Scene) -> object:
 @row(
     (["failed"], ["stopped"]),
     Differs(CLI, (["failed"], [None]), "A command has a signal instead."),
-    Differs(JAVA, (["failed"], ["java.lang.InterruptedException"]), "It records the exception that ends the work."),
-    Differs(("python",), (["lost"], [None]), "The end of the grace ends the lease, and that loss is recorded."),
     only=(*CLI, "python", *JAVA, *NODE),
 )
 def a_run_that_is_stopped_at_shutdown_is_recorded(scene: Scene) -> object:

@@ -36,16 +36,21 @@ mod trigger;
 pub use self::facts::triggers::{FiringTime, TriggerResult};
 pub use self::facts::{output, pauses, replace};
 pub use self::forget::{Forgotten, ListedPeriods, forget, listed_periods};
-pub use self::job::handle::bound_by_attempts;
 pub use self::job::nested;
 pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};
 pub use self::policy::Rules;
-pub use self::run::attempt::{Attempt, Runner};
+pub use self::run::begin::{Begun, Requested};
 pub use self::run::busy::BusyWarning;
-pub use self::run::finish::{Finished, HeldLease, Step};
+pub use self::run::claimant::{
+    AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Runner, Sharing, Terms,
+};
+pub use self::run::finish::{HeldLease, Step};
 pub use self::run::record::PendingRecord;
-pub use self::run::saved::SavedAttempt;
-pub use self::run::watch::Forecast;
+pub use self::run::saved::{SavedAttempt, find_unclaimed};
+pub use self::run::skipped::{Cause, Skipped};
+pub use self::run::spec::RunSpec;
+pub use self::run::standby::{Forecast, Standby};
+pub use self::run::started::{Finished, FollowUp, Started};
 pub use self::settings::{
     DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery,
     lock_mode,

@@ -1,4 +1,4 @@
-//! The bookkeeping of a `run`: takes the library's steps of a job, and reports their results.
+//! The bookkeeping of a `run`: keeps the library's stage of the run, and reports its results.
 
 pub(crate) mod finish;
 mod kept_output;
@@ -6,18 +6,16 @@ mod once_marker;
 mod standby;
 
 use std::cell::{Ref, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused};
 use leasehold::history::{History, Leftovers, RecordText, SeenRun, WINDOW};
-use leasehold::jobs::{Attempt, PendingRecord, Refusal, Runner, Warning};
+use leasehold::jobs::{FollowUp, PendingRecord, Refusal, Requested, RunSpec, Started, Warning};
 use leasehold::markers::{PeriodSlot, eviction_warning};
-use leasehold::{
-    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, Marker, Result, StoreErrorKind, Token,
-};
+use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, LockName, Marker, Result, jobs};
 use leasehold_query::{format, ledger, pauses};
 
-use crate::context::connect;
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -32,13 +30,20 @@ use crate::runner::report::{RunInfo, SeenHolder, Skipped};
 use crate::runner::run::NOT_RUN;
 use crate::sys::signals;
 
-/// Whether the command starts under a lease that has been granted.
-pub(crate) enum Start {
-    Now,
-    /// The run goes on standing by.
-    Later,
-    /// The run is skipped.
-    Never,
+/// How far the library has taken the run.
+#[derive(Default)]
+enum Stage {
+    Requested(Requested),
+    Skipped(jobs::Skipped),
+    Started(Box<Started>),
+    /// It has been finished under its lease, and has yet to be recorded.
+    Finished {
+        record: PendingRecord,
+        has_marker: bool,
+    },
+    /// The library is working on it, or it has been recorded.
+    #[default]
+    Taken,
 }
 
 /// The state of one run, apart from its lease.
@@ -46,10 +51,11 @@ pub(crate) struct Bookkeeper<'a> {
     plan: &'a Plan,
     clock: Clock,
     printer: Printer,
-    requested: BootTime,
-    attempt: Attempt,
-    /// The record of a run that has been finished under its lease.
-    record: RefCell<Option<PendingRecord>>,
+    /// When its standby began.
+    pub(crate) requested: BootTime,
+    spec: Arc<RunSpec>,
+    stage: RefCell<Stage>,
+    follow_up: RefCell<FollowUp>,
     /// The failure that replaces a skip's exit code 0.
     refusal: RefCell<Option<Failure>>,
     info: RefCell<RunInfo>,
@@ -68,22 +74,24 @@ impl<'a> Bookkeeper<'a> {
         }
         let name = plan.name.clone();
         let settings = plan.options.job.clone();
-        let attempt = match &plan.options.firing {
-            Some(firing) => firing.attempt(name, plan.also.clone(), settings),
-            None => Attempt::new(name, plan.also.clone(), settings, wall),
+        let spec = match &plan.options.firing {
+            Some(firing) => firing.spec(name, plan.also.clone(), settings),
+            None => RunSpec::new(name, plan.also.clone(), settings, wall),
         };
-        Self::of(attempt, plan, clock, printer)
+        let spec = spec.on_retry(move |error| printer.debug(format_args!("retrying: {error}")));
+        Self::of(Requested::new(spec), plan, clock, printer)
     }
 
-    fn of(attempt: Attempt, plan: &'a Plan, clock: Clock, printer: Printer) -> Self {
+    fn of(run: Requested, plan: &'a Plan, clock: Clock, printer: Printer) -> Self {
         let wall = clock.wall_micros();
         Self {
             plan,
             requested: clock.now(),
             clock,
             printer,
-            attempt: attempt.on_retry(move |error| printer.debug(format_args!("retrying: {error}"))),
-            record: RefCell::default(),
+            spec: run.spec().clone(),
+            stage: RefCell::new(Stage::Requested(run)),
+            follow_up: RefCell::default(),
             refusal: RefCell::default(),
             tail: RefCell::default(),
             info: RefCell::new(RunInfo { requested_at: wall, ..RunInfo::default() }),
@@ -92,66 +100,50 @@ impl<'a> Bookkeeper<'a> {
 
     /// Returns the variables that tell the command its period and attempt.
     pub(crate) fn variables(&self, lease: Option<&Leases>) -> [(&'static str, Option<String>); 5] {
-        self.attempt.variables(lease.map(Leases::token))
+        match &*self.stage.borrow() {
+            Stage::Started(run) => run.variables(),
+            _ => self.spec.variables(lease.map(Leases::token)),
+        }
+    }
+
+    /// Takes the run in order to begin it. Returns `None` if it has been begun.
+    pub(crate) fn take_request(&self) -> Option<Requested> {
+        let Stage::Requested(run) = self.stage.take() else { return None };
+        Some(run)
+    }
+
+    /// Keeps a run that has started, until its command has ended.
+    pub(crate) fn keep_started(&self, run: Box<Started>) {
+        if let Some(warning) = run.pause_warning() {
+            self.printer.warn(warning);
+        }
+        self.info.borrow_mut().attempt = Some(run.number());
+        self.stage.replace(Stage::Started(run));
+    }
+
+    /// Keeps a run that has not started, until its record.
+    pub(crate) fn keep_skipped(&self, run: jobs::Skipped) {
+        self.stage.replace(Stage::Skipped(run));
     }
 
     /// Returns the key of the `--once` slot.
     fn slot(&self) -> Option<&str> {
-        self.attempt.slot().map(PeriodSlot::key)
+        self.spec.slot().map(PeriodSlot::key)
     }
 
-    fn runner<'c>(&self, client: &'c Leasehold, token: Token) -> Runner<'c> {
-        Runner { owner: client.owner(), token, retry_for: self.plan.ttl }
-    }
-
-    /// Turns a skip into a failure under `--paused fail`, or if a pause was unreadable.
+    /// Turns a skip into a failure under `--paused fail`.
     pub(crate) fn apply_refusal(&self, result: Result<u8, Failure>) -> Result<u8, Failure> {
         self.refusal.take().map_or(result, Err)
     }
 
-    /// Returns whether to try to acquire the lock. A run with no wait and no `--once` slot checks for pauses
-    /// only under the lock, which saves a round trip. A standby waits here.
-    pub(crate) async fn may_acquire(&self, client: &Leasehold) -> Result<bool> {
-        if self.checks_under_lock() {
-            return Ok(true);
+    /// Reports why the job must not start.
+    pub(crate) fn report_refusal(&self, run: &jobs::Skipped, refusal: &Refusal) {
+        match refusal {
+            Refusal::Paused { name, pause, is_done } => self.report_paused(name, pause, *is_done),
+            Refusal::Done(marker) => self.report_done(marker),
+            Refusal::GaveUp(why) => self.report_gave_up(run, *why),
+            Refusal::Postponed => self.report_gave_up(run, jobs::GiveUp::OutOfTime),
         }
-        let refusal = self.attempt.stand_by(client, self.plan.ttl, self.requested);
-        Ok(self.is_allowed(self.announcing_standby(Box::pin(refusal)).await?))
-    }
-
-    fn checks_under_lock(&self) -> bool {
-        self.slot().is_none() && self.plan.wait.is_none()
-    }
-
-    /// Returns whether a lock that was found busy is also paused. The pause takes precedence over `--busy`.
-    pub(crate) async fn is_paused_too(&self, client: &Leasehold) -> bool {
-        if !self.checks_under_lock() {
-            return false;
-        }
-        match self.may_run(client).await {
-            Ok(may_run) => !may_run,
-            Err(error) if matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Protocol) => {
-                self.refusal.replace(Some(connect::failure(&error, NOT_RUN, true)));
-                true
-            }
-            // The lock is busy, so the command does not run anyway.
-            Err(_) => false,
-        }
-    }
-
-    /// Returns `false` and reports the skip if a lock is paused or the `--once` slot is done.
-    async fn may_run(&self, client: &Leasehold) -> Result<bool> {
-        Ok(self.is_allowed(self.attempt.check(client).await?))
-    }
-
-    fn is_allowed(&self, refusal: Option<Refusal>) -> bool {
-        match &refusal {
-            Some(Refusal::Paused { name, pause, is_done }) => self.report_paused(name, pause, *is_done),
-            Some(Refusal::Done(marker)) => self.report_done(marker),
-            Some(Refusal::GaveUp(why)) => self.report_gave_up(*why),
-            Some(Refusal::Postponed) | None => {}
-        }
-        refusal.is_none()
     }
 
     /// Reports a skip because of a pause. If the slot is done anyway, the pause cost nothing and is no failure.
@@ -174,38 +166,17 @@ impl<'a> Bookkeeper<'a> {
         }
     }
 
-    /// Repeats the check under the lock, because the previous holder may just have completed the slot. With
-    /// `--once-after start`, also writes the marker.
-    pub(crate) async fn may_start(&self, client: &Leasehold, lease: &Leases) -> Result<Start> {
-        {
-            let mut info = self.info.borrow_mut();
-            info.waited = Some(self.clock.now().since(self.requested));
-            info.token = Some(lease.token().get());
-            info.holder = Some(lease.primary().owner_id().to_owned());
-        }
-        let started =
-            self.attempt.start(client, self.runner(client, lease.token()), || lease.check().is_ok()).await;
-        if started.is_err() {
-            self.withdraw_start(client).await;
-        }
-        if matches!(started, Ok(Some(Refusal::Postponed))) {
-            return Ok(Start::Later);
-        }
-        if !self.is_allowed(started?) {
-            return Ok(Start::Never);
-        }
-        if let Some(warning) = self.attempt.pause_warning() {
-            self.printer.warn(warning);
-        }
-        if self.plan.is_leader && self.plan.options.job.writes_history {
-            self.record_term_start(client, lease).await;
-        }
-        Ok(Start::Now)
+    /// Notes the lease that has been granted.
+    pub(crate) fn granted(&self, lease: &Leases) {
+        let mut info = self.info.borrow_mut();
+        info.waited = Some(self.clock.now().since(self.requested));
+        info.token = Some(lease.token().get());
+        info.holder = Some(lease.primary().owner_id().to_owned());
     }
 
     /// Records the start of a leader's term. Standbys do not poll the leader, so a leader that dies would
     /// otherwise leave no record. Terms are rare, so the write is cheap.
-    async fn record_term_start(&self, client: &Leasehold, lease: &Leases) {
+    pub(crate) async fn record_term_start(&self, client: &Leasehold, lease: &Leases) {
         let term =
             SeenRun::new(&client.owner().host, lease.token().get(), Duration::ZERO, self.clock.wall_micros());
         let text = RecordText { held_by: Some(term), ..RecordText::event("leads") };
@@ -254,10 +225,11 @@ impl<'a> Bookkeeper<'a> {
 
     /// Returns what the guard needs to record this run, if this process is killed.
     pub(crate) fn for_guard(&self, client: &Leasehold, now: BootTime) -> String {
+        let Stage::Started(run) = &*self.stage.borrow() else { return String::new() };
         let info = self.info.borrow();
         let RecordText { token, started_at, waited_ms, .. } = info.details(now);
         let text = RecordText { token, started_at, waited_ms, ..RecordText::default() };
-        KilledRun::encode(&self.attempt, self.plan.options.firing.clone(), client.owner(), now, text)
+        KilledRun::encode(run, self.plan.options.firing.clone(), client.owner(), now, text)
     }
 
     pub(crate) fn ended(&self, ended: &Ended, leftovers: Option<Leftovers>, tail: Option<Tail>) {
@@ -291,7 +263,7 @@ impl<'a> Bookkeeper<'a> {
         result: &Result<u8, Failure>,
     ) {
         let info =
-            RunReport::new(&self.info.borrow(), result, self.plan.name.as_str(), store, Some(&self.attempt));
+            RunReport::new(&self.info.borrow(), result, self.plan.name.as_str(), store, self.spec.slot());
         if let Err(error) = report.write(&info) {
             self.printer.warn(error);
         }
@@ -304,14 +276,16 @@ impl<'a> Bookkeeper<'a> {
         result: &Result<u8, Failure>,
         timeout: Duration,
     ) {
-        let unfinished = || {
-            let text = self.info.borrow().record(result, self.clock.now())?;
-            Some(self.attempt.record(client, client.owner(), text))
+        let (record, has_marker) = match self.stage.take() {
+            Stage::Finished { record, has_marker } => (record, has_marker),
+            Stage::Skipped(run) => {
+                let Some(text) = self.info.borrow().record(result, self.clock.now()) else { return };
+                (run.record(client, client.owner(), text), false)
+            }
+            Stage::Requested(_) | Stage::Started(_) | Stage::Taken => return,
         };
-        let Some(record) = self.record.take().or_else(unfinished) else { return };
-        let eviction = async {
-            if self.attempt.has_marker() { Box::pin(eviction_warning(client, "marker")).await } else { None }
-        };
+        let eviction =
+            async { if has_marker { Box::pin(eviction_warning(client, "marker")).await } else { None } };
         let (recorded, eviction) = tokio::join!(
             tokio::time::timeout(timeout, record.write()),
             tokio::time::timeout(timeout, eviction)

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::config::{Config, StoreChoice};
-use leasehold::{Code, LockName, Scheme, StoreUrl};
+use leasehold::{Code, LockName, Scheme, StoreUrl, Token};
 use leasehold_query::format::sanitize;
 use serde_json::{Value, json};
 
@@ -120,6 +120,11 @@ impl OuterRun {
         self.held.first().map_or(&Value::Null, |(_, response)| response)
     }
 
+    pub(crate) fn token(&self) -> Option<Token> {
+        let token = &self.response()["token"];
+        Token::new(token.as_u64().or_else(|| token.as_str()?.parse().ok())?)
+    }
+
     /// The TTL of the outer lease.
     pub(crate) fn ttl(&self) -> Duration {
         Duration::from_millis(self.response()["ttl_ms"].as_u64().unwrap_or(0))
@@ -133,7 +138,15 @@ impl OuterRun {
     /// Execs the command. The enclosing `run` then handles its signals and terminal, and stops it if the
     /// lease is lost. Returns only on failure.
     pub(crate) fn exec_command(&self, argv: &[OsString]) -> io::Error {
-        let Some((program, arguments)) = argv.split_first() else { return io::ErrorKind::NotFound.into() };
+        match self.command(argv) {
+            Ok(mut command) => command.exec(),
+            Err(error) => error,
+        }
+    }
+
+    /// Prepares a command, with the variables of the outer lease.
+    pub(crate) fn command(&self, argv: &[OsString]) -> io::Result<Command> {
+        let (program, arguments) = argv.split_first().ok_or(io::ErrorKind::NotFound)?;
         let text = |key: &str| match &self.response()[key] {
             Value::String(text) => text.clone(),
             other => other.to_string(),
@@ -159,8 +172,8 @@ impl OuterRun {
             .env("LEASE_TOKEN", text("token"))
             .env("LEASE_HOLDER", text("holder"))
             .env("LEASE_TTL_MS", text("ttl_ms"))
-            .env("LEASE_SOCK", &self.path)
-            .exec()
+            .env("LEASE_SOCK", &self.path);
+        Ok(command)
     }
 }
 

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use leasehold::bindings::stopping::{MIN_COOLDOWN, awaits_holder, cooldown_for};
 use leasehold::bindings::{Broken, break_lease, is_unconfirmed};
 use leasehold::history::{RecordText, WINDOW};
-use leasehold::jobs::Attempt;
+use leasehold::jobs::Terms;
 use leasehold::jobs::replace::{self, NOTE, is_replacement};
 use leasehold::{
     AsyncLedger, BootTime, Busy, Cooldown, Entry, Error, Leasehold, Ledger, LockMode, LockName, RecordId,
@@ -51,21 +51,21 @@ struct SeenCooldown {
     until: BootTime,
 }
 
-/// Breaks the leases that conflict with a plan, and records who did it. The run of a scheduler passes itself as
+/// Breaks the leases that conflict with a plan, and records who did it. The run of a scheduler passes its terms as
 /// `scheduled`, and finds the lock busy if another scheduler has started the same firing.
 pub(crate) async fn break_conflicting(
     client: &Leasehold,
     plan: &Plan,
-    scheduled: Option<&Attempt>,
+    scheduled: Option<&Terms<'_>>,
     printer: Printer,
 ) -> Result<Vec<Stopping>> {
     loop {
         let mut all = Vec::new();
         let mut missed = false;
         let snapshots = stable_snapshots(client, plan).await?;
-        if let Some((attempt, snapshot)) = scheduled.zip(snapshots.first()) {
+        if let Some((terms, snapshot)) = scheduled.zip(snapshots.first()) {
             let busy = Busy::from_snapshot(snapshot, None, client.owner());
-            if busy.holder.is_some() && attempt.is_being_done(client, &busy).await? {
+            if busy.holder.is_some() && terms.is_being_done(client, &busy).await? {
                 return Err(Error::Busy(Box::new(busy)));
             }
         }

@@ -69,6 +69,10 @@ pub(crate) struct RunInfo {
     pub(crate) waited: Option<Duration>,
     pub(crate) token: Option<u64>,
     pub(crate) holder: Option<String>,
+    /// Its number among the attempts at its slot, once its start is stored.
+    pub(crate) attempt: Option<u32>,
+    /// Whether its slot is known to be done.
+    pub(crate) is_done: bool,
     /// When the command started, on the boot clock and in wall-clock microseconds.
     pub(crate) started: Option<(BootTime, u64)>,
     pub(crate) ran: Option<Duration>,

@@ -1,6 +1,7 @@
 //! One run: acquires the lock, runs the command and computes the exit code.
 
 mod acquire;
+mod claimant;
 mod cleanup;
 mod command;
 mod environment;
@@ -16,13 +17,15 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Once};
 
 use futures_util::future::join;
-use leasehold::config::{OnBusy, Origin, StoreDown, Wait};
+use leasehold::config::{OnBusy, Origin, StoreDown};
+use leasehold::jobs::{Begun, Cause, Conditions, Phase};
 use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, Lost, jobs};
 use leasehold_query::deadlines::{Deadline, Published};
 use leasehold_query::format::{self, humanize};
 use leasehold_query::{leftovers, reservation};
 use tracing::Instrument as _;
 
+use self::claimant::RunClaimant;
 use self::errors::bug;
 use crate::context::connect;
 use crate::context::global::Global;
@@ -30,19 +33,17 @@ use crate::context::leases::Leases;
 use crate::context::observer::ClientObserver;
 use crate::output::error::{Failure, format_rows};
 use crate::output::exit;
-use crate::output::log::Log;
 use crate::output::printer::Printer;
 use crate::process::child::Child;
 use crate::process::deadlines::StopDeadlines;
-use crate::process::guard::{self, Guard, OnDeath, orphans};
+use crate::process::guard::{self, Guard, OnDeath};
 use crate::process::supervisor::Ended;
 use crate::process::terminal::Terminal;
-use crate::runner::acquire::retry_while_full;
 use crate::runner::bookkeeping::Bookkeeper;
 use crate::runner::capture::OutputCapture;
 use crate::runner::plan::Plan;
 use crate::runner::report::Skipped;
-use crate::runner::{store_timeout, traces, wait};
+use crate::runner::{traces, wait};
 use crate::sys::signals::{Role, Signals};
 
 pub(crate) const NOT_RUN: &str = "the command was not run";
@@ -171,13 +172,7 @@ impl Run<'_> {
     /// Acquires the lock and runs the command under it.
     pub(crate) async fn execute(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
         self.traced(async {
-            loop {
-                if let Some(result) = Box::pin(self.acquire_and_run(client, signals)).await {
-                    return self.bookkeeper.apply_refusal(result);
-                }
-                self.bookkeeper.stand_by_again();
-                self.cleanup_deadline.set(None);
-            }
+            self.bookkeeper.apply_refusal(Box::pin(self.begin_and_run(client, signals)).await)
         })
         .await
     }
@@ -193,63 +188,58 @@ impl Run<'_> {
         result
     }
 
-    /// Returns `None` if the run goes on standing by.
-    async fn acquire_and_run(
+    async fn begin_and_run(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
+        let run = self.bookkeeper.take_request().ok_or_else(|| bug("a run was begun twice"))?;
+        let conditions = Conditions {
+            always_queues: self.plan.wait.is_some(),
+            ..Conditions::new(self.bookkeeper.requested, self.plan.ttl)
+        };
+        let begun = run.begin(client, &RunClaimant::new(self, client, signals), conditions).await;
+        match begun {
+            Begun::Started(run, lease) => {
+                self.bookkeeper.keep_started(run);
+                Box::pin(self.run_with_lease(client, lease, signals)).await
+            }
+            Begun::Skipped(run, cause) => {
+                let result = Box::pin(self.on_skip(client, &run, cause, signals)).await;
+                self.bookkeeper.keep_skipped(run);
+                result
+            }
+        }
+    }
+
+    /// Reports why the run has not started. Under `--store-down run`, this may run the command without a lock.
+    async fn on_skip(
         &self,
         client: &Leasehold,
+        run: &jobs::Skipped,
+        cause: Cause<i32>,
         signals: &mut Signals,
-    ) -> Option<Result<u8, Failure>> {
-        let plan = self.plan;
-        let printer = self.printer;
-        // Clear the token of an earlier term of `lead`.
-        Log::global().set_lease(plan.title(), None, None);
-        let may_acquire = retry_while_full(self.start, plan.wait, || self.bookkeeper.may_acquire(client));
-        let may_acquire = store_timeout::within_wait(plan, self.start, plan.wait, may_acquire);
-        let guard = self.guard.borrow().as_ref().and_then(Guard::pid);
-        let may_acquire = orphans::reaping_as_init(guard, Box::pin(may_acquire));
-        let may_run = tokio::select! {
-            biased;
-            signal = signals.next_termination() => return Some(Ok(exit::signalled(signal))),
-            may_run = may_acquire => may_run,
-        };
-        match may_run {
-            Ok(true) => {}
-            Ok(false) => return Some(Ok(exit::OK)),
-            // The checks are repeated under the lock.
-            Err(error) if Box::pin(self.can_lock_despite(client, &error)).await => {}
-            Err(error) => return Some(self.on_store_error(&error, signals).await),
-        }
-        let gives_up = match plan.wait {
-            // The wait is suspended while a replaced command stops.
-            Some(Wait::For(wait)) if plan.busy != OnBusy::Replace => Some((client, self.start.after(wait))),
-            Some(Wait::For(_) | Wait::Forever) | None => None,
-        };
-        let acquire = self.bookkeeper.while_waiting(client, Box::pin(self.acquire(client)));
-        let acquire = self.showing(Deadline::Wait, gives_up, Box::pin(acquire));
-        let acquire = orphans::reaping_as_init(guard, Box::pin(acquire));
-        Some(match wait::acquire(client, plan, Box::pin(acquire), signals, self.observer, printer).await {
-            wait::WaitResult::Signalled(signal) => Ok(exit::signalled(signal)),
-            wait::WaitResult::Held(lease, seen) => {
-                self.bookkeeper.set_seen_holder(seen);
-                Box::pin(self.start_with_lease(client, lease, signals)).await?
+    ) -> Result<u8, Failure> {
+        match cause {
+            Cause::Stopped(signal) => Ok(exit::signalled(signal)),
+            Cause::Refused(refusal) => {
+                self.bookkeeper.report_refusal(run, &refusal);
+                Ok(exit::OK)
             }
-            wait::WaitResult::Refused(error) if self.bookkeeper.stays_after(client, &error) => return None,
-            wait::WaitResult::Refused(Error::Busy(busy)) => self.on_busy(client, &busy).await,
-            wait::WaitResult::Refused(Error::TimedOut { waited, busy, .. }) => {
-                self.bookkeeper.held_by(&busy);
+            Cause::Busy(busy) => self.on_busy(client, run, &busy).await,
+            Cause::TimedOut { waited, busy } => {
                 let waited = waited.max(self.clock.now().since(self.start));
                 let (mut failure, ended) = Box::pin(join(
-                    wait::timeout_failure(client, plan, waited, &busy),
+                    wait::timeout_failure(client, self.plan, waited, &busy),
                     self.cleanup(leftovers::explain(client, &busy)),
                 ))
                 .await;
                 failure.rows.extend(ended.flatten().map(|text| ("note", text)));
                 Err(failure)
             }
-            wait::WaitResult::Refused(error) => {
+            Cause::Failed(Phase::Watch, error) => Box::pin(self.on_store_error(&error, signals)).await,
+            Cause::Failed(Phase::Claim, error) => {
                 Box::pin(self.on_failed_acquire(client, &error, signals)).await
             }
-        })
+            // The lock could be reached, so `--store-down` does not apply.
+            Cause::Failed(_, error) => Err(connect::failure(&error, NOT_RUN, true)),
+        }
     }
 
     /// Runs `work`, and meanwhile lets `status` show its deadline, if it has one.
@@ -297,18 +287,9 @@ impl Run<'_> {
         }
     }
 
-    async fn on_busy(&self, client: &Leasehold, busy: &Busy) -> Result<u8, Failure> {
-        self.bookkeeper.held_by(busy);
+    async fn on_busy(&self, client: &Leasehold, run: &jobs::Skipped, busy: &Busy) -> Result<u8, Failure> {
         if self.bookkeeper.is_provisional() {
             self.bookkeeper.skip(Skipped::Busy);
-            return Ok(exit::OK);
-        }
-        if self.plan.overlap.is_some()
-            && self.cleanup(Box::pin(self.bookkeeper.has_begun_elsewhere(client))).await == Some(true)
-        {
-            return Ok(exit::OK);
-        }
-        if self.cleanup(self.bookkeeper.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
         let lookups = Box::pin(join(reservation::explain(client, busy), leftovers::explain(client, busy)));
@@ -335,7 +316,8 @@ impl Run<'_> {
             self.printer.warn(format_args!(
                 "skipped, {text}. If that is intended, --descendants wait silences this\n  status   {status}"
             ));
-        } else if let Some(warning) = self.cleanup(self.bookkeeper.busy_warning(client, busy)).await.flatten()
+        } else if let Some(warning) =
+            self.cleanup(self.bookkeeper.busy_warning(client, run, busy)).await.flatten()
         {
             self.printer.warn(warning);
         } else if self.printer.info_enabled() {

@@ -245,10 +245,10 @@ impl Transaction {
     /// For a job.
     pub fn of_job(run: &job::Run, dialect: Dialect, options: Options) -> Result<Self> {
         let namespace = run.0.client().namespace();
-        let attempt = run.0.steps();
+        let spec = run.0.spec();
         let short_name = |lease: &Lease| {
             let is_its = |name: &&LockName| name.within(namespace).is_ok_and(|full| full == *lease.name());
-            attempt.names().find(is_its).unwrap_or(lease.name()).to_string()
+            spec.names().find(is_its).unwrap_or(lease.name()).to_string()
         };
         let names: Vec<_> = run.0.leases().into_iter().map(short_name).collect();
         let guard = Guard::of_job(&names, &run.0, options)?;
@@ -262,8 +262,8 @@ impl Transaction {
         dialect: Dialect,
         options: Options,
     ) -> Result<Self> {
-        let steps = run.0.run.steps();
-        let hash = |content| Fingerprint::new(steps.name().as_str(), content);
+        let spec = run.0.run.spec();
+        let hash = |content| Fingerprint::new(spec.name().as_str(), content);
         let request = match again {
             Some((fingerprint, canonical)) => {
                 Request { fingerprint: fingerprint.map(hash), canonical: canonical.map(hash) }

@@ -108,6 +108,11 @@ impl Detached {
         self.reports.borrow().validity
     }
 
+    /// Fails if the lease is known to have ended.
+    pub fn check(&self) -> Result<(), Lost> {
+        self.lease.check().map(drop)
+    }
+
     /// Ensures that the lease is valid and has had its full TTL, just before its holder is told of it.
     pub async fn hand_out(&mut self) -> Result<Validity> {
         match self.sharing {

@@ -6,19 +6,19 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use leasehold_core::Result;
+use leasehold_core::{Result, Token};
 
 pub use self::options::{Options, Value, name_weekdays};
 use super::leases;
 use super::lock::configure;
 use crate::client::Leasehold;
 use crate::config::period::{Period, Zone, timestamp};
-use crate::jobs::job::handle::{Job, JobOutcome, parse_once, parse_period};
+use crate::jobs::job::handle::{Enclosing, Job, JobOutcome, parse_once, parse_period};
 use crate::jobs::job::stop::StopHandle;
 use crate::jobs::once::{Once, OnceOutcome};
 use crate::jobs::outcome::Skip;
 use crate::jobs::run::job_run::JobRun;
-use crate::jobs::{Attempt, Ending, JobOptions, Rules};
+use crate::jobs::{Ending, FollowUp, JobOptions, Rules, RunSpec, Started};
 use crate::lease::Lease;
 use crate::markers::OnceSpec;
 
@@ -76,8 +76,8 @@ impl Description {
         if let Some(zone) = self.options.tz.as_ref().or(file.tz.as_ref().map(|zone| &zone.value)) {
             return zone == "local";
         }
-        job.attempt(&file).is_ok_and(|attempt| {
-            attempt.settings().once.as_ref().is_some_and(|once| matches!(once.spec.period(), Period::Cron(_)))
+        job.spec(&file).is_ok_and(|spec| {
+            spec.settings().once.as_ref().is_some_and(|once| matches!(once.spec.period(), Period::Cron(_)))
         })
     }
 
@@ -118,14 +118,26 @@ impl Description {
     }
 }
 
+/// Begins a run of the command inside the `leasehold run` that has confirmed its lease with this `token`.
+pub async fn begin_inside(client: &Leasehold, spec: RunSpec, token: Token) -> Result<ControlFlow<Skip, Run>> {
+    let outer = &client.client.shared.enclosing;
+    let slot = outer.slots.get(&token.get()).and_then(|slot| slot.as_str()).map(str::to_owned);
+    let group = spec.slot().map(|slot| format!("\n{}", slot.period())).unwrap_or_default();
+    let enclosing = Enclosing { token, slot, work: outer.work.get(&token.get()).cloned(), group };
+    let name = spec.name().as_str();
+    let job = Job::new(client, name, client.lock(name), Rules::Command);
+    let job = Job { enclosing: Some(Box::new(enclosing)), ..job };
+    Ok(Box::pin(job.begin_as(spec, &job.file())).await?.map_continue(Run))
+}
+
 /// What the next attempt needs to know of a run.
 #[derive(Debug, Clone)]
-pub struct Previous(Arc<Attempt>);
+pub struct Previous(Arc<Started>);
 
 impl Previous {
     /// Returns whether the run is finished, has failed or lost its lease, and another attempt is left. It makes no request.
     pub fn has_next(&self) -> bool {
-        self.0.next_attempt().is_some()
+        matches!(self.0.follow_up(), FollowUp::Retry { .. })
     }
 }
 
@@ -188,7 +200,7 @@ impl Run {
 
     /// Returns the argument of [`Description::begin_after`], for use once this run is finished.
     pub fn previous(&self) -> Previous {
-        Previous(self.0.steps())
+        Previous(self.0.started())
     }
 
     /// Returns a handle with which a stop request limits the writes of [`finish`](Self::finish) to one TTL. Without that, a
@@ -210,6 +222,11 @@ impl Run {
     /// See [`JobRun::period_date`].
     pub fn period_date(&self) -> Option<String> {
         self.0.period_date()
+    }
+
+    /// See [`Started::variables`].
+    pub fn variables(&self) -> [(&'static str, Option<String>); 5] {
+        self.0.started().variables()
     }
 
     /// See [`JobRun::set_failure_reason`].

@@ -75,9 +75,9 @@ impl Job {
             ControlFlow::Continue(run) => run,
             ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
         };
-        let steps = run.steps();
+        let started = run.started();
         let outcome = Self::perform(run, work);
-        self.0.warn_if_retry_is_left(&steps);
+        self.0.warn_if_retry_is_left(&started);
         outcome
     }
 
@@ -100,9 +100,9 @@ impl Job {
                 ControlFlow::Continue(run) => run,
                 ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
             };
-            let steps = run.steps();
+            let started = run.started();
             let outcome = Self::perform(run, &mut work);
-            match wait(self.0.begin_after(&steps)) {
+            match wait(self.0.begin_after(&started)) {
                 Some(next) => begun = next,
                 None => return outcome,
             }

@@ -65,8 +65,7 @@ impl Guard {
 
     /// For a job. See [`fences`] for `aliases`.
     pub(crate) fn of_job(aliases: &[String], run: &JobRun, options: Options) -> Result<Self> {
-        let attempt = run.steps();
-        attempt.settings().check_db()?;
+        run.spec().settings().check_db()?;
         Self::of_run(run, None, fences(&run.leases(), aliases), options)
     }
 
@@ -76,11 +75,15 @@ impl Guard {
     }
 
     fn of_run(run: &JobRun, request: Option<Request>, fences: Vec<Fence>, options: Options) -> Result<Self> {
-        let attempt = run.steps();
-        attempt.note_commit(Commit::Pending);
+        run.commit().note(Commit::Pending);
         let wait = wait_of(run, request.is_some());
         let leases = run.leases().into_iter().map(Lease::view).collect();
-        let run = Run { client: run.client().clone(), attempt, request };
+        let run = Run {
+            client: run.client().clone(),
+            spec: run.spec().clone(),
+            commit: run.commit().clone(),
+            request,
+        };
         Self::new(Holder { leases, run: Some(run), kept: Arc::default() }, fences, wait, options)
     }
 
@@ -265,14 +268,14 @@ impl Guard {
 
     fn note(&self, commit: Commit) {
         if let Some(run) = &self.holder.run {
-            run.attempt.note_commit(commit);
+            run.commit.note(commit);
         }
     }
 }
 
 /// Returns the wait of a job or a call. A call without one has asked for none, where a job has merely not set one.
 pub(crate) fn wait_of(run: &JobRun, is_call: bool) -> Option<Duration> {
-    match run.steps().settings().wait {
+    match run.spec().settings().wait {
         Some(Wait::For(wait)) => Some(wait),
         Some(Wait::Forever) | None if is_call => Some(Duration::ZERO),
         Some(Wait::Forever) | None => None,

@@ -10,7 +10,9 @@ use crate::client::Leasehold;
 use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
 use crate::jobs::outcome::{Committed, Remembered};
-use crate::jobs::run::attempt::Attempt;
+use crate::jobs::run::claimant::Runner;
+use crate::jobs::run::running::SharedCommit;
+use crate::jobs::run::spec::RunSpec;
 use crate::lease::{Lease, check_all};
 use crate::markers::{self, SlotMarker};
 use crate::primitives::kept::Kept;
@@ -33,7 +35,8 @@ pub(super) struct Holder {
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) client: Leasehold,
-    pub(super) attempt: Arc<Attempt>,
+    pub(super) spec: Arc<RunSpec>,
+    pub(super) commit: SharedCommit,
     /// Set for an idempotent call.
     pub(super) request: Option<Request>,
 }
@@ -49,17 +52,18 @@ impl Holder {
         &self.leases[0]
     }
 
+    /// Returns the marker that a success would write.
     fn marker(&self, remembered: Option<String>) -> Result<Option<SlotMarker>> {
-        let Some(Run { client, attempt, .. }) = &self.run else { return Ok(None) };
-        attempt.planned_marker(client, self.lease().token(), remembered)
+        let Some(Run { client, spec, .. }) = &self.run else { return Ok(None) };
+        spec.slot_marker(client, &Runner::of(client, self.lease().token(), Duration::ZERO), remembered, None)
     }
 
     /// Returns the row of work that has a period or a key.
     pub(super) fn row_key(&self) -> Result<Option<RowKey>> {
-        let Some(Run { client, attempt, .. }) = &self.run else { return Ok(None) };
-        let Some(slot) = attempt.slot() else { return Ok(None) };
-        let name = key_text(attempt.full_name(client)?.as_str())?;
-        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep: attempt.marker_lifetime() }))
+        let Some(Run { client, spec, .. }) = &self.run else { return Ok(None) };
+        let Some(slot) = spec.slot() else { return Ok(None) };
+        let name = key_text(spec.full_name(client)?.as_str())?;
+        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep: spec.marker_lifetime }))
     }
 
     /// Returns the text to remember for the value of finished work.
@@ -80,7 +84,7 @@ impl Holder {
             return Ok(remembered.unwrap_or_default());
         }
         let text = self.marker(remembered)?.map(|marker| marker.text().to_owned()).unwrap_or_default();
-        let Some(id) = self.run.as_ref().and_then(|run| run.attempt.rerun_id()) else { return Ok(text) };
+        let Some(id) = self.run.as_ref().and_then(|run| run.spec.rerun_id()) else { return Ok(text) };
         let mut fields: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
         fields.insert(RERUN.to_owned(), id.into());
         Ok(serde_json::Value::Object(fields).to_string())
@@ -88,8 +92,8 @@ impl Holder {
 
     /// Returns the result in a row, if this is an idempotent call.
     pub(super) fn replay(&self, row: &Row) -> Result<Option<Replay>> {
-        let Some(Run { attempt, request: Some(request), .. }) = &self.run else { return Ok(None) };
-        Replay::of_text(attempt.name().as_str(), Some(&row.result), request).map(Some)
+        let Some(Run { spec, request: Some(request), .. }) = &self.run else { return Ok(None) };
+        Replay::of_text(spec.name().as_str(), Some(&row.result), request).map(Some)
     }
 
     /// Describes the work of an earlier run, and logs that it has lost its marker.
@@ -97,7 +101,7 @@ impl Holder {
         let Row { slot, run, result, left } = row;
         let name = self.lease().name();
         if self.request().is_some() {
-            let has_marker = self.run.as_ref().is_some_and(|own| own.attempt.overruled_row().is_some());
+            let has_marker = self.run.as_ref().is_some_and(|own| own.spec.overruled_row().is_some());
             if !has_marker {
                 tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
             }
@@ -151,17 +155,17 @@ impl work::Holder for Holder {
     }
 
     async fn judge(&self, row: &Row) -> Result<Verdict> {
-        let Some(Run { client, attempt, .. }) = &self.run else { return Ok(Verdict::Done) };
+        let Some(Run { client, spec, .. }) = &self.run else { return Ok(Verdict::Done) };
         let now = client.clock().wall_micros();
         let beside = self.marker(None)?.and_then(|marker| marker.key_beside(&row.result, now));
         if let Some(slot) = beside.as_deref().map(key_text).transpose()?.filter(|slot| *slot != row.slot) {
             return Ok(Verdict::OtherSlot(slot));
         }
-        if Box::pin(self.was_forgotten(&attempt.full_name(client)?, row)).await? {
+        if Box::pin(self.was_forgotten(&spec.full_name(client)?, row)).await? {
             return Ok(Verdict::Forgotten);
         }
         let written_for = serde_json::from_str::<serde_json::Value>(&row.result).unwrap_or_default();
-        if let Some(id) = attempt.rerun_id().filter(|id| written_for[RERUN] != *id) {
+        if let Some(id) = spec.rerun_id().filter(|id| written_for[RERUN] != *id) {
             // The firing's row stays, and the rerun commits once under its own.
             return Ok(Verdict::OtherSlot(key_text(&format!("{}~{id}", row.slot))?));
         }

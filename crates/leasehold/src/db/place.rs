@@ -14,7 +14,6 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::guard::{Guard, Options};
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
-use crate::jobs::outcome::Ending;
 use crate::jobs::run::job_run::JobRun;
 use crate::primitives::kept::Kept;
 
@@ -141,10 +140,9 @@ impl Place {
             return;
         }
         let Joined { guards: _, calls, jobs } = std::mem::take(&mut *self.joined());
-        // Each run knows whether its work has committed.
         let runs = calls.into_iter().map(|call| call.run).chain(jobs);
-        let finished = join_all(runs.map(|run| Box::pin(run.finish(Ending::default()))));
-        drop(join(finished, self.open.kept.release()).await);
+        let finished = join_all(runs.map(|run| Box::pin(run.finish_with_transaction(None))));
+        join(finished, self.open.kept.release()).await;
     }
 }
 

@@ -21,6 +21,7 @@ use crate::history::RecordText;
 use crate::jobs::idempotent::stored::{Replay, Value};
 use crate::jobs::idempotent::{Idempotent, IdempotentRun, encode};
 use crate::jobs::job::handle::{Job, JobOutcome};
+use crate::jobs::job::work::Perform;
 use crate::jobs::outcome::{Ending, Skip};
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
@@ -160,8 +161,7 @@ impl Idempotent {
         if place.is_joined && (is_repeat || matches!(result, Ok(Ok(_)))) {
             place.hold_call(call);
         } else {
-            // The transaction has told the run whether it is done.
-            Box::pin(join(call.fail(), place.end())).await;
+            Box::pin(join(call.run.finish_with_transaction(None), place.end())).await;
         }
         result
     }
@@ -230,19 +230,7 @@ impl Job {
         work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E> + Clone,
     ) -> Result<JobOutcome<T, E>> {
         let job = Self { uses_db: true, ..self.clone() };
-        let mut begun = Box::pin(job.begin()).await?;
-        loop {
-            let run = match begun {
-                ControlFlow::Continue(run) => run,
-                ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
-            };
-            let steps = run.steps();
-            let outcome = perform_in(run, db, work.clone()).await;
-            match Box::pin(job.begin_after(&steps)).await {
-                Some(next) => begun = next,
-                None => return outcome,
-            }
-        }
+        job.perform_retrying(InDatabase { database: db, work }).await
     }
 
     /// Like [`schedule`](Self::schedule), but does the work of each firing as [`run_in`](Self::run_in) does.
@@ -260,13 +248,24 @@ impl Job {
         work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E> + Clone,
     ) -> Result<()> {
         let job = Self { uses_db: true, ..self.clone() };
-        let mut runs = job.runs(job.firings()?)?;
-        runs.check_login().await?;
-        while let Some(run) = Box::pin(runs.next()).await {
-            let outcome = Box::pin(AssertUnwindSafe(perform_in(run, db, work.clone())).catch_unwind()).await;
-            runs.log(outcome);
-        }
-        Ok(())
+        job.perform_scheduled(InDatabase { database: db, work }).await
+    }
+}
+
+/// The work of a job with `db`. Each run calls a clone of it, in a transaction of its own.
+struct InDatabase<'a, D, W> {
+    database: &'a mut D,
+    work: W,
+}
+
+impl<D, W, T, E> Perform<T, E> for InDatabase<'_, D, W>
+where
+    D: Database,
+    W: AsyncFnOnce(&JobRun, &mut D) -> Result<T, E> + Clone,
+    E: From<D::Error>,
+{
+    async fn perform(&mut self, run: JobRun) -> Result<JobOutcome<T, E>> {
+        perform_in(run, self.database, self.work.clone()).await
     }
 }
 
@@ -284,7 +283,7 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
             Ok(Start::Work) => {}
             Ok(Start::Done(_)) => {
                 let by = borrowed.guard.owner_id().to_owned();
-                let remembered = run.steps().committed_text().or_else(|| borrowed.guard.pending_text());
+                let remembered = run.committed_text().or_else(|| borrowed.guard.pending_text());
                 return Ok(JobOutcome::Skipped(Skip::Done { by, age: Duration::ZERO, remembered }));
             }
             Err(stop) => return stopped(stop).map(JobOutcome::Ran),
@@ -304,8 +303,7 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
     if place.is_joined && ending.failure.is_none() {
         place.hold_job(run);
     } else {
-        // It fails only for a lost lease, which the outcome reports unless the work has failed first.
-        drop(Box::pin(join(run.finish(ending), place.end())).await);
+        Box::pin(join(run.finish_with_transaction(ending.failure), place.end())).await;
     }
     outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -6,7 +6,7 @@ use super::facts::attempts::SlotHistory;
 use super::facts::definition::Definition;
 use super::facts::retry::unless_denied;
 use super::facts::{entry, marker, requests, schedules};
-use super::run::attempt::Attempt;
+use super::run::spec::RunSpec;
 use super::settings::{OnceSettings, Recording};
 use crate::client::Leasehold;
 use crate::markers::PeriodSlot;
@@ -29,7 +29,7 @@ pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Re
 }
 
 /// Like [`forget`], for the slot of a run. Returns whether it was done.
-pub(crate) async fn forget_run(client: &Leasehold, run: &Attempt) -> Result<bool> {
+pub(crate) async fn forget_run(client: &Leasehold, run: &RunSpec) -> Result<bool> {
     let Some(slot) = run.slot() else { return Ok(false) };
     // Work that has a lock of its own, as with `once(key)`, has no scheduler.
     let forgotten = if run.settings().recording == Recording::Off {

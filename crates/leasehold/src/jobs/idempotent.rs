@@ -17,7 +17,7 @@ pub use super::facts::result as stored;
 use super::facts::result::{Replay, Request, Stored, Value};
 use super::job::handle::Job;
 use super::once;
-use super::outcome::{Ending, Refusal, Remembered, Skip};
+use super::outcome::{Ending, Remembered, Skip};
 use super::policy::Rules;
 use super::run::hint::Hint;
 use super::run::job_run::JobRun;
@@ -25,7 +25,7 @@ use super::settings::JobOptions;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
-use crate::markers::{self, PeriodSlot};
+use crate::markers::PeriodSlot;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
@@ -221,7 +221,7 @@ impl Idempotent {
     ) -> Result<ControlFlow<Option<String>, IdempotentRun>> {
         let job = self.resolved()?;
         let file = job.file();
-        let busy = match job.begin_as(job.attempt(&file)?.with_hint(hint), &file).await? {
+        let busy = match job.begin_as(job.spec(&file)?.with_hint(hint), &file).await? {
             ControlFlow::Continue(run) => {
                 return Ok(ControlFlow::Continue(IdempotentRun { run, request: self.request.clone() }));
             }
@@ -233,14 +233,7 @@ impl Idempotent {
                 Box::new(Busy::unknown(job.lock.full_name()?.clone(), None))
             }
         };
-        if hint.is_some_and(|hint| hint.approach.is_probe) {
-            return Err(Error::Busy(busy));
-        }
-        // The wait may have run out behind callers that were only reading the result.
-        match job.attempt(&file)?.with_hint(hint).check(&job.client).await {
-            Ok(Some(Refusal::Done(marker))) => Ok(ControlFlow::Break(markers::remembered(&marker))),
-            Ok(_) | Err(_) => Err(Error::Busy(busy)),
-        }
+        Err(Error::Busy(busy))
     }
 
     /// Returns the result in the text of a marker or a row, unless that is for another fingerprint.
@@ -264,7 +257,7 @@ impl Idempotent {
     /// Returns the slot of its marker and its row.
     pub(crate) fn slot(&self) -> Result<PeriodSlot> {
         let job = self.resolved()?;
-        let slot = job.attempt(&job.file())?.slot().cloned();
+        let slot = job.spec(&job.file())?.slot().cloned();
         Ok(slot.ok_or_else(|| ConfigError::new("an idempotent call has no slot").code(Code::BUG))?)
     }
 
@@ -346,9 +339,9 @@ impl IdempotentRun {
     /// that got an error would repeat it.
     pub(crate) async fn finish(self, value: Value) {
         let Self { run, request } = self;
-        if run.steps().uses_db() {
-            // Its transaction has decided whether it is done, and has stored the result.
-            return drop(run.finish(Ending::default()).await);
+        if run.commit().get().is_some() {
+            // Its transaction has stored the result.
+            return run.finish_with_transaction(None).await;
         }
         let name = run.lease().name().clone();
         run.set_remembered(Stored::of_call(name.as_str(), request, value).text());

@@ -4,3 +4,4 @@ pub(crate) mod handle;
 pub mod nested;
 mod request;
 pub(crate) mod stop;
+pub(crate) mod work;

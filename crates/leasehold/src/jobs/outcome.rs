@@ -126,7 +126,7 @@ pub enum Refusal {
     Done(Marker),
     /// Its work may not be done, but this run must not start it.
     GaveUp(GiveUp),
-    /// Its next attempt is not due yet. Release the lease, and stand by again.
+    /// Its next attempt is not due yet. Only a request that may not stay ends for this reason.
     Postponed,
 }
 
@@ -409,14 +409,4 @@ pub(crate) struct Committed {
     pub(crate) remembered: Option<Remembered>,
     /// The time for which the row of an earlier run still lasts, if that run has done the work.
     pub(crate) recovered_for: Option<Duration>,
-}
-
-impl Commit {
-    pub(crate) fn row(&self) -> Option<String> {
-        if let Self::Done(committed) = self { committed.row.clone() } else { None }
-    }
-
-    pub(crate) fn is_recovered(&self) -> bool {
-        matches!(self, Self::Done(Committed { recovered_for: Some(_), .. }))
-    }
 }

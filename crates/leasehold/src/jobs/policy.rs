@@ -41,6 +41,18 @@ pub(crate) struct Policy {
     pub(crate) role: Role,
     /// Whether an operator has asked for a firing that is not the latest. Its result says nothing about the job's state.
     pub(crate) is_for_earlier_firing: bool,
+    /// Whether the marker of its key ends its wait in the queue. Otherwise it finds that marker under its lease.
+    pub(crate) checks_marker_in_queue: bool,
+    /// Whether it reads its marker again if it finds its lock busy. The holder may only have been reading the result.
+    pub(crate) rereads_when_busy: bool,
+    /// Whether it does so after a wait in vain.
+    pub(crate) rereads_after_wait: bool,
+    /// Whether a pause that cannot be read fails even a run whose lock is busy.
+    pub(crate) reports_unreadable_pause: bool,
+    /// Whether the error of a start marker says that the job may count as done. Otherwise it is the store's own.
+    pub(crate) explains_unmarked_start: bool,
+    /// Whether it claims its lock once more if the lease ends between its start and its work.
+    pub(crate) claims_again_after_loss: bool,
     /// Whether a success is marked as done even after the lease was lost.
     pub(crate) marks_after_loss: bool,
     /// Whether `on_fail = release` withdraws the start marker of work that a lost lease has ended.
@@ -117,6 +129,12 @@ impl Policy {
         first_try: FirstTry::Always,
         role: Role::Caller,
         is_for_earlier_firing: false,
+        checks_marker_in_queue: true,
+        rereads_when_busy: false,
+        rereads_after_wait: false,
+        reports_unreadable_pause: false,
+        explains_unmarked_start: true,
+        claims_again_after_loss: true,
         marks_after_loss: false,
         withdraws_after_loss: true,
         failure_outranks_loss: false,
@@ -139,6 +157,9 @@ impl Policy {
     };
     const COMMAND: Self = Self {
         first_try: FirstTry::WithoutStandby,
+        checks_marker_in_queue: false,
+        reports_unreadable_pause: true,
+        explains_unmarked_start: false,
         withdraws_after_loss: false,
         failure_outranks_loss: true,
         if_unmarked: IfUnmarked::Release,
@@ -146,6 +167,8 @@ impl Policy {
     };
     const HTTP_JOB: Self = Self {
         first_try: FirstTry::Never,
+        explains_unmarked_start: false,
+        claims_again_after_loss: false,
         release_shows_loss: false,
         if_unmarked: IfUnmarked::Keep,
         ..Self::JOB
@@ -155,12 +178,19 @@ impl Policy {
         match rules {
             Rules::All => Self::JOB,
             Rules::Once => Self::ONCE,
-            Rules::Idempotent => Self { marks_after_loss: true, ..Self::ONCE },
+            Rules::Idempotent => Self {
+                rereads_when_busy: true,
+                rereads_after_wait: true,
+                marks_after_loss: true,
+                ..Self::ONCE
+            },
             Rules::OnlyOne => Self::ONLY_ONE,
             Rules::ShedLock => Self { is_always_listed: true, ..Self::ONLY_ONE },
             Rules::Command => Self::COMMAND,
             Rules::HttpJob => Self::HTTP_JOB,
             Rules::HttpIdempotent => Self {
+                rereads_when_busy: true,
+                claims_again_after_loss: false,
                 marks_after_loss: true,
                 release_shows_loss: false,
                 if_unmarked: IfUnmarked::Keep,

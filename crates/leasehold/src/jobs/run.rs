@@ -1,29 +1,40 @@
 //! Takes one run of a job from its request to its record. It reads the facts, asks for a decision, and acts on that.
 //!
-//! | stage | module | when |
-//! |---|---|---|
-//! | watch | [`watch`] | before the claim, and again after one that was busy or postponed |
-//! | claim | the front end | each has its own kind of lease |
-//! | confirm | [`start`] | under the lease, before the work |
-//! | work | the front end | |
-//! | settle and release | [`finish`] | after the work, however it has ended |
-//! | record | [`record`] | after the release, and after a skip |
+//! ```text
+//! Requested --begin--> Started --finish--> Finished, with its record and what follows
+//!                 \--> Skipped --record--> its record
+//! ```
 //!
-//! [`begin`] takes the first three stages with this library's leases, and returns a [`JobRun`](job_run::JobRun). The command
-//! and the service loop over the same stages with their own claims. All of them end a run through [`finish`].
+//! Each stage consumes the one before it. A front end supplies only its leases, as a [`Claimant`](claimant::Claimant) and a
+//! [`HeldLease`](finish::HeldLease). The steps between the stages are private to this module.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`spec`] | What a run is for. All stages share it, and none changes it. |
+//! | [`standby`] | Watches without a lease, and owns the observations. Schedulers and dry runs use it alone. |
+//! | [`begin`] | `Requested`, and the one loop: watch, claim, confirm, and withdraw if the work must not begin. |
+//! | [`start`] | Confirms under the lease, and stores the start. |
+//! | [`writes`] | What a run has stored under its lease, and its withdrawal. |
+//! | [`skipped`], [`busy`] | A run that has not started, and whether that leaves its work undone. |
+//! | [`started`], [`finish`] | A run at work, and the requests that end it. |
+//! | [`record`] | The history and the list of jobs, after a release or a skip. |
+//! | [`saved`] | A started run that another process finishes. |
+//! | [`library`], [`leases`], [`running`], [`job_run`], [`hint`] | The library's own front end. |
 
-pub(crate) mod attempt;
 pub(crate) mod begin;
 pub(crate) mod busy;
-mod committed;
+pub(crate) mod claimant;
 pub(crate) mod finish;
 pub(crate) mod hint;
 pub(crate) mod job_run;
-mod keyed;
 mod leases;
+pub(crate) mod library;
 pub(crate) mod record;
-mod running;
+pub(crate) mod running;
 pub(crate) mod saved;
+pub(crate) mod skipped;
+pub(crate) mod spec;
+pub(crate) mod standby;
 mod start;
-mod triggered;
-pub(crate) mod watch;
+pub(crate) mod started;
+mod writes;

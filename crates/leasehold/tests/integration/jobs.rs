@@ -7,6 +7,7 @@ mod idempotent;
 mod lifecycle;
 mod list;
 mod monitoring;
+mod no_lease;
 mod operators;
 mod other_runs;
 mod output;

@@ -1,13 +1,15 @@
-//! The steps of an acquire: check pauses and markers, acquire the lock, and check them again.
+//! Acquires a lease for a client. The library begins a job; this module supplies its claim, and outlasts pauses.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
-use leasehold::jobs::{Attempt, Refusal as JobRefusal, Runner};
+use leasehold::jobs::{
+    Begun, Claimant, Conditions, Grant, Halt, Phase, Requested, Runner, Sharing, Started, Terms, Warning,
+};
 use leasehold::markers::PeriodSlot;
-use leasehold::{Busy, Error, Owner, Unsupported};
+use leasehold::{Error, Lock, Lost, Owner, Unsupported};
 use leasehold_query::pauses;
 
 use super::Leases;
@@ -35,11 +37,7 @@ pub(crate) struct Acquired {
 impl Leases {
     /// Dropping the future leaves the queue, and releases a grant that has no idempotency key.
     pub(crate) async fn acquire(&self, request: &Request) -> Result<Acquired> {
-        let mut busy = None;
-        let result = self.outlast_pauses(request, &mut busy).await;
-        if let Some(reason) = result.as_ref().err().and_then(|problem| problem.0.reason) {
-            Box::pin(self.record_skip(request, reason, busy.as_deref())).await;
-        }
+        let result = self.claim(request).await;
         let waited = self.client.clock().now().since(request.received);
         match &result {
             Ok(acquired) => self.stats.acquired(&request.name, acquired.handle.token, &request.owner, waited),
@@ -51,119 +49,84 @@ impl Leases {
         result.map_err(|problem| problem.with_warning(request.warning()))
     }
 
-    /// Sets `busy` if another holder or a cooldown refuses the request.
-    async fn outlast_pauses(&self, request: &Request, busy: &mut Option<Box<Busy>>) -> Result<Acquired> {
-        let clock = self.client.clock();
-        let deadline = request.received.after(request.wait);
+    async fn claim(&self, request: &Request) -> Result<Acquired> {
         let _waiting = request.may_wait().then(|| self.stats.waiting());
         let id = match request.id {
             Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
             None => None,
         };
-        let may_outlast = || !request.stands_by() && clock.now() < deadline;
+        let claim = ClientsClaim { leases: self, request, id };
+        if let Some(job) = &request.job {
+            return Box::pin(self.begin_job(&claim, Requested::new(job.clone()))).await;
+        }
         loop {
-            match self.attempt(request, id, busy).await {
-                Err(problem) if problem.0.reason == Some(Refusal::Paused) && may_outlast() => {
-                    clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
-                }
-                Ok(None) => {}
-                Ok(Some(acquired)) => return Ok(acquired),
-                Err(problem) => return Err(problem),
+            let problem = match claim.without_job().await {
+                Ok(lease) => return Ok(self.acquired(request, lease, None)),
+                Err(problem) => problem,
+            };
+            if !self.outlasts(request, &problem).await {
+                return Err(problem);
             }
         }
     }
 
-    /// Returns `None` if the request goes on standing by, or must read the marker that has ended its wait.
-    async fn attempt(
-        &self,
-        request: &Request,
-        id: Option<SharedId>,
-        busy: &mut Option<Box<Busy>>,
-    ) -> Result<Option<Acquired>> {
-        // A retry must get its lease even if the lock is paused.
-        if id.is_none_or(|id| id.held_for.is_none()) {
-            if !request.stands_by() {
-                Box::pin(self.check_pause(request)).await?;
-            }
-            Box::pin(self.check_job(request)).await?;
-        }
-        let Request { name, lock, owner, job, .. } = request;
-        let left = request.received.after(request.wait).since(self.client.clock().now());
-        let wait = if request.stands_by() { Duration::ZERO } else { left };
-        let checking =
-            job.as_ref().filter(|_| !wait.is_zero()).and_then(|job| job.checking_lock(&self.client, lock));
-        let lock = checking.as_ref().unwrap_or(lock);
-        let acquire = detached::acquire(&self.client, detached::Request { name, lock, owner, wait, id });
-        let acquired = match job {
-            Some(job) => Box::pin(job.while_waiting(&self.client, acquire)).await,
-            None => acquire.await,
+    async fn begin_job(&self, claim: &ClientsClaim<'_>, mut run: Requested) -> Result<Acquired> {
+        let request = claim.request;
+        let conditions = Conditions {
+            may_stay: request.stands_by() || request.awaits_retry,
+            sharing: claim.sharing(),
+            ..Conditions::new(request.received, request.ttl)
         };
-        match acquired {
-            Ok(lease) => Box::pin(self.finish(request, lease)).await,
-            Err(_) if Attempt::has_found_marker(lock) => Ok(None),
-            Err(error) if self.stays_after(request, &error) => Ok(None),
-            Err(Error::Busy(found)) => {
-                if request.idempotent.is_some() {
-                    // The wait may have run out behind requests that were only reading the result.
-                    Box::pin(self.check_job(request)).await?;
+        loop {
+            let (skipped, cause) = match run.begin(&self.client, claim, conditions).await {
+                Begun::Skipped(skipped, cause) => (skipped, cause),
+                Begun::Started(started, lease) => {
+                    let acquired = self.acquired(request, lease, Some(&started));
+                    if acquired.handle.at_most().is_some_and(|limit| request.ttl >= limit) {
+                        self.expect_limit(&request.name, &acquired.handle, &request.owner).await;
+                    }
+                    return Ok(acquired);
                 }
-                Err(Box::pin(self.busy_problem(request, busy.insert(found))).await)
+            };
+            let problem = Box::pin(self.problem_of(request, &skipped, &cause)).await;
+            if !self.outlasts(request, &problem).await {
+                Box::pin(self.record_skip(request, skipped, &cause, &problem)).await;
+                return Err(problem);
             }
-            Err(error) => Err(error.into()),
+            run = skipped.again();
         }
     }
 
-    fn stays_after(&self, request: &Request, error: &Error) -> bool {
-        request.stands_by() && request.job.as_ref().is_some_and(|job| job.stays_after(&self.client, error))
+    /// Returns whether to try again, after a delay. A request with a wait outlasts a pause, unless it is a standby.
+    async fn outlasts(&self, request: &Request, problem: &Problem) -> bool {
+        let clock = self.client.clock();
+        let deadline = request.received.after(request.wait);
+        if problem.0.reason != Some(Refusal::Paused) || request.stands_by() || clock.now() >= deadline {
+            return false;
+        }
+        clock.sleep_until(clock.now().after(pauses::POLL_INTERVAL).min(deadline)).await;
+        true
     }
 
-    async fn finish(&self, request: &Request, mut lease: Detached) -> Result<Option<Acquired>> {
-        if !request.wait.is_zero() && lease.held_for.is_none() {
-            self.check_pause(request).await?;
-        }
-        self.check_not_capped(request, &lease).await?;
-        let earlier = request.job.as_ref().zip(lease.held_for).and_then(|(job, age)| job.backdated(age));
-        let job = earlier.as_ref().or(request.job.as_deref());
-        let handed_out = async {
-            if let Some(job) = job
-                && !self.start_job(request, job, &lease).await?
-            {
-                return Ok(None);
-            }
-            lease.hand_out().await.map(Some).map_err(|error| match request.id {
-                Some(_) => error.into(),
-                None => {
-                    Problem::unavailable("the store is too slow: the lease ended before it could be returned")
-                }
-            })
-        };
-        let validity = handed_out.await;
-        // A repeat of a request with a key would get the same lease.
-        if let Some(job) = job.filter(|_| !matches!(validity, Ok(Some(_))) && request.id.is_none()) {
-            self.warn(&request.name, job.withdraw(&self.client, Duration::ZERO).await);
-        }
-        let Some(validity) = validity? else { return Ok(None) };
-        let slot = job.and_then(Attempt::slot);
+    fn acquired(&self, request: &Request, lease: Detached, run: Option<&Started>) -> Acquired {
+        let slot = run.and_then(|run| run.spec().slot());
         let handle = Handle {
             id: lease.id(),
             token: lease.token(),
-            job: job.map(|job| Box::new(job.save())),
+            job: run.map(|run| Box::new(run.save())),
             idempotent: request.idempotent.clone(),
-            lock: job.is_some().then(|| lock_digest(&self.client, &request.name)),
+            lock: run.map(|_| lock_digest(&self.client, &request.name)),
         };
-        if handle.at_most().is_some_and(|limit| request.ttl >= limit) {
-            self.expect_limit(&request.name, &handle, &request.owner).await;
-        }
-        Ok(Some(Acquired {
+        Acquired {
             handle,
             owner: request.owner.clone(),
+            validity: lease.validity(),
             lease,
-            validity,
             slot: slot.map(|slot| slot.key().to_owned()),
             period_start: slot.and_then(PeriodSlot::start_micros),
             period_date: slot.and_then(PeriodSlot::start_date),
-            attempt: slot.and(job).map(Attempt::number),
-        }))
+            attempt: slot.and(run).map(Started::number),
+        }
     }
 
     /// Refuses a TTL that is longer than the store's longest session.
@@ -191,38 +154,119 @@ impl Leases {
             .into())
     }
 
+    /// Reads the server's cache of pauses, which saves each request a round trip.
     async fn check_pause(&self, request: &Request) -> Result<()> {
-        let pause = self.pauses.find(&self.client, request.name.as_str()).await?;
-        let refusal = |pause| JobRefusal::Paused { name: request.name.clone(), pause, is_done: false };
-        self.refuse(request, pause.map(refusal))
-    }
-
-    /// Checks that the job is not done. A standby waits here, and so does a retry that is not due yet.
-    async fn check_job(&self, request: &Request) -> Result<()> {
-        let Some(job) = &request.job else { return Ok(()) };
-        let refusal = if request.stands_by() || request.awaits_retry {
-            job.stand_by(&self.client, request.ttl, request.received).await?
-        } else {
-            job.check(&self.client).await?
-        };
-        self.refuse(request, refusal)
-    }
-
-    /// Checks the marker again, because the previous holder may have finished the job, and notes the start. Returns
-    /// `false` if the request goes on standing by.
-    async fn start_job(&self, request: &Request, job: &Attempt, lease: &Detached) -> Result<bool> {
-        let runner = Runner { owner: &request.owner, token: lease.token(), retry_for: Duration::ZERO };
-        // The id of a request with an idempotency key is granted only once.
-        let may_stay = (request.stands_by() || request.awaits_retry) && request.id.is_none();
-        let refusal = match job.start(&self.client, runner, || false).await {
-            Ok(Some(JobRefusal::Postponed)) if may_stay => return Ok(false),
-            Err(error) if may_stay && self.stays_after(request, &error) => return Ok(false),
-            started => started?,
-        };
-        // No server gives out a lease once the job is refused, so releasing is safe.
-        if refusal.is_some() && request.id.is_some() {
-            drop(detached::release(&self.client, &request.name, lease.id()));
+        match self.pauses.find(&self.client, request.name.as_str()).await? {
+            Some(pause) => Err(self.paused(request, &request.name, &pause)),
+            None => Ok(()),
         }
-        self.refuse(request, refusal).map(|()| true)
+    }
+}
+
+/// Builds the error for a lease that could not be handed out.
+pub(super) fn not_handed_out(request: &Request, error: Error) -> Problem {
+    match request.id {
+        Some(_) => error.into(),
+        None => Problem::unavailable("the store is too slow: the lease ended before it could be returned"),
+    }
+}
+
+/// The claim of one request.
+struct ClientsClaim<'a> {
+    leases: &'a Leases,
+    request: &'a Request,
+    /// Set if the request has an `Idempotency-Key`.
+    id: Option<SharedId>,
+}
+
+impl ClientsClaim<'_> {
+    fn sharing(&self) -> Sharing {
+        match self.id {
+            None => Sharing::Own,
+            Some(id) if id.held_for.is_none() => Sharing::Shared,
+            Some(_) => Sharing::Granted,
+        }
+    }
+
+    /// Acquires a plain lock.
+    async fn without_job(&self) -> Result<Detached> {
+        let Self { leases, request, .. } = *self;
+        // A retry must get its lease even if the lock is paused.
+        if self.sharing() != Sharing::Granted {
+            Box::pin(leases.check_pause(request)).await?;
+        }
+        let mut lease = self.acquire(&request.lock).await.map_err(|halt| match halt {
+            Halt::Error(Error::Busy(busy)) => Problem::busy(&busy, !request.wait.is_zero()),
+            Halt::Error(error) => error.into(),
+            Halt::Stop(problem) => problem,
+        })?;
+        Box::pin(lease.hand_out()).await.map_err(|error| not_handed_out(request, error))?;
+        Ok(lease)
+    }
+
+    async fn acquire(&self, lock: &Lock) -> Result<Detached, Halt<Problem>> {
+        let Self { leases, request, id } = *self;
+        let Request { name, owner, .. } = request;
+        let left = request.received.after(request.wait).since(leases.client.clock().now());
+        let wait = if request.stands_by() { Duration::ZERO } else { left };
+        let lease =
+            detached::acquire(&leases.client, detached::Request { name, lock, owner, wait, id }).await?;
+        if !request.wait.is_zero() && lease.held_for.is_none() {
+            Box::pin(leases.check_pause(request)).await.map_err(Halt::Stop)?;
+        }
+        Box::pin(leases.check_not_capped(request, &lease)).await.map_err(Halt::Stop)?;
+        Ok(lease)
+    }
+}
+
+impl Claimant for ClientsClaim<'_> {
+    type Lease = Detached;
+    type Stop = Problem;
+
+    async fn claim(&self, terms: &Terms<'_>) -> Result<Detached, Halt<Problem>> {
+        self.acquire(&terms.apply_to(self.request.lock.clone())).await
+    }
+
+    /// The client repeats its own request, so no write is retried.
+    fn grant(&self, lease: &Detached) -> Grant {
+        let runner =
+            Runner { owner: self.request.owner.clone(), token: lease.token(), retry_for: Duration::ZERO };
+        Grant { runner, held_for: lease.held_for }
+    }
+
+    fn check(&self, lease: &Detached) -> Result<(), Lost> {
+        lease.check()
+    }
+
+    async fn hand_over(&self, lease: &mut Detached) -> leasehold::Result<()> {
+        lease.hand_out().await.map(drop)
+    }
+
+    /// The response waits for no release. Dropping a lease releases it, unless a repeat of the request may still get it.
+    async fn give_back(&self, lease: Detached, error: Option<&Error>) {
+        // No server gives out a lease once the job is refused, so releasing is safe.
+        if self.id.is_some() && error.is_none() {
+            drop(detached::release(&self.leases.client, &self.request.name, lease.id()));
+        }
+    }
+
+    fn abandon(&self, lease: Detached) -> Box<dyn Send> {
+        Box::new(lease)
+    }
+
+    fn warn(&self, warning: Warning) {
+        self.leases.warn(&self.request.name, Some(warning));
+    }
+
+    async fn supervise<T>(
+        &self,
+        phase: Phase,
+        requests: impl Future<Output = leasehold::Result<T>>,
+    ) -> Result<T, Halt<Problem>> {
+        // A standby reads the pauses itself.
+        if phase == Phase::Watch && !self.request.stands_by() {
+            Box::pin(self.leases.check_pause(self.request)).await.map_err(Halt::Stop)?;
+        }
+        Ok(requests.await?)
     }
 }

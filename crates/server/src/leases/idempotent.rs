@@ -1,5 +1,6 @@
 //! Takes the library's steps of an idempotent call for a lease that only the store knows.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached;
@@ -79,7 +80,7 @@ impl Leases {
         value: Value,
     ) -> Result<Option<Missing>> {
         let client = &self.client;
-        let (_, job) = self.restore(name, handle)?;
+        let (saved, spec) = self.restore(name, handle)?;
         // The renewal keeps the lease while the marker is written.
         let entry = match detached::renew(client, name, handle.id, None).await {
             Ok((entry, _)) => Some(entry),
@@ -87,13 +88,15 @@ impl Leases {
             Err(error) => return Err(error.into()),
         };
         let owner = entry.as_ref().map_or(caller, |entry| &entry.owner);
-        let runner = Runner { owner, token: handle.token, retry_for: Duration::ZERO };
+        let runner =
+            Runner { owner: Arc::new(owner.clone()), token: handle.token, retry_for: Duration::ZERO };
+        let run = saved.resume(spec, client, runner)?;
         let stored = Stored::new(handle.idempotent.as_ref().and_then(|call| call.fingerprint.clone()), value);
         let took = entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
         let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, took) };
         let lease = ClientsLease { leases: self, name, handle, is_gone: false };
         // Once the result is stored, a lease that cannot be released keeps nobody waiting for longer than its TTL.
-        let Finished { marked, warning, .. } = job.finish(client, runner, &end, &lease).await;
+        let Finished { marked, warning, .. } = run.finish(client, &end, &lease).await;
         marked?;
         match warning {
             // The client has repeated its release.

@@ -1,99 +1,124 @@
-//! Takes the library's steps of a job for a lease that only the store knows.
+//! Presents the skip of a job, and finishes a run whose lease only the store knows.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::bindings::detached;
 use leasehold::history::{Outcome, RecordText, SeenRun, SkipReason};
 use leasehold::jobs::{
-    Attempt, Finished, HeldLease, PendingRecord, Recording, Refusal as JobRefusal, Rules, RunEnd, Runner,
-    SavedAttempt, Warning, WorkResult,
+    Cause, Finished, HeldLease, PendingRecord, Phase, Recording, Refusal as JobRefusal, Rules, RunEnd,
+    RunSpec, Runner, SavedAttempt, Skipped, Warning, WorkResult, find_unclaimed,
 };
-use leasehold::{Busy, Error, LockName, Lost, LostReason, Owner};
+use leasehold::{Busy, Error, LockName, Lost, LostReason, Marker, Owner};
 use leasehold_query::format::{host_of, humanize, micros, millis, utc};
 use leasehold_query::pauses;
 
 use super::Leases;
+use super::acquire::not_handed_out;
 use super::handle::Handle;
 use super::request::Request;
 use crate::problem::{Problem, Refusal, Result};
 
 impl Leases {
-    /// Turns the reason why a job must not start into an error.
-    pub(super) fn refuse(&self, request: &Request, refusal: Option<JobRefusal>) -> Result<()> {
+    /// Turns the reason why a job has not started into an error.
+    pub(super) async fn problem_of(
+        &self,
+        request: &Request,
+        skipped: &Skipped,
+        cause: &Cause<Problem>,
+    ) -> Problem {
+        match cause {
+            Cause::Refused(refusal) => self.refused(request, skipped, refusal),
+            // Only for a job in the list is the warning's read one that its record needs anyway.
+            Cause::TimedOut { busy, .. } if skipped.spec().settings().recording != Recording::List => {
+                Problem::busy(busy, true)
+            }
+            Cause::Busy(busy) | Cause::TimedOut { busy, .. } => {
+                self.busy_problem(request, skipped, busy).await
+            }
+            Cause::Failed(Phase::HandOver, error) => not_handed_out(request, error.clone()),
+            Cause::Failed(_, error) => error.clone().into(),
+            Cause::Stopped(problem) => problem.clone(),
+        }
+    }
+
+    pub(super) fn paused(&self, request: &Request, name: &LockName, pause: &Marker) -> Problem {
+        let detail = format!("{name} is {}", pauses::describe(pause, self.client.clock()));
+        Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail)
+    }
+
+    fn refused(&self, request: &Request, skipped: &Skipped, refusal: &JobRefusal) -> Problem {
+        let name = &request.name;
+        let slot = skipped.spec().slot().map_or("", |slot| slot.key());
         match refusal {
-            None => Ok(()),
-            Some(JobRefusal::Paused { name, pause, .. }) => {
-                let detail = format!("{name} is {}", pauses::describe(&pause, self.client.clock()));
-                Err(Problem::refused(Refusal::Paused, !request.wait.is_zero(), detail))
-            }
-            Some(JobRefusal::Postponed) => {
-                let detail = format!("the next attempt of {} is not due yet", request.name);
-                Err(Problem::refused(Refusal::Cooldown, false, detail))
-            }
-            Some(JobRefusal::GaveUp(why)) => {
-                let job = request.job.as_deref();
-                let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
-                let detail = format!("{} is not done for {slot}: {why}", request.name);
-                if job.is_some_and(|job| job.warns_of(why)) {
+            JobRefusal::Paused { name, pause, .. } => self.paused(request, name, pause),
+            // An attempt is left, so the client must not give up.
+            JobRefusal::Postponed => Problem::refused(
+                Refusal::Cooldown,
+                false,
+                format!("the next attempt of {name} is not due yet"),
+            ),
+            JobRefusal::GaveUp(why) => {
+                let detail = format!("{name} is not done for {slot}: {why}");
+                if skipped.warns_of(*why) {
                     self.log.warn(&detail);
                 }
-                Err(Problem::refused(Refusal::GaveUp, false, detail))
+                Problem::refused(Refusal::GaveUp, false, detail)
             }
-            Some(JobRefusal::Done(marker)) => {
-                let name = &request.name;
-                let job = request.job.as_deref();
-                let now = self.client.clock().wall_micros();
-                let warning = job.and_then(|job| job.skip_warning(&marker, now));
+            JobRefusal::Done(marker) => {
+                let warning = skipped.spec().skip_warning(marker, self.client.clock().wall_micros());
                 let warning = warning.map(|(warning, remedy)| format!("{warning}; {remedy}"));
                 if let Some(warning) = &warning {
                     self.log.warn(&format!("{name} was skipped: {warning}"));
                 }
-                let slot = job.and_then(Attempt::slot).map_or("", |slot| slot.key());
                 let by = host_of(&marker.by);
                 let ago = humanize(marker.age);
                 let done = |detail: String| Problem::refused(Refusal::Done, false, detail);
-                Err(match &request.idempotent {
+                match &request.idempotent {
                     Some(call) => {
-                        call.replay(name, &marker, done(format!("{name} was done by {by} {ago} ago")))
+                        call.replay(name, marker, done(format!("{name} was done by {by} {ago} ago")))
                     }
                     None => {
                         done(format!("{name} is done for {slot}, by {by} {ago} ago")).with_warning(warning)
                     }
-                })
+                }
             }
         }
     }
 
     /// Builds the error for a busy lock. It says so if that leaves a job's work undone.
-    pub(super) async fn busy_problem(&self, request: &Request, busy: &Busy) -> Problem {
+    async fn busy_problem(&self, request: &Request, skipped: &Skipped, busy: &Busy) -> Problem {
         let problem = Problem::busy(busy, !request.wait.is_zero());
-        let Some(job) = &request.job else { return problem };
-        let Some(warning) = job.busy_warning(&self.client, busy).await else { return problem };
+        let Some(warning) = skipped.busy_warning(&self.client, busy).await else { return problem };
         self.log.warn(&format!("{} was skipped: {warning}", request.name));
         problem.hint(warning.to_string())
     }
 
-    /// Records that a job in the list of jobs was skipped. Other refusals stay as cheap as those of a plain lock.
-    pub(super) async fn record_skip(&self, request: &Request, reason: Refusal, busy: Option<&Busy>) {
-        let Some(job) = request.job.as_ref().filter(|job| job.settings().recording == Recording::List) else {
+    /// Records that a job in the list of jobs was refused. Other refusals stay as cheap as those of a plain lock.
+    pub(super) async fn record_skip(
+        &self,
+        request: &Request,
+        skipped: Skipped,
+        cause: &Cause<Problem>,
+        problem: &Problem,
+    ) {
+        if skipped.spec().settings().recording != Recording::List {
             return;
-        };
-        let text = match reason {
-            Refusal::Paused => RecordText::skipped(SkipReason::Paused),
-            Refusal::Done => RecordText::skipped(SkipReason::Done),
-            Refusal::GaveUp => RecordText::skipped(SkipReason::GaveUp),
-            _ if request.wait.is_zero() || request.stands_by() => RecordText::skipped(SkipReason::Busy),
-            _ => RecordText::ended(Outcome::TimedOut),
+        }
+        let mut text = match problem.0.reason {
+            None => return,
+            Some(Refusal::Paused) => RecordText::skipped(SkipReason::Paused),
+            Some(Refusal::Done) => RecordText::skipped(SkipReason::Done),
+            Some(Refusal::GaveUp) => RecordText::skipped(SkipReason::GaveUp),
+            Some(_) if request.wait.is_zero() || request.stands_by() => RecordText::skipped(SkipReason::Busy),
+            Some(_) => RecordText::ended(Outcome::TimedOut),
         };
         let clock = self.client.clock();
-        let text = RecordText {
-            waited_ms: Some(millis(clock.now().since(request.received))),
-            held_by: busy
-                .and_then(|busy| busy.holder.as_ref())
-                .map(|holder| SeenRun::of(holder, clock.wall_micros())),
-            ..text
-        };
-        self.record(&request.name, job.record(&self.client, &request.owner, text)).await;
+        text.waited_ms = Some(millis(clock.now().since(request.received)));
+        if let Cause::Busy(busy) | Cause::TimedOut { busy, .. } = cause {
+            text.held_by = busy.holder.as_ref().map(|holder| SeenRun::of(holder, clock.wall_micros()));
+        }
+        self.record(&request.name, skipped.record(&self.client, &request.owner, text)).await;
     }
 
     /// Ends a run with what its client has said about the work. If the marker cannot be written, the lease stays held, so
@@ -106,7 +131,7 @@ impl Leases {
         error: Option<String>,
     ) -> Result<()> {
         let client = &self.client;
-        let (saved, job) = self.restore(name, handle)?;
+        let (saved, spec) = self.restore(name, handle)?;
         // The renewal proves that the lease is held, and keeps it while the marker is written.
         let (owner, token, age, gone) = match detached::renew(client, name, handle.id, None).await {
             Ok((entry, _)) => (entry.owner, entry.token.unwrap_or(handle.token), entry.age, None),
@@ -114,20 +139,19 @@ impl Leases {
                 self.stats.released(name, handle.token, &Err(error.clone()));
                 let may_be_late = work == WorkResult::Succeeded && matches!(error, Error::Lost(_));
                 let unclaimed =
-                    if may_be_late { job.find_unclaimed(client, handle.token).await? } else { None };
+                    if may_be_late { find_unclaimed(client, &spec, handle.token).await? } else { None };
                 let Some((owner, age)) = unclaimed else { return Err(error.into()) };
                 (owner, handle.token, age, Some(error))
             }
         };
         let is_late = handle.at_most().is_some_and(|limit| age >= limit);
-        let runner = Runner { owner: &owner, token, retry_for: Duration::ZERO };
-        saved.resume(&job, client, runner)?;
+        let runner = Runner { owner: Arc::new(owner), token, retry_for: Duration::ZERO };
+        let run = saved.resume(spec, client, runner)?;
         let started_at = utc(client.clock().wall_micros().saturating_sub(micros(age)));
         let details = RecordText { started_at, error, ..RecordText::default() };
         let end = RunEnd { details, ..RunEnd::new(if is_late { WorkResult::AtMost } else { work }, age) };
         let lease = ClientsLease { leases: self, name, handle, is_gone: gone.is_some() };
-        let Finished { marked, warning, released, record, .. } =
-            job.finish(client, runner, &end, &lease).await;
+        let Finished { marked, warning, released, record, .. } = run.finish(client, &end, &lease).await;
         marked?;
         self.warn(name, warning);
         self.record(name, record).await;
@@ -143,11 +167,11 @@ impl Leases {
     /// Stores that a job's lease lasts until its time limit. Only the client could store its ending then, and a standby
     /// must not take a client that is still at work for one that has died.
     pub(super) async fn expect_limit(&self, name: &LockName, handle: &Handle, owner: &Owner) {
-        let runner = Runner { owner, token: handle.token, retry_for: Duration::ZERO };
+        let runner =
+            Runner { owner: Arc::new(owner.clone()), token: handle.token, retry_for: Duration::ZERO };
         let stored = async {
-            let (saved, job) = self.restore(name, handle)?;
-            saved.resume(&job, &self.client, runner)?;
-            job.expect_limit(&self.client).await
+            let (saved, spec) = self.restore(name, handle)?;
+            saved.resume(spec, &self.client, runner)?.expect_limit(&self.client).await
         };
         self.warn(name, Box::pin(stored).await.err().map(Warning::EndNotStored));
     }
@@ -157,15 +181,15 @@ impl Leases {
         &self,
         name: &LockName,
         handle: &Handle,
-    ) -> leasehold::Result<(SavedAttempt, Attempt)> {
+    ) -> leasehold::Result<(SavedAttempt, RunSpec)> {
         if handle.is_for_other_lock(&self.client, name) {
             // The store says the same of a plain lease.
             return Err(Lost::new(LostReason::StoreForgot).into());
         }
         let saved = handle.job.as_deref().cloned().unwrap_or_default();
         let rules = if handle.is_idempotent() { Rules::HttpIdempotent } else { Rules::Http };
-        let job = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), rules)?;
-        Ok((saved, job))
+        let spec = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), rules)?;
+        Ok((saved, spec))
     }
 
     pub(super) fn warn(&self, name: &LockName, warnings: impl IntoIterator<Item = Warning>) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached::{ClaimId, unsupported};
 use leasehold::bindings::parse_period;
 use leasehold::config::{DEFAULT_TTL, LockSettings, Wait, parse_duration};
-use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, lock_mode};
+use leasehold::jobs::{JobOptions, JobSettings, Rules, RunSpec, lock_mode};
 use leasehold::markers::OnceSpec;
 use leasehold::{
     BootTime, Code, ConfigError, Error, Leasehold, Lock, LockMode, LockName, Note, Owner, Queueing,
@@ -90,7 +90,7 @@ pub(crate) struct Request {
     /// Whether it has `retries` without a standby, and so stays open until its retry is due.
     pub(super) awaits_retry: bool,
     pub(crate) received: BootTime,
-    pub(super) job: Option<Box<Attempt>>,
+    pub(super) job: Option<Arc<RunSpec>>,
     pub(super) idempotent: Option<Idempotent>,
     /// The claim's id, if a retry must find it.
     pub(super) id: Option<ClaimId>,
@@ -103,8 +103,8 @@ impl Request {
     pub(super) fn into_idempotent(self, settings: JobSettings, call: Idempotent, client: &Leasehold) -> Self {
         let lock = settings.apply_to(self.lock, client);
         let wait = settings.wait.and_then(finite).unwrap_or_default().min(MAX_WAIT);
-        let job = Attempt::new(self.name.clone(), Vec::new(), settings, client.clock().wall_micros());
-        Self { lock, wait, job: Some(Box::new(job)), idempotent: Some(call), ..self }
+        let job = RunSpec::new(self.name.clone(), Vec::new(), settings, client.clock().wall_micros());
+        Self { lock, wait, job: Some(Arc::new(job)), idempotent: Some(call), ..self }
     }
 
     /// Returns what its client should be told about a likely mistake.
@@ -197,7 +197,7 @@ impl Leases {
         }
         let wait = options.wait;
         let (job, file) = self.job(&name, options, rules)?;
-        let settings = job.as_deref().map(Attempt::settings);
+        let settings = job.as_ref().map(RunSpec::settings);
         let wait = settings.map_or(wait, |job| job.standby().map(Wait::For).or(job.wait));
         if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
             let mode = lock_mode(file).map_err(Error::from)?.value;
@@ -249,7 +249,7 @@ impl Leases {
             owner.host = parse_label("holder", &holder)?;
         }
         let awaits_retry = settings.is_some_and(|job| job.recovery.is_some() && job.standby().is_none());
-        job.iter().for_each(|job| job.set_callers_host(&owner.host));
+        let job = job.map(|job| Arc::new(job.called_from(&owner.host)));
         let owner = Arc::new(owner);
         let received = client.clock().now();
         let mode = (shared, slots.unwrap_or(0));
@@ -274,7 +274,7 @@ impl Leases {
         name: &LockName,
         options: JobOptions,
         rules: Rules,
-    ) -> Result<(Option<Box<Attempt>>, Option<LockSettings>)> {
+    ) -> Result<(Option<RunSpec>, Option<LockSettings>)> {
         let JobOptions { once, tz, at_least, at_most, overdue, standby, retries, retry_delay, .. } = &options;
         if tz.is_some() && once.as_ref().map_or(rules != Rules::HttpJob, OnceSpec::is_literal) {
             return Err(Problem::invalid("tz needs once or period"));
@@ -302,10 +302,10 @@ impl Leases {
             self.log.warn(&format!("{name}: {warning}"));
         }
         let may_stand_by = settings.recovery.is_some();
-        let attempt = Attempt::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
+        let spec = RunSpec::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
         // A standby or a retry must see a pause that begins while it waits.
-        let attempt = if may_stand_by { attempt } else { attempt.without_reading_pauses() };
-        Ok((Some(Box::new(attempt)), (rules == Rules::HttpJob).then_some(file)))
+        let spec = if may_stand_by { spec } else { spec.without_reading_pauses() };
+        Ok((Some(spec), (rules == Rules::HttpJob).then_some(file)))
     }
 }
 

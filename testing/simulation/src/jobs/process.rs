@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::FutureExt as _;
+use leasehold::bindings::job::{Description, Options};
 use leasehold::config::OnceAfter;
-use leasehold::jobs::{JobOptions, bound_by_attempts, nested};
+use leasehold::jobs::{JobOptions, Rules, nested};
 use leasehold::{Error, Job, JobOutcome, JobRun, Lease, Leasehold, LockName, OnceOutcome, Owner, Skip};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -60,13 +61,20 @@ impl Program {
     }
 
     fn plain_job(&self, client: &Leasehold, zone: &str) -> Job {
+        self.with_period(client.job(NAME), zone)
+    }
+
+    fn with_period(&self, job: Job, zone: &str) -> Job {
         let period = &self.line().spellings[self.firing.host];
-        client.job(NAME).period(period).tz(zone).ttl(duration(self.plan.ttl))
+        job.period(period).tz(zone).ttl(duration(self.plan.ttl))
     }
 
     fn job(&self, client: &Leasehold) -> Job {
         let line = self.line();
-        let mut job = self.plain_job(client, self.plan.hosts[self.firing.host].zone);
+        let rules = if self.firing.caller == Caller::Command { Rules::Command } else { Rules::All };
+        let described = Description::new(NAME.to_owned(), rules, Options::default());
+        let job = described.map_or_else(|_| client.job(NAME), |described| described.job(client));
+        let mut job = self.with_period(job, self.plan.hosts[self.firing.host].zone);
         job = job.tolerance(duration(line.tolerance)).standby(duration(line.standby)).retries(line.retries);
         if line.retries > 0 {
             job = job.retry_delay(duration(line.retry_delay));
@@ -92,11 +100,10 @@ impl Program {
         let call = async {
             let limit = duration(DAY);
             let returned = match self.firing.caller {
-                Caller::Command => {
-                    timeout(limit, bound_by_attempts(job).run_retrying(work).map(outcome_of)).await
-                }
                 Caller::Run => timeout(limit, job.run(work).map(outcome_of)).await,
-                Caller::RunRetrying => timeout(limit, job.run_retrying(work).map(outcome_of)).await,
+                Caller::Command | Caller::RunRetrying => {
+                    timeout(limit, job.run_retrying(work).map(outcome_of)).await
+                }
                 Caller::Scheduler { until } => {
                     return self.stop_at(until, Box::pin(self.schedule(job))).await;
                 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{Config, OnBusy, OnPaused, exact};
-use leasehold::jobs::{Attempt, Forecast, Recovery};
+use leasehold::jobs::{Forecast, Recovery, RunSpec, Standby};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, host_of, humanize, sanitize};
@@ -61,8 +61,8 @@ pub(crate) async fn run(config: &Config, plan: &Plan, printer: Printer) -> Resul
 async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer) -> Result<()> {
     let clock = &Clock::system();
     let now = clock.wall_micros();
-    let attempt = Attempt::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), now);
-    let slot = attempt.slot().cloned();
+    let spec = RunSpec::new(plan.name.clone(), plan.also.clone(), plan.options.job.clone(), now);
+    let slot = spec.slot().cloned();
     let snapshot = client.inspect(&plan.name).await?;
     let ledger_state = ledger::read_state(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::markers::PeriodSlot::key);
@@ -71,7 +71,7 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     for name in &plan.also {
         free &= lock_mode::fits(plan.mode, &client.inspect(name).await?);
     }
-    let forecast = Box::pin(attempt.forecast(client, plan.ttl)).await?;
+    let forecast = Box::pin(Standby::new(spec).forecast(client, plan.ttl)).await?;
     let would = match forecast {
         Some(Forecast::StandBy) => "wait",
         Some(Forecast::GiveUp(_)) => "skip: gave up",

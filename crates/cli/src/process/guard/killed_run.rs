@@ -2,12 +2,13 @@
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::LockSettings;
 use leasehold::history::{RecordText, millis};
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{Attempt, HeldLease, Rules, RunEnd, Runner, SavedAttempt, WorkResult};
+use leasehold::jobs::{Rules, Runner, SavedAttempt, Started};
 use leasehold::{BootTime, Leasehold, LockName, Owner, Token};
 use serde::{Deserialize, Serialize};
 
@@ -42,14 +43,14 @@ pub(crate) struct KilledRun {
 impl KilledRun {
     /// Encodes a run of `owner` for the guard. `text` has the details that are known already.
     pub(crate) fn encode(
-        attempt: &Attempt,
+        run: &Started,
         firing: Option<Firing>,
         owner: &Owner,
         started: BootTime,
         text: RecordText,
     ) -> String {
-        let names = attempt.names().map(ToString::to_string).collect();
-        let attempt = attempt.save();
+        let names = run.spec().names().map(ToString::to_string).collect();
+        let attempt = run.save();
         let started = started.as_nanos();
         let pid = owner.pid;
         let tag = owner.tag.clone();
@@ -62,12 +63,13 @@ impl KilledRun {
             serde_json::from_str(encoded).ok()?;
         let mut names = names.iter().filter_map(|name| LockName::parse(name).ok());
         let name = names.next()?;
-        let attempt = saved.restore(&name, names.collect(), &LockSettings::default(), Rules::Command).ok()?;
-        let attempt = firing.iter().fold(attempt, |attempt, firing| firing.assign(attempt));
-        let owner = Owner { pid, tag, ..client.owner().clone() };
-        let runner =
-            Runner { owner: &owner, token: text.token.and_then(Token::new)?, retry_for: Duration::ZERO };
-        saved.resume(&attempt, client, runner).ok()?;
+        let mut spec =
+            saved.restore(&name, names.collect(), &LockSettings::default(), Rules::Command).ok()?;
+        if let Some(firing) = firing {
+            spec = firing.assign(spec);
+        }
+        let owner = Arc::new(Owner { pid, tag, ..client.owner().clone() });
+        let runner = Runner { owner, token: text.token.and_then(Token::new)?, retry_for: Duration::ZERO };
         let elapsed = client.clock().now().since(BootTime::from_nanos(started));
         let (took, status) = match progress {
             Progress::NotStarted => (None, None),
@@ -80,16 +82,6 @@ impl KilledRun {
             signal: status.and_then(|status| status.signal()).map(i64::from),
             ..text
         };
-        let end = RunEnd { took, details, ..RunEnd::new(WorkResult::Killed, elapsed) };
-        attempt.finish(client, runner, &end, &ReleasedLater).await.record.write().await.ok().map(drop)
-    }
-}
-
-/// The guard releases the lease after the record, so that the failure cannot seem newer than the next holder's success.
-struct ReleasedLater;
-
-impl HeldLease for ReleasedLater {
-    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
-        Ok(())
+        saved.record_as_killed(spec, client, runner, took, details).await.ok()
     }
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use leasehold::jobs::{Finished, HeldLease, RunEnd, Step, Warning, WorkResult};
-use leasehold::{Code, Leasehold, Lost, LostReason, Result, Token};
+use leasehold::{Code, Leasehold, Lost, LostReason, Result};
 
-use super::Bookkeeper;
+use super::{Bookkeeper, Stage};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::supervisor::{Ended, StopReason};
@@ -53,16 +53,15 @@ impl Bookkeeper<'_> {
     }
 
     /// Stores the ending and releases the lease. The record follows once the result has been printed.
-    pub(crate) async fn finish(
-        &self,
-        client: &Leasehold,
-        token: Token,
-        end: &RunEnd,
-        lease: &impl HeldLease,
-    ) -> Released {
-        let Finished { marked, warning, cooldown, released, lost, record } =
-            self.attempt.finish(client, self.runner(client, token), end, lease).await;
-        self.record.replace(Some(record));
+    pub(crate) async fn finish(&self, client: &Leasehold, end: &RunEnd, lease: &impl HeldLease) -> Released {
+        let Stage::Started(run) = self.stage.take() else {
+            return Released { result: None, lost: end.lease.clone().err(), is_marked: false };
+        };
+        let Finished { marked, is_done, has_marker, warning, cooldown, released, lost, record, follow_up } =
+            run.finish(client, end, lease).await;
+        self.stage.replace(Stage::Finished { record, has_marker });
+        self.follow_up.replace(follow_up);
+        self.info.borrow_mut().is_done = is_done;
         self.info.borrow_mut().cooldown = Some(cooldown).filter(|left| !left.is_zero() && released.is_some());
         match (&marked, warning) {
             (Err(error), _) => self.printer.warn(format_args!("{}: {error}", self.unmarked())),

@@ -1,30 +1,20 @@
-//! The `--once` marker of a run that does not start: withdrawing its own, and reporting a slot that is done.
+//! The `--once` marker of a run that does not start: reporting a slot that is done, and how to reset it.
 
-use leasehold::jobs::{Remedy, Step};
-use leasehold::{Leasehold, Marker, Period, Zone};
+use leasehold::jobs::Remedy;
+use leasehold::{Marker, Period, Zone};
 use leasehold_query::format::{self, host_of};
 
 use super::Bookkeeper;
 use crate::runner::report::Skipped;
 
-/// Warns if it is dropped unfinished, as happens when the shared timeout ends a withdrawal.
-struct IfInterrupted<'a>(Option<&'a Bookkeeper<'a>>);
-
-impl Drop for IfInterrupted<'_> {
-    fn drop(&mut self) {
-        if let Some(bookkeeper) = self.0 {
-            bookkeeper.warn_of_interrupted(Step::StoreFailure);
-        }
-    }
-}
-
 impl Bookkeeper<'_> {
     pub(super) fn report_done(&self, marker: &Marker) {
         self.skip(Skipped::Done);
-        let Some(slot) = self.attempt.slot() else { return };
+        self.info.borrow_mut().is_done = true;
+        let Some(slot) = self.spec.slot() else { return };
         let name = &self.plan.name;
         let command = self.forget_command();
-        if let Some((warning, remedy)) = self.attempt.skip_warning(marker, self.clock.wall_micros()) {
+        if let Some((warning, remedy)) = self.spec.skip_warning(marker, self.clock.wall_micros()) {
             let remedy = match remedy {
                 Remedy::LocalZone => "Use --tz local to follow this host's clock",
                 _ => "Use --once-tolerance to count an early run for the next slot",
@@ -56,13 +46,5 @@ impl Bookkeeper<'_> {
             }
         }
         line
-    }
-
-    /// Withdraws what the start has stored when the command is not going to run, within the store's timeout.
-    pub(crate) async fn withdraw_start(&self, client: &Leasehold) {
-        let mut guard = IfInterrupted(Some(self));
-        let warning = self.attempt.withdraw(client, self.plan.store.timeout.value).await;
-        guard.0.take();
-        warning.into_iter().for_each(|warning| self.warn(warning));
     }
 }

@@ -3,22 +3,19 @@
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, exact};
-use leasehold::jobs::{Attempt, BusyWarning, GiveUp, Remedy};
-use leasehold::{Busy, Error, Leasehold};
+use leasehold::jobs::{self, BusyWarning, FollowUp, GiveUp, Remedy};
+use leasehold::{Busy, Leasehold};
 use leasehold_query::format::sanitize;
 
 use super::Bookkeeper;
-use crate::context::leases::Leases;
 use crate::runner::report::{RunInfo, Skipped};
 
 /// A check that takes longer than this is standing by.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(1);
-/// The pauses before each look for the start marker of a run that has only just got its lease.
-const START_PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
 impl Bookkeeper<'_> {
     /// Awaits `standby`, and tells a user at a terminal why nothing happens. Under cron, standing by is silent.
-    pub(super) async fn announcing_standby<T>(&self, mut standby: impl Future<Output = T> + Unpin) -> T {
+    pub(crate) async fn announcing_standby<T>(&self, mut standby: impl Future<Output = T> + Unpin) -> T {
         let Some(limit) = self.plan.options.job.standby() else { return standby.await };
         if let Ok(output) = tokio::time::timeout(ANNOUNCE_AFTER, &mut standby).await {
             return output;
@@ -32,60 +29,37 @@ impl Bookkeeper<'_> {
         standby.await
     }
 
-    /// Awaits the acquire, and meanwhile watches the marker.
-    pub(crate) async fn while_waiting(
-        &self,
-        client: &Leasehold,
-        acquire: impl Future<Output = Result<Leases, Error>>,
-    ) -> Result<Leases, Error> {
-        self.attempt.while_waiting(client, acquire).await
-    }
-
-    /// Returns whether the run goes on standing by after this error.
-    pub(crate) fn stays_after(&self, client: &Leasehold, error: &Error) -> bool {
-        self.attempt.stays_after(client, error)
-    }
-
-    /// Returns the run's steps if `leasehold cron` has started it.
-    pub(crate) fn attempt_of_scheduler(&self) -> Option<&Attempt> {
-        self.plan.options.firing.as_ref().map(|_| &self.attempt)
-    }
-
     /// Returns whether a scheduler goes on standing by if this run is skipped.
     pub(crate) fn is_provisional(&self) -> bool {
-        self.attempt.is_provisional()
+        self.spec.is_provisional()
     }
 
-    /// Forgets a lease under which nothing ran.
-    pub(crate) fn stand_by_again(&self) {
+    /// Forgets an earlier try for the lock, after which nothing ran.
+    pub(crate) fn forget_try(&self) {
         let requested_at = self.info.borrow().requested_at;
         self.info.replace(RunInfo { requested_at, ..RunInfo::default() });
     }
 
-    pub(super) fn report_gave_up(&self, why: GiveUp) {
+    pub(super) fn report_gave_up(&self, run: &jobs::Skipped, why: GiveUp) {
         self.skip(Skipped::GaveUp);
         let text = format!("skipped, {}", self.describe_undone(why));
         // The exit code is 0 even under `--busy fail`, whose caller expects to hear of every skip.
         let expects_word = self.plan.busy == OnBusy::Fail && !self.is_provisional();
-        if expects_word || self.attempt.warns_of(why) {
-            self.printer.warn(text)
-        } else {
-            self.printer.info(text)
-        }
+        if expects_word || run.warns_of(why) { self.printer.warn(text) } else { self.printer.info(text) }
     }
 
     /// Warns if this run was the last attempt, and did not succeed. Cron mails output, but not exit codes.
     pub(crate) fn warn_if_final(&self) {
-        if let Some(why) = self.attempt.why_it_is_final() {
+        if let FollowUp::Final(why) = *self.follow_up.borrow() {
             self.printer.warn(self.describe_undone(why));
         }
     }
 
     fn describe_undone(&self, why: GiveUp) -> String {
         let slot = sanitize(self.slot().unwrap_or_default());
-        let text = format!("{} is not done for {slot}: {}", self.plan.name, self.attempt.explain(why));
+        let text = format!("{} is not done for {slot}: {}", self.plan.name, self.spec.explain(why));
         match why {
-            why if why.needs_forget() && self.attempt.is_scheduled() => {
+            why if why.needs_forget() && self.spec.is_scheduled() => {
                 format!("{text}\n  run now  {}", self.plan.command_line("trigger", None))
             }
             GiveUp::BlockerBroken => format!("{text}; once it has stopped, run this command again"),
@@ -94,19 +68,13 @@ impl Bookkeeper<'_> {
         }
     }
 
-    /// Returns whether the run that has taken the last place under `--overlap` is for the same period, and reports the skip.
-    pub(crate) async fn has_begun_elsewhere(&self, client: &Leasehold) -> bool {
-        for pause in START_PAUSES_MS {
-            tokio::time::sleep(Duration::from_millis(pause)).await;
-            if self.may_run(client).await.is_ok_and(|may_run| !may_run) {
-                return true;
-            }
-        }
-        false
-    }
-
     /// Returns a warning if a skip for this busy lock leaves the work undone, unless `--busy` was chosen.
-    pub(crate) async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<String> {
+    pub(crate) async fn busy_warning(
+        &self,
+        client: &Leasehold,
+        run: &jobs::Skipped,
+        busy: &Busy,
+    ) -> Option<String> {
         if self.plan.expects_busy {
             return None;
         }
@@ -117,10 +85,10 @@ impl Bookkeeper<'_> {
                 "skipped {name} for {slot}, because as many runs are in progress as --overlap {limit} allows"
             ));
         }
-        let BusyWarning { cause, remedy } = self.attempt.busy_warning(client, busy).await?;
+        let BusyWarning { cause, remedy } = run.busy_warning(client, busy).await?;
         let remedy = match remedy {
             Remedy::WaitOrAlso => "Use --wait, or give the enclosing run this lock with --also",
-            _ if self.attempt.is_scheduled() => {
+            _ if self.spec.is_scheduled() => {
                 "Let the job fire less often, shorten that run, or give the line --overlap N"
             }
             _ if self.plan.options.job.standby().is_some() => "Use a longer --standby",
@@ -132,13 +100,13 @@ impl Bookkeeper<'_> {
 
     /// Returns the bookkeeper of the next attempt, if this one has failed or lost its lease and another is left.
     pub(crate) fn next(&self) -> Option<Self> {
-        let attempt = self.attempt.next_attempt()?;
-        let delay = exact(self.attempt.retry_delay()?);
-        let number = self.attempt.number();
+        let FollowUp::Retry { run, delay } = self.follow_up.take() else { return None };
+        let delay = exact(delay);
+        let number = self.info.borrow().attempt.unwrap_or(1);
         self.printer.info(format_args!(
             "{}: attempt {number} did not succeed; the next is due in {delay}",
             self.plan.name
         ));
-        Some(Self::of(attempt, self.plan, self.clock.clone(), self.printer))
+        Some(Self::of(run, self.plan, self.clock.clone(), self.printer))
     }
 }

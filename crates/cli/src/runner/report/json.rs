@@ -1,6 +1,6 @@
 //! The JSON object that `run --report` writes.
 
-use leasehold::jobs::Attempt;
+use leasehold::markers::PeriodSlot;
 use leasehold_query::format::millis;
 use leasehold_query::json::{ErrorCode, FencingToken, Time, V1, Version};
 use leasehold_query::leftovers::LeftoverProcesses;
@@ -75,7 +75,7 @@ impl RunReport {
         result: &Result<u8, Failure>,
         name: &str,
         store: &str,
-        attempt: Option<&Attempt>,
+        slot: Option<&PeriodSlot>,
     ) -> Self {
         let started = info.started.map(|(_, at)| at);
         let ended = started.zip(info.ran).map(|(at, ran)| at.saturating_add(millis(ran) * 1000));
@@ -103,14 +103,11 @@ impl RunReport {
             interrupted_by: info.interrupted_by,
             leftovers: info.leftovers.clone().map(Into::into),
             exit,
-            once: attempt.and_then(|attempt| {
-                let slot = attempt.slot()?;
-                Some(ReportedSlot {
-                    period: Some(slot.period().to_string()),
-                    slot: slot.key().to_owned(),
-                    done: attempt.is_done(),
-                    attempt: started.map(|_| attempt.number()),
-                })
+            once: slot.map(|slot| ReportedSlot {
+                period: Some(slot.period().to_string()),
+                slot: slot.key().to_owned(),
+                done: info.is_done,
+                attempt: started.map(|_| info.attempt.unwrap_or(1)),
             }),
             shut_ms: info.cooldown.map(millis),
             error,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::maybe_done;
 use leasehold::config::{OnBusy, Wait, exact};
+use leasehold::jobs::Terms;
 use leasehold::{Error, Expiry, Leasehold, Result};
 
 use super::Run;
@@ -14,7 +15,7 @@ use crate::runner::wait::helper;
 use crate::runner::{acquire, replace};
 
 impl Run<'_> {
-    pub(super) async fn acquire(&self, client: &Leasehold) -> Result<Leases> {
+    pub(super) async fn acquire(&self, client: &Leasehold, terms: &Terms<'_>) -> Result<Leases> {
         let plan = self.plan;
         self.requested.set(true);
         // The configuration may have changed since the scheduler read it.
@@ -24,7 +25,7 @@ impl Run<'_> {
         {
             return Ok(lease.into());
         }
-        let scheduled = self.bookkeeper.attempt_of_scheduler();
+        let scheduled = if plan.options.firing.is_some() { Some(terms) } else { None };
         let stopping = loop {
             if plan.busy != OnBusy::Replace {
                 break Vec::new();

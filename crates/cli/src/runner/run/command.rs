@@ -63,7 +63,7 @@ impl Run<'_> {
                 match (client, lease) {
                     (Some(client), Some(lease)) => {
                         let end = self.bookkeeper.end_before_start(other.as_ref().err());
-                        let released = self.finish(client, (lease.token(), Some(lease)), &end, signals).await;
+                        let released = self.finish(client, Some(lease), &end, signals).await;
                         self.warn_if_unreleased(released.result);
                     }
                     (None, Some(lease)) => self.release_unused(lease).await,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use leasehold::jobs::{HeldLease, RunEnd, Step, Warning};
-use leasehold::{Leasehold, LockName, Result, Token};
+use leasehold::{Leasehold, LockName, Result};
 use tokio::sync::Mutex;
 
 use super::Run;
@@ -28,7 +28,7 @@ impl Run<'_> {
     pub(super) async fn finish(
         &self,
         client: &Leasehold,
-        (token, lease): (Token, Option<Leases>),
+        lease: Option<Leases>,
         end: &RunEnd,
         signals: &mut Signals,
     ) -> Released {
@@ -44,7 +44,7 @@ impl Run<'_> {
             is_signalled,
             signals: Mutex::new(signals),
         };
-        Box::pin(self.bookkeeper.finish(client, token, end, &lease)).await
+        Box::pin(self.bookkeeper.finish(client, end, &lease)).await
     }
 }
 

@@ -1,11 +1,13 @@
 //! Runs a command under a lease that an enclosing `run` or an earlier `acquire` already holds.
 
 mod from_script;
+mod own_period;
 
 use std::ffi::OsString;
 
 use leasehold::config::Config;
 
+use self::own_period::OwnPeriod;
 use super::errors::not_started;
 use crate::context::global::Global;
 use crate::output::error::Failure;
@@ -34,10 +36,10 @@ pub(crate) async fn under_outer_lease(
         printer.notice("", format_args!("{name} is held by an outer run ({holder}), so --nested applies"));
         return None;
     }
-    Some(match signals.termination_signal() {
-        Some(signal) => Ok(exit::signalled(signal)),
-        None => Err(exec_under_outer_run(plan, &outer, argv, printer)),
-    })
+    if let Some(signal) = signals.termination_signal() {
+        return Some(Ok(exit::signalled(signal)));
+    }
+    Some(Box::pin(under_outer_run(plan, config, &outer, argv, signals, printer)).await)
 }
 
 /// Warns of each flag that a run cannot honour under an outer lease. `applies` says whether a flag was given.
@@ -67,23 +69,36 @@ fn has_flag(argv: &[OsString], flag: &str) -> bool {
     own.any(|word| word.split('=').next() == Some(flag))
 }
 
-/// Execs the command under the lease of an enclosing `run`. Returns only on failure.
-fn exec_under_outer_run(plan: &Plan, outer: &OuterRun, argv: &[OsString], printer: Printer) -> Failure {
+/// Runs the command under the lease of an enclosing `run`. It execs the command, unless it has a period of its own to mark.
+async fn under_outer_run(
+    plan: &Plan,
+    config: &Config,
+    outer: &OuterRun,
+    argv: &[OsString],
+    signals: &mut Signals,
+    printer: Printer,
+) -> Result<u8, Failure> {
     if plan.nested == Nested::Fail {
-        return outer.refuse("--nested fail");
+        return Err(outer.refuse("--nested fail"));
     }
     if let Some(why) = outer.conflict(plan) {
-        return outer.refuse(&why);
+        return Err(outer.refuse(&why));
     }
     let holder = outer.holder();
     printer
         .debug(format_args!("{} is held by an outer run ({holder}): running under its lease", plan.title()));
     // Only flags matter here, because the outer run has applied the lock's configuration.
-    warn_about_ignored_flags(
-        plan,
-        |flag| has_flag(argv, flag) && (flag != "--ttl" || plan.ttl > outer.ttl()),
-        printer,
-    );
+    let is_ignored = |flag: &str| match flag {
+        "--once" | "--once-key" => false,
+        "--ttl" => has_flag(argv, flag) && plan.ttl > outer.ttl(),
+        _ => has_flag(argv, flag),
+    };
+    warn_about_ignored_flags(plan, is_ignored, printer);
+    if (has_flag(argv, "--once") || has_flag(argv, "--once-key"))
+        && let Some(run) = OwnPeriod::of(plan, outer)
+    {
+        return run.execute(config, signals, printer).await;
+    }
     let error = outer.exec_command(&plan.command);
-    Failure { rows: Vec::new(), ..not_started(&plan.command, &error) }
+    Err(Failure { rows: Vec::new(), ..not_started(&plan.command, &error) })
 }

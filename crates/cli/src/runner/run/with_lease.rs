@@ -1,4 +1,4 @@
-//! The part of a run from the grant of the lease to the exit code.
+//! The part of a run from its stored start to the exit code.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -8,64 +8,18 @@ use leasehold::{Error, ErrorDetail, Lease, Leasehold, Lost, Reach, Token};
 use leasehold_query::format::{self, humanize};
 
 use super::errors::lost_failure;
-use super::{CommandResult, NOT_RUN, Run};
-use crate::context::connect;
+use super::{CommandResult, Run};
 use crate::context::leases::Leases;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::log::Log;
 use crate::process::supervisor::StopReason;
-use crate::runner::bookkeeping::Start;
 use crate::runner::bookkeeping::finish::Released;
 use crate::sys::signals::Signals;
 
 impl Run<'_> {
-    /// Repeats the checks under the lease, and runs the command if they allow it. Returns `None` if the run goes on
-    /// standing by.
-    pub(super) async fn start_with_lease(
-        &self,
-        client: &Leasehold,
-        lease: Leases,
-        signals: &mut Signals,
-    ) -> Option<Result<u8, Failure>> {
-        if let Some(signal) = signals.termination_signal() {
-            drop(lease.unused());
-            return Some(Ok(exit::signalled(signal)));
-        }
-        connect::warn_about_store(client, self.printer);
-        let checks = async {
-            self.warn_about_capped_ttl(client, &lease).await;
-            self.bookkeeper.may_start(client, &lease).await
-        };
-        let checked = tokio::select! {
-            biased;
-            signal = signals.next_termination() => Err(signal),
-            may_start = checks => Ok(may_start),
-        };
-        let result = match checked {
-            Err(signal) => {
-                self.cleanup(Box::pin(self.bookkeeper.withdraw_start(client))).await;
-                drop(lease.unused());
-                return Some(Ok(exit::signalled(signal)));
-            }
-            Ok(Ok(Start::Now)) => return Some(self.run_with_lease(client, lease, signals).await),
-            Ok(Ok(Start::Never)) => Some(Ok(exit::OK)),
-            Ok(Ok(Start::Later)) => None,
-            Ok(Err(error)) if self.bookkeeper.stays_after(client, &error) => {
-                drop(lease.unused());
-                return None;
-            }
-            Ok(Err(error)) => {
-                self.note_failure(&error);
-                Some(Err(connect::failure(&error, NOT_RUN, true)))
-            }
-        };
-        self.release_unused(lease).await;
-        result
-    }
-
     /// Runs the command under the lease, then releases the lease.
-    async fn run_with_lease(
+    pub(super) async fn run_with_lease(
         &self,
         client: &Leasehold,
         lease: Leases,
@@ -109,7 +63,7 @@ impl Run<'_> {
         let left = lease.as_ref().map(Leases::remaining).unwrap_or_default();
         let unreachable = self.observer.state().unreachable && client.capabilities().reach == Reach::Fleet;
         let end = self.bookkeeper.end_of(&ended, lease_check, signals.termination_signal().is_some());
-        let Released { result, lost, is_marked } = self.finish(client, (token, lease), &end, signals).await;
+        let Released { result, lost, is_marked } = self.finish(client, lease, &end, signals).await;
         if let Some((cause, _)) = stopped {
             self.report_stopped(client).await;
             let reason = match cause {

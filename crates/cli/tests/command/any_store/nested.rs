@@ -21,6 +21,26 @@ fn check_17_inner_run_reuses_the_token() {
 }
 
 #[test]
+fn an_inner_run_obeys_a_key_or_period_that_the_outer_run_lacks() {
+    let env = Fixture::any_store();
+    let run = |outer: &str, inner: &str, code: u8| {
+        let work = format!("sh -c 'echo ran; exit {code}'");
+        let output =
+            env.shell(&format!("\"$LH\" run demo {outer} -- \"$LH\" run demo {inner} -- {work}")).finish();
+        assert!(output.stderr.is_empty(), "{output:?}");
+        (output.stdout.contains("ran"), output.exit_code())
+    };
+    assert_eq!(run("", "--once 3650d", 9), (true, 9));
+    assert_eq!(run("", "--once 3650d", 0), (true, 0), "a failure marks nothing");
+    assert_eq!(run("", "--once 3650d", 0), (false, 0));
+    assert_eq!(run("--once-key a", "--once-key b", 0), (true, 0));
+    assert_eq!(run("--once-key c", "--once-key b", 0), (false, 0));
+    assert_eq!(run("--once-key d", "--once-key d", 0), (true, 0), "the outer run decides for its own key");
+    let alone = env.shell("\"$LH\" run demo --once 3650d -- echo ran").finish();
+    assert_eq!((alone.stdout.as_str(), alone.exit_code()), ("", 0), "{alone:?}");
+}
+
+#[test]
 fn check_17_reuse_works_through_other_locks() {
     let env = Fixture::any_store();
     let script = "

@@ -69,9 +69,10 @@ fn a_nested_run_warns_of_flags_that_it_ignores_on_sqlite() {
     for outer in ["$LH run a --", "eval \"$($LH acquire a --print sh)\";"] {
         let nested =
             shell(&fixture, &format!("{outer} $LH run a --once daily --at-least=1h --ttl 5m -- true"));
-        for flag in ["--once", "--at-least", "--ttl"] {
+        for flag in ["--at-least", "--ttl"] {
             expect(&nested, 0, &format!("{flag} has no effect"));
         }
+        assert_eq!(nested.stderr.contains("--once has no effect"), outer.contains("acquire"), "{nested:?}");
     }
 }
 

@@ -22,7 +22,7 @@ const EXPIRY_TOLERANCE: Duration = Duration::from_secs(2);
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Observations {
     /// Set once the run watches its lock, instead of just trying it.
-    pub(crate) standby: Option<Standby>,
+    pub(crate) standby: Option<Watching>,
     /// Set for a scheduler that was not up at the firing.
     pub(crate) late_start: Option<LateStart>,
     /// Whether an operator has asked a scheduler to run the firing.
@@ -62,7 +62,7 @@ pub(crate) struct Observations {
 
 /// Since when a run has been watching its lock.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Standby {
+pub(crate) struct Watching {
     pub(crate) since: BootTime,
     /// The TTL of the lock.
     pub(crate) ttl: Duration,

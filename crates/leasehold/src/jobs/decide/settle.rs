@@ -105,6 +105,8 @@ pub(crate) fn outcome(
         _ if lost.is_some_and(|lost| lost.reason == LostReason::HeldTooLong) => Outcome::AtMost,
         WorkResult::Succeeded if is_marked || !is_lost => Outcome::Ok,
         WorkResult::Succeeded | WorkResult::StoppedForLoss => Outcome::Lost,
+        // The end of a stop's grace lets the lease expire, which is no loss.
+        WorkResult::Stopped if lost.is_some_and(|lost| lost.reason == LostReason::Expired) => failed,
         _ if is_lost && !settings.policy.failure_outranks_loss => Outcome::Lost,
         WorkResult::Resigned => Outcome::Resigned,
         WorkResult::Failed | WorkResult::Stopped | WorkResult::Killed => failed,

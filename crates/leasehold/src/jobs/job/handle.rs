@@ -9,14 +9,15 @@ use futures_util::FutureExt as _;
 use leasehold_core::{Code, ConfigError, Result, Token};
 
 use super::stop::StopHandle;
+use super::work::{Perform, Plain};
 use crate::client::Leasehold;
 use crate::config::period::{KEY_FLAG_ADVICE, cron, lookalike};
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::jobs::forget::forget_run;
 use crate::jobs::outcome::{Ending, Skip};
 use crate::jobs::policy::Rules;
-use crate::jobs::run::attempt::Attempt;
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::JobOptions;
 use crate::markers::OnceSpec;
 use crate::primitives::mutex::Lock;
@@ -41,8 +42,6 @@ pub struct Job {
     pub(crate) rules: Rules,
     pub(crate) options: Result<JobOptions, ConfigError>,
     pub(crate) enclosing: Option<Box<Enclosing>>,
-    /// Whether the stored attempts limit even a run that finds the lock free.
-    pub(crate) is_bound: bool,
     /// Whether its work will run in a transaction with `db`.
     pub(crate) uses_db: bool,
     /// How late its schedule may start a firing.
@@ -58,11 +57,9 @@ pub(crate) struct Enclosing {
     pub(crate) token: Token,
     pub(crate) slot: Option<String>,
     pub(crate) work: Option<serde_json::Value>,
-}
-
-/// Makes a job with a standby obey the stored attempts even if it finds the lock free, as `leasehold run --standby` does.
-pub fn bound_by_attempts(job: Job) -> Job {
-    Job { is_bound: true, ..job }
+    /// Jobs in that run take turns only within one group. A command has its period's, so that it does not block the jobs
+    /// that it starts itself. A library's is empty.
+    pub(crate) group: String,
 }
 
 /// The result of running a [`Job`].
@@ -159,7 +156,6 @@ impl Job {
             rules,
             options: Ok(JobOptions::default()),
             enclosing: None,
-            is_bound: false,
             uses_db: false,
             catch_up: Duration::ZERO,
             stop: None,
@@ -305,9 +301,9 @@ impl Job {
             ControlFlow::Continue(run) => run,
             ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
         };
-        let steps = run.steps();
+        let started = run.started();
         let outcome = Self::perform(run, work).await;
-        self.warn_if_retry_is_left(&steps);
+        self.warn_if_retry_is_left(&started);
         outcome
     }
 
@@ -342,15 +338,23 @@ impl Job {
         &self,
         work: impl AsyncFnOnce(&JobRun) -> Result<T, E> + Clone,
     ) -> Result<JobOutcome<T, E>> {
+        self.perform_retrying(Plain(work)).await
+    }
+
+    /// Makes attempts for as long as this caller gets one.
+    pub(crate) async fn perform_retrying<T, E>(
+        &self,
+        mut work: impl Perform<T, E>,
+    ) -> Result<JobOutcome<T, E>> {
         let mut begun = Box::pin(self.begin()).await?;
         loop {
             let run = match begun {
                 ControlFlow::Continue(run) => run,
                 ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
             };
-            let steps = run.steps();
-            let outcome = Self::perform(run, work.clone()).await;
-            match Box::pin(self.begin_after(&steps)).await {
+            let started = run.started();
+            let outcome = work.perform(run).await;
+            match Box::pin(self.begin_after(&started)).await {
                 Some(next) => begun = next,
                 None => return outcome,
             }
@@ -358,8 +362,8 @@ impl Job {
     }
 
     /// Warns that a caller whose work cannot be called again leaves the next attempt to others.
-    pub(crate) fn warn_if_retry_is_left(&self, steps: &Attempt) {
-        if steps.next_attempt().is_some() {
+    pub(crate) fn warn_if_retry_is_left(&self, started: &Started) {
+        if matches!(started.follow_up(), FollowUp::Retry { .. }) {
             tracing::warn!(
                 target: "leasehold::job",
                 name = %self.name,
@@ -401,6 +405,6 @@ impl Job {
     ///
     /// If the future is dropped, the marker may have been deleted.
     pub async fn forget(&self) -> Result<bool> {
-        Box::pin(async { forget_run(&self.client, &self.attempt(&self.file())?).await }).await
+        Box::pin(async { forget_run(&self.client, &self.spec(&self.file())?).await }).await
     }
 }

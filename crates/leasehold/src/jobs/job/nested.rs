@@ -6,7 +6,7 @@ use crate::jobs::run::job_run::JobRun;
 /// Makes a job behave as it does in a program that `outer` has started with `leasehold run`. Simulations need this,
 /// because their hosts are not processes.
 pub fn inside(job: Job, outer: &JobRun) -> Job {
-    let slot = outer.steps().slot().map(|slot| slot.key().to_owned());
-    let enclosing = Enclosing { token: outer.token(), slot, work: outer.stated_work() };
+    let slot = outer.spec().slot().map(|slot| slot.key().to_owned());
+    let enclosing = Enclosing { token: outer.token(), slot, work: outer.stated_work(), group: String::new() };
     Job { enclosing: Some(Box::new(enclosing)), ..job }
 }

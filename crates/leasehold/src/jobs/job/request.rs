@@ -10,19 +10,21 @@ use crate::config::LockSettings;
 use crate::config::period::{Zone, timestamp};
 use crate::history::digest;
 use crate::jobs::outcome::Skip;
-use crate::jobs::policy::{ConfigKeys, FirstTry};
-use crate::jobs::run::attempt::Attempt;
-use crate::jobs::run::begin::begin;
+use crate::jobs::policy::ConfigKeys;
+use crate::jobs::run::begin::Requested;
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::library::begin;
+use crate::jobs::run::spec::RunSpec;
+use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::{JobOptions, JobSettings, lock_mode};
 use crate::lease::outer::{self, OuterLease};
 use crate::primitives::mutex::Lock;
 
 impl Job {
     /// Resolves the settings, and fixes the period.
-    pub(crate) fn attempt(&self, file: &LockSettings) -> Result<Attempt> {
+    pub(crate) fn spec(&self, file: &LockSettings) -> Result<RunSpec> {
         let (name, also, settings) = self.resolve(self.options.clone()?, file)?;
-        Ok(Attempt::new(name, also, settings, self.client.clock().wall_micros()))
+        Ok(RunSpec::new(name, also, settings, self.client.clock().wall_micros()))
     }
 
     /// Returns its name, its other locks and its settings.
@@ -31,13 +33,10 @@ impl Job {
         options: JobOptions,
         file: &LockSettings,
     ) -> Result<(LockName, Vec<LockName>, JobSettings)> {
-        let mut settings = JobSettings::resolve(options, file, self.rules)?;
+        let settings = JobSettings::resolve(options, file, self.rules)?;
         settings.check()?;
         if self.uses_db {
             settings.check_db()?;
-        }
-        if self.is_bound {
-            settings.policy.first_try = FirstTry::WithoutStandby;
         }
         let name = LockName::parse(&self.name)?;
         let also =
@@ -50,8 +49,8 @@ impl Job {
     /// Returns the job's zone if that is only its default, and its current period would end at another time in `zone`.
     pub(crate) fn default_zone_unlike(&self, zone: &Zone) -> Option<Zone> {
         let file = self.file();
-        let attempt = self.attempt(&file).ok()?;
-        let once = attempt.settings().once.as_ref()?;
+        let spec = self.spec(&file).ok()?;
+        let once = spec.settings().once.as_ref()?;
         let is_default = file.tz.is_none() && self.options.as_ref().is_ok_and(|options| options.tz.is_none());
         let now = timestamp(self.client.clock().wall_micros());
         let end = |zone| once.spec.period().next_start(now, zone);
@@ -59,13 +58,13 @@ impl Job {
     }
 
     /// Returns the job's own lock.
-    pub(crate) fn primary_lock(&self, attempt: &Attempt, file: &LockSettings) -> Result<Lock> {
-        let settings = attempt.settings();
+    pub(crate) fn primary_lock(&self, spec: &RunSpec, file: &LockSettings) -> Result<Lock> {
+        let settings = spec.settings();
         let mut lock = self.lock.clone();
         if settings.policy.keys == ConfigKeys::All {
             let mode = lock_mode(file)?;
             let needs_exclusion =
-                settings.once.is_some() || !settings.at_least.is_zero() || attempt.names().count() > 1;
+                settings.once.is_some() || !settings.at_least.is_zero() || spec.names().count() > 1;
             if mode.value != LockMode::EXCLUSIVE && needs_exclusion {
                 let message =
                     format!("{} cannot be used with a period, a key, at_least or also", mode.origin);
@@ -83,17 +82,17 @@ impl Job {
     /// Takes the job's locks, or returns why it must not run.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Skip, JobRun>> {
         let file = self.file();
-        self.begin_as(self.attempt(&file)?, &file).await
+        self.begin_as(self.spec(&file)?, &file).await
     }
 
     /// Like [`begin`](Self::begin), for a run that was resolved with this `file`.
     pub(crate) async fn begin_as(
         &self,
-        mut attempt: Attempt,
+        mut spec: RunSpec,
         file: &LockSettings,
     ) -> Result<ControlFlow<Skip, JobRun>> {
-        let mut lock = self.primary_lock(&attempt, file)?;
-        let once = attempt.settings().once.as_ref();
+        let mut lock = self.primary_lock(&spec, file)?;
+        let once = spec.settings().once.as_ref();
         if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {
             tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
         }
@@ -102,19 +101,19 @@ impl Job {
         }
         let mut borrowed = None;
         if let Some(outer) = self.find_outer().await? {
-            (attempt, lock) = self.within(&outer, attempt)?;
+            (spec, lock) = self.within(&outer, spec)?;
             borrowed = Some(Box::pin(outer.borrow(&self.client, &self.name)).await?);
         }
-        begin(&self.client, attempt, (&lock, borrowed), self.stopper()).await
+        begin(&self.client, Requested::new(spec), &lock, borrowed, self.stopper()).await
     }
 
     /// Stands by for the attempt that follows a run of this caller. Returns `None` if that run's outcome stands: no attempt
     /// is left, or this caller has neither got one nor seen another run succeed.
-    pub(crate) async fn begin_after(&self, previous: &Attempt) -> Option<ControlFlow<Skip, JobRun>> {
-        let attempt = previous.next_attempt()?;
+    pub(crate) async fn begin_after(&self, previous: &Started) -> Option<ControlFlow<Skip, JobRun>> {
+        let FollowUp::Retry { run, delay: _ } = previous.follow_up() else { return None };
         let begun = async {
-            begin(&self.client, attempt, (&self.primary_lock(previous, &self.file())?, None), self.stopper())
-                .await
+            let lock = self.primary_lock(previous.spec(), &self.file())?;
+            begin(&self.client, run, &lock, None, self.stopper()).await
         };
         match begun.await {
             Ok(begun @ (ControlFlow::Continue(_) | ControlFlow::Break(Skip::Done { .. }))) => Some(begun),
@@ -133,7 +132,7 @@ impl Job {
 
     /// Returns the lease that an enclosing run has on the job's lock.
     async fn find_outer(&self) -> Result<Option<OuterLease>> {
-        let Some(Enclosing { token, slot, work }) = self.enclosing.as_deref() else {
+        let Some(Enclosing { token, slot, work, group: _ }) = self.enclosing.as_deref() else {
             return outer::find(&self.client.client, self.lock.full_name()?).await;
         };
         let mut found = OuterLease::with_token(&self.client, &self.name, *token).await?;
@@ -145,15 +144,17 @@ impl Job {
     }
 
     /// Adapts a run to an ancestor's lease. A lock of their own lets that run's jobs take turns.
-    fn within(&self, outer: &OuterLease, attempt: Attempt) -> Result<(Attempt, Lock)> {
-        if let Some(other) = attempt.names().nth(1) {
+    fn within(&self, outer: &OuterLease, spec: RunSpec) -> Result<(RunSpec, Lock)> {
+        if let Some(other) = spec.names().nth(1) {
             return Err(
                 outer.refuse(&format!("this job also needs {other}, and both must be acquired together"))
             );
         }
-        let name = LockName::parse(&format!("lh:nested:{}-{}", digest(&self.name), outer.token))?;
+        let group = self.enclosing.as_ref().map_or("", |enclosing| &enclosing.group);
+        let turns = digest(&format!("{}{group}", self.name));
+        let name = LockName::parse(&format!("lh:nested:{turns}-{}", outer.token))?;
         let lock = Lock::new(self.client.client.clone(), name.within(self.client.namespace())).for_job();
-        let lock = attempt.settings().at_most.into_iter().fold(lock, Lock::max_hold);
+        let lock = spec.settings().at_most.into_iter().fold(lock, Lock::max_hold);
         // The run has read the same rules, but cannot know this option.
         if self.options.as_ref().is_ok_and(|options| options.at_least.is_some_and(|time| !time.is_zero())) {
             tracing::warn!(
@@ -170,6 +171,6 @@ impl Job {
                 outer.describe()
             );
         }
-        Ok((attempt.within_outer_run(outer, name), lock))
+        Ok((spec.within_outer_run(outer, name), lock))
     }
 }

@@ -1,228 +1,392 @@
-//! Begins a run under this library's leases: takes its locks, or finds why it must be skipped.
+//! The one way in which a run begins, for the library, the command and the service: watch, claim, confirm, or withdraw.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Busy, Error, LockName, Reach, Result};
-use tokio_util::sync::CancellationToken;
+use leasehold_core::{BootTime, Error, StoreErrorKind};
 
-use super::attempt::{Attempt, Runner};
-use super::job_run::JobRun;
-use super::keyed;
-use super::leases::{self, Unused};
-use super::running::{Running, marker_error, warn, write_record};
+use super::busy::Inquiry;
+use super::claimant::{AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Sharing, Terms};
+use super::skipped::{Cause, Skipped};
+use super::spec::RunSpec;
+use super::standby::Standby;
+use super::start::{self, Findings};
+use super::started::Started;
+use super::writes::{Writes, marker_error};
 use crate::client::Leasehold;
 use crate::config::Wait;
-use crate::engine::shared::marker_check::Finding;
-use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
+use crate::engine::shared::marker_check::{Finding, MarkerCheck};
 use crate::jobs::facts::marker::Progress;
-use crate::jobs::facts::pauses;
-use crate::jobs::facts::retry::may_pass;
-use crate::jobs::outcome::{GiveUp, Refusal, Remembered, Skip};
-use crate::lease::acquire::revalidate;
-use crate::lease::{Lease, outer};
-use crate::markers;
-use crate::primitives::mutex::Lock;
+use crate::jobs::outcome::Refusal;
 
-/// Why a run did not start.
-enum Stop {
-    Refused(Refusal),
-    Busy(Box<Busy>),
-    TimedOut(Box<Busy>),
+/// The pauses before each look for the start marker of a run that has only just got its lease.
+const START_PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
+
+/// A run that has yet to ask the store.
+#[derive(Debug)]
+#[must_use = "this does nothing until you call `begin`"]
+pub struct Requested(pub(super) Box<Standby>);
+
+/// The result of [`Requested::begin`].
+#[derive(Debug)]
+#[must_use = "a run that has started must be finished, and a skip must be recorded"]
+pub enum Begun<L, S> {
+    /// The work must now run under this lease.
+    Started(Box<Started>, L),
+    /// The work must not run. The run holds no lease, and has withdrawn its start.
+    Skipped(Skipped, Cause<S>),
 }
 
-/// Watches, claims and confirms. `borrowed` is the lease of an enclosing run, and `stop` limits the writes of the ending.
-pub(crate) async fn begin(
-    client: &Leasehold,
-    attempt: Attempt,
-    (lock, borrowed): (&Lock, Option<Lease>),
-    stop: CancellationToken,
-) -> Result<ControlFlow<Skip, JobRun>> {
-    let clock = client.clock();
-    let requested = clock.now();
-    if attempt.settings().standby().is_some() && !attempt.is_scheduled() {
-        warn_of_own_file(client, attempt.name());
+impl Requested {
+    /// Requests the first attempt that this caller makes.
+    pub fn new(spec: impl Into<Arc<RunSpec>>) -> Self {
+        Self(Box::new(Standby::new(spec)))
     }
-    let attempt = Arc::new(attempt);
-    let begun = Box::pin(outlast_others(client, &attempt, lock, borrowed.as_ref(), requested)).await?;
-    let waited = clock.now().since(requested);
-    let _run = client.client.runs.clone();
-    Ok(match begun {
-        ControlFlow::Break(stop) => ControlFlow::Break(Box::pin(skip(client, &attempt, stop, waited)).await),
-        ControlFlow::Continue(leases) => {
-            let leases: Vec<_> = borrowed.into_iter().chain(leases).collect();
-            let token = leases[0].token();
-            let started = (clock.now(), clock.wall_micros());
-            let running = Running { client: client.clone(), attempt, token, waited, started, stop, _run };
-            ControlFlow::Continue(JobRun::new(running, leases))
-        }
-    })
-}
 
-/// Warns if a job that is meant for several hosts uses this host's own file, because no store is configured.
-pub(crate) fn warn_of_own_file(client: &Leasehold, job: &LockName) {
-    let Some(config) = client.config.as_ref().filter(|_| client.capabilities().reach == Reach::Host) else {
-        return;
-    };
-    if let Some(warning) =
-        config.store(Some(job.as_str())).ok().and_then(|store| config.own_file_warning(&store))
-    {
-        tracing::warn!(target: "leasehold::job", "{job}: {warning}");
+    /// Returns what the run is for.
+    #[must_use]
+    pub fn spec(&self) -> &Arc<RunSpec> {
+        &self.0.spec
     }
-}
 
-/// Starts the run. A job with a standby tries for as long as that lasts.
-async fn outlast_others(
-    client: &Leasehold,
-    attempt: &Arc<Attempt>,
-    lock: &Lock,
-    borrowed: Option<&Lease>,
-    requested: BootTime,
-) -> Result<ControlFlow<Stop, Vec<Lease>>> {
-    let ttl = lock.options(true)?.ttl;
-    if let Some(begun) = Box::pin(attempt.begin_at_once(client, lock)).await? {
-        return Ok(begun.map_break(Stop::Refused).map_continue(|lease| vec![lease]));
-    }
-    // Without a wait or a slot, one check under the lock is enough.
-    let is_checked = attempt.settings().wait.is_some() || attempt.slot().is_some();
-    loop {
-        if is_checked && let Some(refusal) = attempt.stand_by(client, ttl, requested).await? {
-            return Ok(ControlFlow::Break(Stop::Refused(refusal)));
-        }
-        let stop = match start(client, attempt, lock, borrowed).await {
-            Ok(ControlFlow::Continue(leases)) => return Ok(ControlFlow::Continue(leases)),
-            Ok(ControlFlow::Break(Stop::Refused(Refusal::Postponed))) => continue,
-            Ok(ControlFlow::Break(stop)) => stop,
-            Err(error) if attempt.stays_after(client, &error) => continue,
-            Err(Error::Busy(busy)) => {
-                let refusal = if is_checked { None } else { attempt.check(client).await.ok().flatten() };
-                refusal.map_or(Stop::Busy(busy), Stop::Refused)
-            }
-            Err(Error::TimedOut { busy, .. }) => Stop::TimedOut(busy),
-            Err(error) => return Err(error),
+    /// Takes the run's locks and stores its start, or finds why it must be skipped. A job with a standby tries for as long
+    /// as that lasts.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped under a lease, the attempt is withdrawn and the lease is released in the background.
+    pub async fn begin<C: Claimant>(
+        self,
+        client: &Leasehold,
+        claimant: &C,
+        conditions: Conditions,
+    ) -> Begun<C::Lease, C::Stop> {
+        let mut driver = Driver {
+            client,
+            claimant,
+            conditions,
+            inquiry: Inquiry::new(self.spec().clone()),
+            standby: self.0,
+            waits_since: conditions.since,
+            has_lost_lease: false,
         };
-        if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
-            && let Some(holder) = busy.holder.as_ref().filter(|it| outer::has_started_this(it, client))
-        {
-            return Err(outer::unreachable_run_error(&busy.name, holder));
+        match Box::pin(driver.run()).await {
+            Ok((started, lease)) => Begun::Started(started, lease),
+            Err(cause) => Begun::Skipped(Skipped::new(driver.standby, driver.inquiry), cause),
         }
-        return Ok(ControlFlow::Break(stop));
     }
 }
 
-async fn start(
-    client: &Leasehold,
-    attempt: &Arc<Attempt>,
-    lock: &Lock,
-    borrowed: Option<&Lease>,
-) -> Result<ControlFlow<Stop, Vec<Lease>>> {
-    let approach = attempt.approach();
-    let wait = if approach.is_probe { None } else { attempt.settings().wait };
-    let started = client.clock().now();
-    let mut was_lost = false;
-    let mut checking = wait.and_then(|_| attempt.checking_lock(client, lock));
-    loop {
-        let left = wait.map(|wait| match wait {
-            Wait::For(wait) => {
-                let waited = approach.waited.saturating_add(client.clock().now().since(started));
-                Wait::For(wait.saturating_sub(waited))
-            }
-            Wait::Forever => wait,
-        });
-        let acquire = leases::acquire(client, attempt, checking.as_ref().unwrap_or(lock), left);
-        let leases = attempt.while_waiting(client, acquire).await;
-        if let (Err(_), Some(Finding::Marked(marker))) = (&leases, checking.as_ref().and_then(keyed::finding))
-        {
-            if let Some(refusal) = attempt.decide_on(client, Some(&marker)) {
-                return Ok(ControlFlow::Break(Stop::Refused(refusal)));
-            }
-            checking = None;
-            continue;
+/// Where a run goes on.
+enum Turn<L> {
+    Watch,
+    Claim,
+    Confirm(L),
+    /// The claim has confirmed that the slot is not done, and the run has nothing to store.
+    HandOver(L),
+    Work(Box<Started>, L),
+}
+
+/// Takes one run through its turns. Each returns the next, or the cause of the skip.
+struct Driver<'a, C> {
+    client: &'a Leasehold,
+    claimant: &'a C,
+    conditions: Conditions,
+    standby: Box<Standby>,
+    inquiry: Inquiry,
+    /// When the last watch ended.
+    waits_since: BootTime,
+    /// Whether a lease has ended before its work could begin.
+    has_lost_lease: bool,
+}
+
+impl<C: Claimant> Driver<'_, C> {
+    async fn run(&mut self) -> Result<(Box<Started>, C::Lease), Cause<C::Stop>> {
+        let mut turn = Box::pin(self.claim_at_once()).await?;
+        loop {
+            turn = match turn {
+                Turn::Watch => Box::pin(self.watch()).await?,
+                Turn::Claim => Box::pin(self.claim()).await?,
+                Turn::Confirm(lease) => Box::pin(self.start(lease, true)).await?,
+                Turn::HandOver(lease) => Box::pin(self.start(lease, false)).await?,
+                Turn::Work(started, lease) => return Ok((started, lease)),
+            };
         }
-        let leases = match leases {
-            // The wait that follows a probe outlasts a short outage.
-            Err(error @ Error::Store(_)) if approach.is_probe && may_pass(&error) => {
-                return Err(Error::Busy(Box::new(Busy::unknown(lock.full_name()?.clone(), None))));
+    }
+
+    /// Watches, claims and confirms in one request, if the run needs only its marker and the store can do that.
+    async fn claim_at_once(&mut self) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
+        let Self { client, claimant, .. } = *self;
+        if !client.client.has_combined_requests() || !self.standby.spec.needs_only_its_marker() {
+            return Ok(Turn::Watch);
+        }
+        let marker_check = self.standby.spec.marker_check(client);
+        let terms = Terms { wait: None, marker_check, inquiry: &self.inquiry };
+        let lease =
+            claimant.claim_at_once(&terms).await.map_err(|error| Cause::Failed(Phase::Claim, error))?;
+        let finding = terms.marker_check.as_deref().and_then(MarkerCheck::take);
+        match (lease, finding) {
+            (Some(lease), Some(Finding::Unmarked(token))) if token == claimant.grant(&lease).runner.token => {
+                Ok(Turn::HandOver(lease))
             }
-            leases => leases?,
-        };
-        let mut unused = Unused { leases, attempt, client };
-        let all: Vec<_> = borrowed.into_iter().chain(&unused.leases).collect();
-        let runner = Runner { owner: client.owner(), token: all[0].token(), retry_for: all[0].ttl() };
-        let is_held = || all.iter().all(|lease| lease.check().is_ok());
-        let result = match attempt.start(client, runner, is_held).await {
-            Ok(None) => match revalidate(&all).await {
-                Ok(()) => return Ok(ControlFlow::Continue(std::mem::take(&mut unused.leases))),
-                // A second loss is no accident: `max_hold` may be too short, or renewals fail.
-                Err(lost) => std::mem::replace(&mut was_lost, true).then(|| Err(lost.into())),
+            (Some(lease), _) => {
+                // A repeated claim is granted without the check.
+                drop(claimant.abandon(lease));
+                Ok(Turn::Watch)
+            }
+            (None, Some(Finding::Marked(marker))) => match self.standby.decide_on(client, &marker) {
+                Some(refusal) => Err(Cause::Refused(refusal)),
+                None => Ok(Turn::Watch),
             },
-            Ok(Some(refusal)) => Some(Ok(ControlFlow::Break(Stop::Refused(refusal)))),
-            Err(error) if attempt.marker.progress() == Progress::Failed => {
-                let lost = all.iter().find_map(|lease| lease.check().err());
-                Some(Err(marker_error(client, attempt, error, lost)))
+            (None, _) => Ok(Turn::Watch),
+        }
+    }
+
+    /// Reads the facts until a claim is worthwhile.
+    async fn watch(&mut self) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
+        let Self { client, claimant, conditions, .. } = *self;
+        if conditions.sharing == Sharing::Granted {
+            return Ok(Turn::Claim);
+        }
+        let reads = self.reads_before_claim();
+        let standby = &mut self.standby;
+        let requests = Box::pin(async {
+            if !reads {
+                Ok(None)
+            } else if conditions.may_stay {
+                standby.stand_by(client, conditions.ttl, conditions.since).await
+            } else {
+                standby.check(client).await
             }
-            Err(error) => Some(Err(error)),
+        });
+        let watched = claimant.supervise(Phase::Watch, requests).await;
+        self.waits_since = client.clock().now();
+        match watched {
+            Ok(None) => Ok(Turn::Claim),
+            Ok(Some(refusal)) => Err(Cause::Refused(refusal)),
+            Err(Halt::Stop(stop)) => Err(Cause::Stopped(stop)),
+            Err(Halt::Error(error)) => match claimant.after_failed_watch(&error).await {
+                AfterFailedWatch::Fail => Err(Cause::Failed(Phase::Watch, error)),
+                AfterFailedWatch::Repeat => Ok(Turn::Watch),
+                AfterFailedWatch::Claim => Ok(Turn::Claim),
+            },
+        }
+    }
+
+    /// Without a wait or a slot, the one read under the lease is enough.
+    fn reads_before_claim(&self) -> bool {
+        let spec = &self.standby.spec;
+        self.conditions.always_queues || spec.settings.wait.is_some() || spec.slot().is_some()
+    }
+
+    async fn claim(&mut self) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
+        let Self { client, claimant, .. } = *self;
+        let policy = self.standby.spec.settings.policy;
+        let mut marker_check = None;
+        if policy.checks_marker_in_queue && self.wait_left().is_some() {
+            marker_check = self.standby.spec.marker_check(client);
+        }
+        let error = loop {
+            let terms = Terms { wait: self.wait_left(), marker_check, inquiry: &self.inquiry };
+            let error = match self.standby.while_waiting(client, Box::pin(claimant.claim(&terms))).await {
+                Ok(lease) => return Ok(Turn::Confirm(lease)),
+                Err(Halt::Stop(stop)) => return Err(Cause::Stopped(stop)),
+                Err(Halt::Error(error)) => error,
+            };
+            let finding = terms.marker_check.as_deref().and_then(MarkerCheck::take);
+            let Some(Finding::Marked(marker)) = finding else { break error };
+            if let Some(refusal) = self.standby.decide_on(client, &marker) {
+                return Err(Cause::Refused(refusal));
+            }
+            // That marker does not count for this run, which therefore waits on without looking for it.
+            marker_check = None;
         };
-        warn(attempt.name(), attempt.withdraw(client, client.client.shared.timeout).await);
-        if !matches!(result, Some(Err(_))) {
-            unused.release().await;
+        if self.standby.stays_after(client, &error) {
+            return Ok(Turn::Watch);
         }
-        if let Some(result) = result {
-            return result;
-        }
-    }
-}
-
-/// Records a skip, and describes it.
-async fn skip(client: &Leasehold, attempt: &Attempt, stop: Stop, waited: Duration) -> Skip {
-    let now = client.clock().wall_micros();
-    if let Stop::Busy(busy) | Stop::TimedOut(busy) = &stop
-        && !attempt.approach().is_probe
-        && let Some(warning) = attempt.busy_warning(client, busy).await
-    {
-        tracing::warn!(target: "leasehold::job", "skipped, {busy}: {warning}");
-    }
-    let blocked = |busy: Box<Busy>, text: RecordText| {
-        let holder = busy.holder.as_ref().filter(|_| attempt.names().count() == 1);
-        let held_by = holder.map(|holder| SeenRun::of(holder, now));
-        let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
-        (if is_cooldown { Skip::Cooldown(busy) } else { Skip::Held(busy) }, RecordText { held_by, ..text })
-    };
-    let (skip, text) = match stop {
-        Stop::Busy(busy) => blocked(busy, RecordText::skipped(SkipReason::Busy)),
-        Stop::TimedOut(busy) => blocked(busy, RecordText::ended(Outcome::TimedOut)),
-        Stop::Refused(refusal) => {
-            let text = RecordText::skipped(refusal.reason());
-            (describe(attempt, refusal, now), text)
-        }
-    };
-    let text = RecordText { waited_ms: Some(millis(waited)), ..text };
-    write_record(attempt.name(), attempt.record(client, client.owner(), text)).await;
-    skip
-}
-
-/// Describes a refusal, and warns if it leaves the work undone or was probably not intended.
-fn describe(attempt: &Attempt, refusal: Refusal, now: u64) -> Skip {
-    let gave_up = |why: GiveUp| {
-        if attempt.warns_of(why) {
-            let slot = attempt.slot().map_or("", |slot| slot.key());
-            tracing::warn!(target: "leasehold::job", "skipped, {} is not done for {slot}: {why}", attempt.name());
-        }
-        Skip::GaveUp { why: why.to_string() }
-    };
-    match refusal {
-        Refusal::Paused { pause, .. } => {
-            Skip::Paused { by: pauses::paused_by(&pause), note: pauses::note(&pause), left: pause.lasting }
-        }
-        Refusal::Postponed => gave_up(GiveUp::OutOfTime),
-        Refusal::GaveUp(why) => gave_up(why),
-        Refusal::Done(marker) => {
-            if let Some((warning, remedy)) = attempt.skip_warning(&marker, now) {
-                tracing::warn!(target: "leasehold::job", name = %attempt.name(), "{warning}; {remedy}");
+        let (cause, rereads) = match error {
+            Error::Busy(busy) => (Cause::Busy(busy), policy.rereads_when_busy),
+            Error::TimedOut { waited, busy, .. } => {
+                (Cause::TimedOut { waited, busy }, policy.rereads_after_wait)
             }
-            let remembered = markers::remembered(&marker).map(Remembered);
-            Skip::Done { by: marker.by, age: marker.age, remembered }
+            error => return Err(Cause::Failed(Phase::Claim, error)),
+        };
+        Err(Box::pin(self.recheck(rereads)).await.unwrap_or(cause))
+    }
+
+    fn wait_left(&self) -> Option<Wait> {
+        let spec = &self.standby.spec;
+        let approach = spec.approach();
+        if approach.is_probe {
+            return None;
         }
+        let waited = approach.waited.saturating_add(self.client.clock().now().since(self.waits_since));
+        match spec.settings.wait? {
+            Wait::For(wait) => Some(Wait::For(wait.saturating_sub(waited))),
+            Wait::Forever => Some(Wait::Forever),
+        }
+    }
+
+    /// Looks for a cause that outranks a busy lock. A run that has read before its claim does so only if it `rereads`.
+    async fn recheck(&mut self, rereads: bool) -> Option<Cause<C::Stop>> {
+        let Self { client, claimant, .. } = *self;
+        let spec = &self.standby.spec;
+        let policy = spec.settings.policy;
+        let checked = if spec.settings.overlaps && spec.settings.wait.is_none() {
+            // The run that has taken the last place may be for the same period.
+            claimant.supervise(Phase::Recheck, await_other_start(client, &mut self.standby)).await
+        } else if !self.reads_before_claim() || (rereads && !spec.approach().is_probe) {
+            claimant.supervise(Phase::Recheck, self.standby.check(client)).await
+        } else {
+            return None;
+        };
+        match checked {
+            Ok(refusal) => refusal.map(Cause::Refused),
+            Err(Halt::Stop(stop)) => Some(Cause::Stopped(stop)),
+            Err(Halt::Error(error)) if policy.reports_unreadable_pause && is_unreadable(&error) => {
+                Some(Cause::Failed(Phase::Recheck, error))
+            }
+            // The work does not run anyway.
+            Err(Halt::Error(_)) => None,
+        }
+    }
+
+    /// Takes a lease to its work. If the work must not begin after all, it withdraws the start and gives the lease back.
+    async fn start(&mut self, lease: C::Lease, must_confirm: bool) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
+        let Self { client, claimant, conditions: Conditions { sharing, .. }, .. } = *self;
+        let Grant { runner, held_for } = claimant.grant(&lease);
+        if let Some(earlier) = held_for.and_then(|age| self.standby.spec.backdated(age)) {
+            *self.standby = Standby::new(earlier);
+        }
+        let mut unconfirmed = Unconfirmed { client, claimant, sharing, held: None };
+        let (lease, writes) =
+            unconfirmed.held.insert((lease, Writes::new(self.standby.spec.clone(), runner)));
+        let mut result = Ok(Findings::default());
+        if must_confirm {
+            result = Box::pin(self.confirm(lease, writes)).await;
+        }
+        if result.is_ok()
+            && let Err(halt) = claimant.supervise(Phase::HandOver, Box::pin(claimant.hand_over(lease))).await
+        {
+            result = Err(Cause::of(Phase::HandOver, halt));
+        }
+        if result.is_err()
+            && sharing == Sharing::Own
+            && let Err(Halt::Stop(stop)) = Box::pin(self.withdraw(writes)).await
+        {
+            result = Err(Cause::Stopped(stop));
+        }
+        let Some((lease, writes)) = unconfirmed.held.take() else { unreachable!("it was inserted above") };
+        match result {
+            Ok(findings) => Ok(Turn::Work(Box::new(Started::new(writes, findings)), lease)),
+            Err(cause) => Box::pin(self.give_back(lease, cause)).await,
+        }
+    }
+
+    /// Decides again under the lease, and stores the start.
+    async fn confirm(&mut self, lease: &C::Lease, writes: &mut Writes) -> Result<Findings, Cause<C::Stop>> {
+        let Self { client, claimant, .. } = *self;
+        let is_held = || claimant.check(lease).is_ok();
+        let requests = Box::pin(start::start(client, &mut self.standby, writes, &is_held));
+        let started = claimant.supervise(Phase::Confirm, requests).await;
+        let spec = &self.standby.spec;
+        let is_unmarked = writes.marker.progress() == Progress::Failed;
+        match started {
+            Ok(ControlFlow::Continue(findings)) => Ok(findings),
+            Ok(ControlFlow::Break(refusal)) => Err(Cause::Refused(refusal)),
+            Err(Halt::Error(error)) if is_unmarked && spec.settings.policy.explains_unmarked_start => {
+                let error = marker_error(client, spec, error, claimant.check(lease).err());
+                Err(Cause::Failed(Phase::Confirm, error))
+            }
+            Err(halt) => Err(Cause::of(Phase::Confirm, halt)),
+        }
+    }
+
+    async fn withdraw(&self, writes: &Writes) -> Result<(), Halt<C::Stop>> {
+        let requests = Box::pin(async {
+            if let Some(warning) = writes.withdraw(self.client).await {
+                self.claimant.warn(warning);
+            }
+            Ok(())
+        });
+        self.claimant.supervise(Phase::Withdraw, requests).await
+    }
+
+    /// Gives back a lease under which the work has not begun, and decides whether the run goes on.
+    async fn give_back(
+        &mut self,
+        lease: C::Lease,
+        cause: Cause<C::Stop>,
+    ) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
+        let Self { client, claimant, .. } = *self;
+        let may_stay = self.conditions.may_stay && self.conditions.sharing == Sharing::Own;
+        match &cause {
+            Cause::Refused(Refusal::Postponed) if may_stay => {
+                claimant.give_back(lease, None).await;
+                return Ok(Turn::Watch);
+            }
+            Cause::Failed(Phase::Confirm, error) if may_stay && self.standby.stays_after(client, error) => {
+                drop(claimant.abandon(lease));
+                return Ok(Turn::Watch);
+            }
+            Cause::Failed(Phase::HandOver, Error::Lost(_)) if self.may_claim_again() => {
+                self.has_lost_lease = true;
+                claimant.give_back(lease, None).await;
+                return Ok(Turn::Claim);
+            }
+            Cause::Failed(_, error) => claimant.give_back(lease, Some(error)).await,
+            Cause::Stopped(_) => drop(claimant.abandon(lease)),
+            Cause::Refused(_) | Cause::Busy(_) | Cause::TimedOut { .. } => {
+                claimant.give_back(lease, None).await
+            }
+        }
+        Err(cause)
+    }
+
+    /// A second loss is no accident: `max_hold` may be too short, or renewals fail.
+    fn may_claim_again(&self) -> bool {
+        self.standby.spec.settings.policy.claims_again_after_loss && !self.has_lost_lease
+    }
+}
+
+/// Reads the marker a few times, because a run that has only just got its lease has yet to write it.
+async fn await_other_start(client: &Leasehold, standby: &mut Standby) -> Result<Option<Refusal>, Error> {
+    for pause in START_PAUSES_MS.map(Duration::from_millis) {
+        client.client.sleep(pause).await?;
+        if let Ok(Some(refusal)) = standby.check(client).await {
+            return Ok(Some(refusal));
+        }
+    }
+    Ok(None)
+}
+
+fn is_unreadable(error: &Error) -> bool {
+    matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Protocol)
+}
+
+/// Keeps a lease whose work has not begun. If this is dropped with the lease in it, the attempt is withdrawn and the lease is
+/// then released, both in the background.
+struct Unconfirmed<'a, C: Claimant> {
+    client: &'a Leasehold,
+    claimant: &'a C,
+    sharing: Sharing,
+    held: Option<(C::Lease, Writes)>,
+}
+
+impl<C: Claimant> Drop for Unconfirmed<'_, C> {
+    fn drop(&mut self) {
+        let Some((lease, writes)) = self.held.take() else { return };
+        let lease = self.claimant.abandon(lease);
+        if self.sharing != Sharing::Own || !writes.has_open_attempt() {
+            return;
+        }
+        let client = self.client.clone();
+        let withdraw = async move {
+            writes.withdraw(&client).await;
+            drop(lease);
+        };
+        // A closed client has released the lease.
+        drop(self.client.client.call(move |engine| engine.spawn_until_exit(withdraw)));
     }
 }

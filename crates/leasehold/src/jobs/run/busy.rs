@@ -1,13 +1,18 @@
 //! Finds out whether a run that is skipped for a busy lock leaves its work undone.
 
 use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Busy, Entry, Holder, Result};
 
-use super::attempt::Attempt;
+use super::record;
+use super::spec::RunSpec;
+use super::standby::Standby;
 use crate::client::Leasehold;
 use crate::jobs::facts::lock;
+use crate::jobs::facts::record::PendingPast;
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::Remedy;
 use crate::jobs::settings::Recording;
@@ -42,11 +47,27 @@ enum Finding {
     OtherWork(String),
 }
 
-impl Attempt {
+/// Asks what the holder of a busy lock is doing.
+#[derive(Debug)]
+pub(super) struct Inquiry {
+    spec: Arc<RunSpec>,
+    /// Its read of the list of jobs, which also serves the record of the skip.
+    past: Mutex<Option<PendingPast>>,
+}
+
+impl Inquiry {
+    pub(super) fn new(spec: Arc<RunSpec>) -> Self {
+        Self { spec, past: Mutex::default() }
+    }
+
+    pub(super) fn into_past(self) -> Option<PendingPast> {
+        self.past.lock().ignore_poison().take()
+    }
+
     /// Returns a warning unless another run is doing the same work, or has done it. A cooldown is no cause for one,
     /// unless the run's own standby has failed to outlast it.
-    pub async fn busy_warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
-        if self.is_provisional() {
+    pub(super) async fn warning(&self, client: &Leasehold, busy: &Busy) -> Option<BusyWarning> {
+        if self.spec.is_provisional() {
             return None;
         }
         if let Some(holder) = busy.holder.as_ref().filter(|holder| is_dead(holder, client)) {
@@ -54,7 +75,7 @@ impl Attempt {
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
         let is_cooldown = busy.holder.is_none() && busy.closed.is_some();
-        if is_cooldown && self.settings.standby().is_some() && !self.is_scheduled() {
+        if is_cooldown && self.spec.settings.standby().is_some() && !self.spec.is_scheduled() {
             let cause = "that outlasts the standby, so nobody is doing the work".to_owned();
             return Some(BusyWarning { cause, remedy: Remedy::Standby });
         }
@@ -66,7 +87,7 @@ impl Attempt {
                 format!("another program ({:?}) holds it, and may not be doing the work", holder.owner.tag);
             return Some(BusyWarning { cause, remedy: Remedy::OtherName });
         }
-        let finding = if self.states_work() && !is_cooldown {
+        let finding = if self.spec.states_work() && !is_cooldown {
             // The run is skipped anyway.
             Box::pin(self.find_work(client, busy)).await.unwrap_or(Finding::Unknown)
         } else {
@@ -74,7 +95,7 @@ impl Attempt {
         };
         match finding {
             Finding::SameWork => None,
-            Finding::OtherWork(cause) if self.settings.standby().is_some() => {
+            Finding::OtherWork(cause) if self.spec.settings.standby().is_some() => {
                 Some(BusyWarning { cause, remedy: Remedy::Standby })
             }
             Finding::OtherWork(cause) => Some(BusyWarning { cause, remedy: Remedy::Wait }),
@@ -86,35 +107,34 @@ impl Attempt {
     }
 
     /// Returns whether the lock's holder is known to be doing this run's work.
-    pub async fn is_being_done(&self, client: &Leasehold, busy: &Busy) -> Result<bool> {
+    pub(super) async fn is_being_done(&self, client: &Leasehold, busy: &Busy) -> Result<bool> {
         Ok(matches!(Box::pin(self.find_work(client, busy)).await?, Finding::SameWork))
     }
 
     /// Returns the third-party holder of the busy lock, unless that is ShedLock, which holds a lock only to run its job.
     async fn foreign_holder(&self, client: &Leasehold, busy: &Busy) -> Option<Entry> {
         let name =
-            self.names().find(|name| name.within(client.namespace()).is_ok_and(|it| it == busy.name))?;
+            self.spec.names().find(|name| name.within(client.namespace()).is_ok_and(|it| it == busy.name))?;
         let holders = lock::snapshot(client, name).await.ok()?.holders;
         holders
             .into_iter()
             .find(|entry| entry.token.is_none() && !entry.owner.tag.starts_with(SHEDLOCK_VALUE))
     }
 
-    /// Reads what runs have said under the job's lock. For a job in the list, that read also serves the record of its skip.
+    /// Reads what runs have said under the job's lock.
     async fn first_statements(&self, client: &Leasehold) -> Result<Vec<RunningWork>> {
-        if self.settings.recording == Recording::List {
-            self.read_for_record(client);
-        }
-        let past = self.state().past.clone().filter(|_| self.settings.recording == Recording::List);
+        let is_listed = self.spec.settings.recording == Recording::List;
+        let past = if is_listed { record::read_ahead(client, &self.spec) } else { None };
+        self.past.lock().ignore_poison().clone_from(&past);
         match past {
             Some(past) => Ok(RunningWork::all(&past.await?.entry.unwrap_or_default())),
-            None => RunningWork::read(client, &self.target.full_lock(client)?).await,
+            None => RunningWork::read(client, &self.spec.target.full_lock(client)?).await,
         }
     }
 
     async fn find_work(&self, client: &Leasehold, busy: &Busy) -> Result<Finding> {
-        let Some(slot) = self.slot() else { return Ok(Finding::Unknown) };
-        let own_lock = self.target.full_lock(client)?;
+        let Some(slot) = self.spec.slot() else { return Ok(Finding::Unknown) };
+        let own_lock = self.spec.target.full_lock(client)?;
         let mut holder = busy.holder.clone().filter(|_| busy.name == own_lock);
         let mut statements = self.first_statements(client).await?;
         for pause in PAUSES_MS.map(Duration::from_millis) {
@@ -138,13 +158,15 @@ impl Attempt {
             if client.clock().is_system() {
                 client.client.sleep(pause).await?;
             }
-            let lock = lock::snapshot(client, self.target.lock()).await?;
+            let lock = lock::snapshot(client, self.spec.target.lock()).await?;
             statements = RunningWork::read(client, &own_lock).await?;
             match lock.holders.first().map(|entry| Holder::of(entry, client.owner())) {
                 Some(Some(current)) => holder = Some(current),
                 // Another library's client, which has no token.
                 Some(None) => break,
-                None if lock.closed.is_some() || self.check(client).await?.is_some() => {
+                None if lock.closed.is_some()
+                    || Standby::new(self.spec.clone()).check(client).await?.is_some() =>
+                {
                     return Ok(Finding::SameWork);
                 }
                 // A run in the list keeps its statement after it has ended.

@@ -5,23 +5,18 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{OptionFuture, join, join3};
-use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
+use leasehold_core::{Error, LockName, Marker, MarkerOutcome, Result};
 
-use super::attempt::{Attempt, Runner};
-use super::record::PendingRecord;
+use super::record::{self, PendingRecord};
+use super::started::{Finished, Started};
 use crate::client::Leasehold;
-use crate::history::{Outcome, RecordText, millis};
 use crate::jobs::decide::settle::{self, MarkerChange, Settlement};
-use crate::jobs::facts::attempts::AttemptText;
 use crate::jobs::facts::marker::Progress;
 use crate::jobs::facts::result::Stored;
 use crate::jobs::facts::retry::{Patience, is_full};
-use crate::jobs::outcome::{AttemptEnd, Commit, RunEnd, Warning};
+use crate::jobs::outcome::{AttemptEnd, Committed, RunEnd, Warning};
 use crate::jobs::policy::IfUnmarked;
-use crate::markers::{SlotMarker, Transaction};
-
-/// What the record of a success says if its release has found the lease gone.
-const LOST_AT_THE_END: &str = "its lease was lost as it ended";
+use crate::markers::{self, SlotMarker, Transaction};
 
 /// What the record of a success says if an earlier run has done the work, and has left only its row.
 const RECOVERED: &str = "recovered: an earlier run had committed the work";
@@ -60,7 +55,7 @@ pub trait HeldLease {
     }
 }
 
-/// A step of [`Attempt::finish`].
+/// A step of [`Started::finish`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// It marks the slot as done.
@@ -73,211 +68,168 @@ pub enum Step {
     Release,
 }
 
-/// What [`Attempt::finish`] has done.
-#[derive(Debug)]
-#[must_use = "its record has yet to be written"]
-pub struct Finished {
-    /// Whether it has written the marker of a success, or why it could not.
-    pub marked: Result<bool>,
-    /// What went wrong before the release.
-    pub warning: Option<Warning>,
-    /// The cooldown that it has asked for.
-    pub cooldown: Duration,
-    /// The result of the release. `None` if nobody has waited for that.
-    pub released: Option<Result<()>>,
-    /// How the lease was lost before the work ended, if it was.
-    pub lost: Option<Lost>,
-    /// The record. The front end chooses when to wait for it.
-    pub record: PendingRecord,
+/// The requests that end a run. If they are cancelled, they may be sent again with the same `end`.
+pub(super) struct Finishing<'a, L> {
+    pub(super) run: &'a Started,
+    pub(super) client: &'a Leasehold,
+    pub(super) end: &'a RunEnd,
+    /// Set if its work has committed in the user's database.
+    pub(super) committed: Option<&'a Committed>,
+    /// For how long a failed write is retried.
+    pub(super) retry_for: Duration,
+    pub(super) lease: &'a L,
 }
 
-impl Attempt {
-    /// Stores how the run has ended, releases its lease, and prepares its record.
-    ///
-    /// The lease may run out while the marker of a success is retried: a late marker still stops the next run. If this is
-    /// cancelled, call it again with the same `end`.
-    pub async fn finish(
-        &self,
-        client: &Leasehold,
-        runner: Runner<'_>,
-        end: &RunEnd,
-        lease: &impl HeldLease,
-    ) -> Finished {
-        let settlement = self.settle(client, end);
-        let (marked, warning) = self.store(client, runner, end, settlement, lease).await;
-        let if_unmarked = marked.is_err().then_some(self.settings.policy.if_unmarked);
-        let cooldown = settlement.cooldown.unwrap_or_default();
-        let released = match if_unmarked {
-            Some(IfUnmarked::Keep) => {
-                let record = PendingRecord::default();
-                return Finished { marked, warning, cooldown, released: None, lost: None, record };
-            }
-            Some(IfUnmarked::ReleaseInBackground) => None,
-            Some(IfUnmarked::Release) | None if settlement.is_expiring => None,
-            Some(IfUnmarked::Release) | None => {
-                let note = if end.cooldown.is_some() { String::new() } else { self.settings.cooldown_note() };
-                let release = lease.release_with(settlement.cooldown.map(|cooldown| (cooldown, note)));
-                let read_ahead = async { self.read_for_record(client) };
-                let requests = join3(release, read_ahead, self.remove_work_marker(client));
-                lease.supervise(Step::Release, Box::pin(requests)).await.map(|(released, (), ())| released)
-            }
+impl<L: HeldLease> Finishing<'_, L> {
+    pub(super) async fn run(self) -> Finished {
+        let Self { run, client, end, lease, .. } = self;
+        let spec = run.spec();
+        let settlement = run.settle(client, end);
+        let (marked, warning) = if settlement.marker == MarkerChange::Write {
+            self.store_success(settlement).await
+        } else {
+            (Ok(false), self.store_failure(settlement).await)
         };
+        let mut finished = Finished {
+            marked,
+            is_done: run.writes.marker.progress() == Progress::Written,
+            has_marker: run.writes.marker.may_be_stored(),
+            warning,
+            cooldown: settlement.cooldown.unwrap_or_default(),
+            released: None,
+            lost: None,
+            record: PendingRecord::default(),
+            follow_up: run.follow_up(),
+        };
+        let awaits_release = match (&finished.marked, spec.settings.policy.if_unmarked) {
+            (Err(_), IfUnmarked::Keep) => return finished,
+            (Err(_), IfUnmarked::ReleaseInBackground) => false,
+            (Err(_), IfUnmarked::Release) | (Ok(_), _) => !settlement.is_expiring,
+        };
+        let mut past = None;
+        if awaits_release {
+            let note = if end.cooldown.is_some() { String::new() } else { spec.settings.cooldown_note() };
+            let release = lease.release_with(settlement.cooldown.map(|cooldown| (cooldown, note)));
+            let read_ahead = async { past = record::read_ahead(client, spec) };
+            let requests = join3(release, read_ahead, run.writes.remove_work_marker(client));
+            let done = lease.supervise(Step::Release, Box::pin(requests)).await;
+            finished.released = done.map(|(released, (), ())| released);
+        }
         lease.abandon();
-        let at_release = released.as_ref().and_then(|released| released.as_ref().err());
-        let at_release = at_release.and_then(|error| settle::loss_at_release(error, &self.settings));
-        let lost = end.lease.clone().err().or(at_release);
-        let is_marked = marked.as_ref().is_ok_and(|is_marked| *is_marked);
-        let record = self.record_end(client, runner, end, (lost.as_ref(), is_marked));
-        Finished { marked, warning, cooldown, released, lost, record }
-    }
-
-    /// Decides what the ending writes, and notes it, so that the next attempt can follow before it is stored.
-    pub(super) fn settle(&self, client: &Leasehold, end: &RunEnd) -> Settlement {
-        let settlement = settle::settle(end, &self.settings);
-        self.note_end(client, settlement.end);
-        settlement
-    }
-
-    pub(super) fn note_end(&self, client: &Leasehold, end: AttemptEnd) {
-        self.state().ended.get_or_insert((end, client.clock().now()));
-    }
-
-    /// Returns whether another run could misjudge this one if its lease were released now.
-    pub(super) fn has_unfinished_writes(&self) -> bool {
-        let state = self.state();
-        let is_end_open = matches!(state.end_progress, Progress::Unwritten | Progress::Writing);
-        (state.own.is_some() && is_end_open) || self.marker.progress() == Progress::Writing
-    }
-
-    /// Stores the ending that was noted, if the job stores attempts.
-    pub(super) async fn store_end(&self, patience: Patience<'_>) -> Option<Warning> {
-        self.store_end_while(patience, &|| true).await
-    }
-
-    fn unstored_end(&self) -> Option<AttemptText> {
-        let state = self.state();
-        let own = state.own.clone().filter(|_| state.end_progress != Progress::Written)?;
-        Some(AttemptText { end: state.ended.map(|(end, _)| end), ..own })
-    }
-
-    async fn store_end_while(
-        &self,
-        patience: Patience<'_>,
-        may_retry: &impl Fn() -> bool,
-    ) -> Option<Warning> {
-        let text = self.unstored_end()?;
-        self.state().end_progress = Progress::Writing;
-        let put = Box::pin(async {
-            let Some((series, lasting)) = self.series(patience.client)? else { return Ok(()) };
-            series.put(&text, lasting, patience, may_retry).await.map(drop)
-        });
-        let stored: Result<()> = put.await;
-        self.state().end_progress = if stored.is_ok() { Progress::Written } else { Progress::Failed };
-        stored.err().map(Warning::EndNotStored)
-    }
-
-    /// Makes the writes that must come before the release.
-    async fn store(
-        &self,
-        client: &Leasehold,
-        runner: Runner<'_>,
-        end: &RunEnd,
-        settlement: Settlement,
-        lease: &impl HeldLease,
-    ) -> (Result<bool>, Option<Warning>) {
-        if settlement.marker == MarkerChange::Write {
-            let mark = self.mark_done(client, runner, (end.remembered.clone(), settlement), lease);
-            return match lease.supervise(Step::Mark, Box::pin(mark)).await {
-                None => (Ok(false), None),
-                Some(Ok(warning)) => (Ok(true), warning),
-                Some(Err(error)) => (Err(error), None),
-            };
+        finished.lost = match (&end.lease, &finished.released) {
+            (Err(lost), _) => Some(lost.clone()),
+            (Ok(()), Some(Err(error))) => settle::loss_at_release(error, &spec.settings),
+            (Ok(()), _) => None,
+        };
+        let is_marked = matches!(finished.marked, Ok(true));
+        let mut text = record::text_of_end(spec, end, finished.lost.as_ref(), is_marked);
+        if let Some(text) = &mut text
+            && self.committed.is_some_and(|committed| committed.recovered_for.is_some())
+        {
+            text.error = Some(RECOVERED.to_owned());
         }
-        let withdraws = settlement.marker == MarkerChange::Withdraw && self.has_marker();
-        if !withdraws && self.state().own.is_none() {
-            return (Ok(false), None);
+        finished.record = run.record(client, text, past);
+        finished
+    }
+
+    /// Returns whether it has marked the slot as done.
+    async fn store_success(&self, settlement: Settlement) -> (Result<bool>, Option<Warning>) {
+        match self.lease.supervise(Step::Mark, Box::pin(self.mark_done(settlement))).await {
+            None => (Ok(false), None),
+            Some(Ok(warning)) => (Ok(true), warning),
+            Some(Err(error)) => (Err(error), None),
         }
-        let patience = self.patience(client, runner.retry_for);
-        let withdraw = OptionFuture::from(withdraws.then(|| self.marker.withdraw(patience)));
-        let step =
-            if settlement.is_expiring || end.lease.is_err() { Step::StoreLoss } else { Step::StoreFailure };
-        let stored = lease.supervise(step, Box::pin(join(withdraw, self.store_end(patience)))).await;
-        let (warning, unstored) = stored.unwrap_or_default();
+    }
+
+    /// Stores the ending of an attempt that has not succeeded, and withdraws a start marker if that is due.
+    async fn store_failure(&self, settlement: Settlement) -> Option<Warning> {
+        let writes = &self.run.writes;
+        let withdraws = settlement.marker == MarkerChange::Withdraw && writes.marker.may_be_stored();
+        if !withdraws && writes.attempt.is_none() {
+            return None;
+        }
+        let patience = writes.spec.patience(self.client, self.retry_for);
+        let withdraw = async { if withdraws { writes.marker.withdraw(patience).await } else { None } };
+        let is_loss = settlement.is_expiring || self.end.lease.is_err();
+        let step = if is_loss { Step::StoreLoss } else { Step::StoreFailure };
+        let requests = Box::pin(join(withdraw, writes.store_end(patience, &|| true)));
+        let (warning, unstored) = self.lease.supervise(step, requests).await?;
         // A standby finds that an attempt without an ending has vanished, which has the same effect as a loss.
-        (Ok(false), warning.flatten().or(unstored.filter(|_| settlement.end != AttemptEnd::Lost)))
+        if settlement.end == AttemptEnd::Lost { warning } else { warning.or(unstored) }
     }
 
     /// Writes the marker of a success together with the ending of its attempt.
-    async fn mark_done(
-        &self,
-        client: &Leasehold,
-        runner: Runner<'_>,
-        (remembered, settlement): (Option<String>, Settlement),
-        lease: &impl HeldLease,
-    ) -> Result<Option<Warning>> {
-        if self.has_replayed_marked_row() {
-            // Writing that marker again could undo a `forget` since the replay.
+    async fn mark_done(&self, settlement: Settlement) -> Result<Option<Warning>> {
+        let Self { run, client, retry_for, lease, .. } = *self;
+        let spec = run.spec();
+        let row = self.committed.and_then(|committed| committed.row.as_ref());
+        if row.is_some() && row == spec.overruled_row().as_ref() {
+            // The call has replayed the very row that the marker names. Writing it again could undo a `forget` since then.
             return Ok(None);
         }
-        let usual_end = client.clock().now().after(runner.retry_for);
-        let limit = settle::marker_retry_time(runner.retry_for, &self.settings);
+        let Some(marker) = self.slot_marker(self.end.remembered.clone())? else { return Ok(None) };
+        let usual_end = client.clock().now().after(retry_for);
+        let limit = settle::marker_retry_time(retry_for, &spec.settings);
         let warning = Once::new();
         let may_retry = || {
             if client.clock().now() < usual_end {
                 return true;
             }
             let goes_on = !lease.is_stopping() && !client.client.shared.queues.is_closed();
-            if goes_on && limit > runner.retry_for {
-                warning.call_once(|| lease.warn(self.name(), Warning::NotYetMarked(limit)));
+            if goes_on && limit > retry_for {
+                warning.call_once(|| lease.warn(spec.name(), Warning::NotYetMarked(limit)));
             }
             goes_on
         };
-        let patience = self.patience(client, limit);
-        let slot_marker = self.slot_marker(client, runner, remembered.clone())?;
-        let combined = Box::pin(self.send_combined(client, slot_marker, settlement, lease)).shared();
-        let firing = OptionFuture::from(
-            self.rerun_id().map(|_| Box::pin(self.mark_firing(client, runner, remembered.clone()))),
-        );
-        let marker = self.write_with_result(patience, runner, (remembered, combined.clone()), &may_retry);
+        let patience = spec.patience(client, limit);
+        let combined = Box::pin(self.send_combined(marker.clone(), settlement)).shared();
+        let written = self.write_with_result(marker, combined.clone(), patience, &may_retry);
         // Once the marker says that the slot is done, the ending of the attempt may be missing.
-        let is_needed = || may_retry() && self.marker.progress() == Progress::Writing;
+        let is_needed = || may_retry() && run.writes.marker.progress() == Progress::Writing;
         let may_retry_end = || is_needed() || client.clock().now() < usual_end;
         let end = async {
             let is_unanswered =
                 combined.await.is_some_and(|sent| sent.is_err_and(|error| error.outcome_unknown()));
-            if !is_unanswered || client.clock().now() < usual_end || limit > runner.retry_for {
-                self.store_end_while(patience, &may_retry_end).await;
+            if !is_unanswered || client.clock().now() < usual_end || limit > retry_for {
+                run.writes.store_end(patience, &may_retry_end).await;
             }
         };
-        join3(marker, end, firing).await.0
+        let firing = async {
+            if spec.rerun_id().is_some() {
+                Box::pin(self.mark_firing()).await;
+            }
+        };
+        join3(written, end, firing).await.0
+    }
+
+    fn slot_marker(&self, remembered: Option<String>) -> Result<Option<SlotMarker>> {
+        self.run.spec().slot_marker(self.client, &self.run.writes.runner, remembered, self.committed)
     }
 
     /// Sends the marker of a success together with the release, or with its alias and the ending of its attempt. Returns
     /// whether all those markers were new, or `None` if the store needs separate requests.
-    async fn send_combined(
-        &self,
-        client: &Leasehold,
-        marker: Option<SlotMarker>,
-        settlement: Settlement,
-        lease: &impl HeldLease,
-    ) -> Option<Result<bool>> {
-        let marker = marker.filter(|_| self.marker.progress() != Progress::Written)?;
-        if self.overruled_row().is_some() {
-            // The key is empty while one marker replaces another, so the lease must last until then.
+    async fn send_combined(&self, marker: SlotMarker, settlement: Settlement) -> Option<Result<bool>> {
+        let writes = &self.run.writes;
+        let spec = &writes.spec;
+        // The key is empty while one marker replaces another, so the lease must last until then.
+        if writes.marker.progress() == Progress::Written || spec.overruled_row().is_some() {
             return None;
         }
-        if self.needs_only_its_marker() && settlement.cooldown.unwrap_or_default().is_zero() {
-            let outcome = lease.mark_and_release(marker.into_only_marker()?).await?;
+        if spec.needs_only_its_marker() && settlement.cooldown.unwrap_or_default().is_zero() {
+            let outcome = self.lease.mark_and_release(marker.into_only_marker()?).await?;
             return Some(outcome.map(|outcome| outcome == MarkerOutcome::Made));
         }
-        let mut transaction = Transaction::of_slot(marker, self.state().old_alias.take());
-        let end = self.unstored_end().zip(self.series(client).ok().flatten());
-        transaction
-            .markers
-            .extend(end.as_ref().map(|(text, (series, lasting))| series.marker(text, *lasting)));
-        let committed = transaction.commit(client).await?;
-        if committed.is_ok() && end.is_some() {
-            self.state().end_progress = Progress::Written;
+        let mut transaction = Transaction::of_slot(marker, self.run.findings.old_alias.clone());
+        let mut has_end = false;
+        if let Some(text) = writes.unstored_end()
+            && let Ok(Some((series, lasting))) = spec.series(self.client)
+        {
+            transaction.markers.push(series.marker(&text, lasting));
+            has_end = true;
+        }
+        let committed = transaction.commit(self.client).await?;
+        if committed.is_ok() && has_end {
+            writes.note_end_stored();
         }
         Some(committed)
     }
@@ -285,22 +237,26 @@ impl Attempt {
     /// Writes the marker, and leaves out a result for which the store has no room.
     async fn write_with_result(
         &self,
+        marker: SlotMarker,
+        combined: impl Future<Output = Option<Result<bool>>>,
         patience: Patience<'_>,
-        runner: Runner<'_>,
-        (mut remembered, combined): (Option<String>, impl Future<Output = Option<Result<bool>>>),
         may_retry: &impl Fn() -> bool,
     ) -> Result<Option<Warning>> {
-        let mut refusal = None;
+        let own = &self.run.writes.marker;
+        let mut remembered = self.end.remembered.clone();
+        let mut next = Some(marker);
         let mut combined = Some(combined);
-        while self.marker.progress() != Progress::Written
-            && let Some(marker) = self.slot_marker(patience.client, runner, remembered.clone())?
+        let mut refusal = None;
+        while own.progress() != Progress::Written
+            && let Some(marker) = next
         {
             let has_result = remembered.is_some();
             let retries = |error: &Error| may_retry() && !(has_result && is_full(error));
             let first = OptionFuture::from(combined.take()).map(Option::flatten);
-            match (self.marker.write(marker, first, patience, retries).await, remembered) {
+            match (own.write(marker, first, patience, retries).await, remembered) {
                 (Err(error), Some(text)) if is_full(&error) => {
                     remembered = Stored::shortened(&text);
+                    next = self.slot_marker(remembered.clone())?;
                     refusal = Some(Warning::WithoutResult(error));
                 }
                 (written, _) => return Ok(written?.or(refusal)),
@@ -309,34 +265,21 @@ impl Attempt {
         Ok(None)
     }
 
-    /// Prepares the record of a run that has ended. It is empty if the run has had its record.
-    pub(super) fn record_end(
-        &self,
-        client: &Leasehold,
-        runner: Runner<'_>,
-        end: &RunEnd,
-        (lost, is_marked): (Option<&Lost>, bool),
-    ) -> PendingRecord {
-        let is_first = !std::mem::replace(&mut self.state().is_recorded, true);
-        let Some(outcome) = settle::outcome(end, lost, is_marked, &self.settings).filter(|_| is_first) else {
-            return PendingRecord::default();
+    /// Marks the firing of a rerun as done too, unless it is, so that no retry follows.
+    async fn mark_firing(&self) {
+        let client = self.client;
+        let spec = self.run.spec();
+        let (Some(slot), Some(once), Ok(name)) = (spec.slot(), &spec.settings.once, spec.full_name(client))
+        else {
+            return;
         };
-        let error = match outcome {
-            Outcome::Ok if self.state().commit.as_ref().is_some_and(Commit::is_recovered) => {
-                Some(RECOVERED.to_owned())
-            }
-            Outcome::Ok => lost.map(|_| LOST_AT_THE_END.to_owned()),
-            Outcome::Lost => None,
-            _ if lost.is_some() && outcome == Outcome::AtMost => None,
-            _ => end.details.error.clone(),
-        };
-        let text = RecordText {
-            outcome: Some(outcome),
-            token: Some(runner.token.get()),
-            ms: end.took.map(millis).or(end.details.ms),
-            error,
-            ..end.details.clone()
-        };
-        self.record(client, runner.owner, text)
+        let stamp = spec.stamp(&self.run.writes.runner, self.end.remembered.clone(), self.committed);
+        let marker = slot.marker(name, once.keep.unwrap_or_else(|| slot.keep()), stamp);
+        let patience = spec.patience(client, self.retry_for);
+        let mut retries = patience.retries();
+        let write = markers::write(client, &marker, |error: &Error| retries.allow(error));
+        if !matches!(patience.within(Box::pin(write)).await, Ok(Ok(_))) {
+            tracing::warn!(target: "leasehold::job", "{} has succeeded, but a pending retry may still run", spec.name());
+        }
     }
 }

@@ -10,12 +10,13 @@ use leasehold_core::{Code, ConfigError, Lost, Result, Token};
 use serde::Serialize;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::attempt::Attempt;
-use super::running::{Running, Unfinished};
+use super::running::{Running, STOPPED, SharedCommit, Unfinished};
+use super::spec::RunSpec;
+use super::started::Started;
 use crate::client::Leasehold;
 use crate::engine::thread::shutdown;
 use crate::history::RecordText;
-use crate::jobs::outcome::Ending;
+use crate::jobs::outcome::{Commit, Ending, Remembered};
 use crate::lease::Lease;
 use crate::primitives::run::first_lost;
 
@@ -28,7 +29,7 @@ pub struct JobRun {
     working: DropGuard,
     /// Cancelled when its schedule gives the work up.
     interrupted: CancellationToken,
-    attempt: Arc<Attempt>,
+    started: Arc<Started>,
     notes: Mutex<Notes>,
     /// The job's own lease comes first.
     leases: Vec<Lease>,
@@ -44,7 +45,7 @@ struct Notes {
 
 impl JobRun {
     pub(super) fn new(running: Running, leases: Vec<Lease>) -> Self {
-        let attempt = running.attempt.clone();
+        let started = running.started.clone();
         let working = CancellationToken::new();
         running.watch_limit(&leases, &working);
         let unfinished = Box::new(Unfinished::new(running));
@@ -52,21 +53,36 @@ impl JobRun {
         Self {
             working: working.drop_guard(),
             interrupted,
-            attempt,
+            started,
             notes: Mutex::default(),
             leases,
             unfinished,
         }
     }
 
-    /// Returns the steps of this run, from which the next attempt follows once it is finished.
-    pub(crate) fn steps(&self) -> Arc<Attempt> {
-        self.attempt.clone()
+    /// Returns the run's stage. It outlasts this context, and says what follows once the run is finished.
+    pub(crate) fn started(&self) -> Arc<Started> {
+        self.started.clone()
+    }
+
+    pub(crate) fn spec(&self) -> &Arc<RunSpec> {
+        self.started.spec()
+    }
+
+    /// Returns the place where its transaction says how far it has got.
+    pub(crate) fn commit(&self) -> &SharedCommit {
+        &self.unfinished.commit
+    }
+
+    /// Returns the text that committed work has left to remember.
+    pub(crate) fn committed_text(&self) -> Option<Remembered> {
+        let Some(Commit::Done(committed)) = self.commit().get() else { return None };
+        committed.remembered
     }
 
     /// Returns what this run says about its work, to a job inside it.
     pub(crate) fn stated_work(&self) -> Option<serde_json::Value> {
-        self.attempt.running_work(self.token()).map(|work| serde_json::json!(work))
+        self.started.writes.running_work().map(|work| serde_json::json!(work))
     }
 
     /// Returns the token whose cancellation limits the writes of its ending to one TTL.
@@ -94,7 +110,7 @@ impl JobRun {
     pub(crate) fn interrupt_after(&self, grace: impl Future<Output = ()> + Send + 'static) {
         let working = self.working.token().clone();
         let interrupted = self.interrupted.clone();
-        let name = self.attempt.name().clone();
+        let name = self.spec().name().clone();
         let leases: Vec<_> = self.leases.iter().map(|lease| lease.shared().clone()).collect();
         // A closed client renews nothing.
         drop(self.client().client.call(move |engine| {
@@ -113,21 +129,21 @@ impl JobRun {
     /// 1 for a job without a [standby](crate::Job::standby) or [retries](crate::Job::retries).
     #[must_use]
     pub fn attempt(&self) -> u32 {
-        self.attempt.number()
+        self.started.number()
     }
 
     /// Returns when the run's period began, if the job has one. Use it instead of the current time to name the work, because
     /// a takeover or a retry may start after the period has ended.
     #[must_use]
     pub fn period_start(&self) -> Option<SystemTime> {
-        Some(SystemTime::UNIX_EPOCH + Duration::from_micros(self.attempt.slot()?.start_micros()?))
+        Some(SystemTime::UNIX_EPOCH + Duration::from_micros(self.spec().slot()?.start_micros()?))
     }
 
     /// Returns the date on which the run's period began in the job's time zone, such as `2027-02-01`, if the job has a
     /// period.
     #[must_use]
     pub fn period_date(&self) -> Option<String> {
-        self.attempt.slot()?.start_date()
+        self.spec().slot()?.start_date()
     }
 
     /// Returns the lease that prevents concurrent runs.
@@ -215,13 +231,26 @@ impl JobRun {
     pub(crate) async fn finish(mut self, mut ending: Ending) -> Result<()> {
         let lease = self.check().map(drop);
         if lease.is_err() && self.interrupted.is_cancelled() {
-            ending = Ending { is_stopped: true, ..Ending::failed("stopped") };
+            ending = Ending { is_stopped: true, ..Ending::failed(STOPPED) };
         }
         let Notes { remembered, failure_reason } = self.notes().clone();
-        ending.failure = ending.failure.map(|failure| failure_reason.unwrap_or(failure));
+        if let Some(failure) = ending.failure {
+            let is_shutdown = ending.is_stopped && self.spec().settings.has_scheduler();
+            let usual = if is_shutdown { STOPPED.to_owned() } else { failure };
+            ending.failure = Some(failure_reason.unwrap_or(usual));
+        }
         self.working.token().cancel();
         self.unfinished.hold(std::mem::take(&mut self.leases));
-        self.unfinished.finish(&ending, lease, remembered).await
+        self.unfinished.finish(ending, lease, remembered).await
+    }
+
+    /// Finishes a run with `db`, which has succeeded if its transaction has committed. `failure` is the reason to record if
+    /// it has not. A lost lease is no error here, because the transaction has reported any that mattered.
+    pub(crate) async fn finish_with_transaction(self, failure: Option<String>) {
+        if self.commit().get().is_none() {
+            self.commit().note(Commit::Pending);
+        }
+        drop(self.finish(Ending { failure, ..Ending::default() }).await);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Takes this library's leases for a run, and gives up those of a run that was cancelled.
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -10,11 +10,10 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Busy, Error, LockName, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::Attempt;
 use super::finish::HeldLease;
+use super::spec::RunSpec;
 use crate::client::Leasehold;
 use crate::config::Wait;
-use crate::jobs::facts::marker::Progress;
 use crate::lease::Lease;
 use crate::primitives::mutex::Lock;
 
@@ -25,15 +24,15 @@ const RELEASE_WAIT: Duration = Duration::from_millis(100);
 /// release is awaited, and if that never arrives the job fails.
 pub(super) async fn acquire(
     client: &Leasehold,
-    attempt: &Attempt,
+    spec: &RunSpec,
     lock: &Lock,
     wait: Option<Wait>,
 ) -> Result<Vec<Lease>> {
     let clock = client.clock();
-    let mut result = acquire_within(client, attempt, lock, wait).await;
+    let mut result = acquire_within(client, spec, lock, wait).await;
     // A holder that was gone before it could be looked up may have been such a run.
     if matches!(&result, Err(Error::Busy(busy)) if busy.holder.is_none() && busy.closed.is_none()) {
-        result = acquire_within(client, attempt, lock, wait).await;
+        result = acquire_within(client, spec, lock, wait).await;
     }
     let gives_up_at = clock.now().after(lock.options(true)?.ttl.saturating_mul(2));
     while let Err(Error::Busy(busy) | Error::TimedOut { busy, .. }) = &result
@@ -42,7 +41,7 @@ pub(super) async fn acquire(
         if clock.now() >= gives_up_at {
             return Err(unreleased_error(client, &busy.name));
         }
-        result = match acquire_within(client, attempt, lock, Some(Wait::For(RELEASE_WAIT))).await {
+        result = match acquire_within(client, spec, lock, Some(Wait::For(RELEASE_WAIT))).await {
             Err(Error::TimedOut { busy, .. }) if wait.is_none() => Err(Error::Busy(busy)),
             result => result,
         };
@@ -70,7 +69,7 @@ async fn is_held_by_ended_run(client: &Leasehold, busy: &Busy) -> Result<bool> {
 
 async fn acquire_within(
     client: &Leasehold,
-    attempt: &Attempt,
+    spec: &RunSpec,
     lock: &Lock,
     wait: Option<Wait>,
 ) -> Result<Vec<Lease>> {
@@ -83,10 +82,10 @@ async fn acquire_within(
             }
         };
     }
-    if attempt.names().count() == 1 {
+    if spec.names().count() == 1 {
         return Ok(vec![acquire!(lock)?]);
     }
-    let all = client.lock_all(attempt.names()).each(|other| lock.clone().in_place_of(&other));
+    let all = client.lock_all(spec.names()).each(|other| lock.clone().in_place_of(&other));
     let mut leases = Box::pin(async { acquire!(all) }).await?.into_leases();
     leases.sort_by_key(|lease| lock.full_name().is_ok_and(|name| name != lease.name()));
     Ok(leases)
@@ -98,48 +97,6 @@ fn unreleased_error(client: &Leasehold, name: &LockName) -> Error {
         .about(name)
         .with_message("an earlier run of this client has ended, but the store has not released its lease")
         .into()
-}
-
-/// Leases under which no work has run. They are released without a cooldown.
-pub(super) struct Unused<'a> {
-    pub(super) leases: Vec<Lease>,
-    pub(super) attempt: &'a Arc<Attempt>,
-    pub(super) client: &'a Leasehold,
-}
-
-impl Unused<'_> {
-    pub(super) async fn release(mut self) {
-        while let Some(lease) = self.leases.pop() {
-            let name = lease.name().clone();
-            let token = lease.token();
-            if let Err(error @ Error::Store(_)) = lease.unused().release().await {
-                tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
-            }
-        }
-    }
-}
-
-impl Drop for Unused<'_> {
-    /// A call that is cancelled during its start first withdraws what that has stored.
-    fn drop(&mut self) {
-        let leases: Vec<_> = self.leases.drain(..).map(Lease::unused).collect();
-        let is_open = {
-            let state = self.attempt.state();
-            state.own.is_some() && state.end_progress == Progress::Unwritten
-        };
-        if leases.is_empty() || !is_open {
-            return;
-        }
-        let leases = EndingLeases::new(self.client, leases);
-        let client = self.client.clone();
-        let attempt = self.attempt.clone();
-        let withdraw = async move {
-            attempt.withdraw(&client, client.client.shared.timeout).await;
-            drop(leases);
-        };
-        // A closed client has released the leases.
-        drop(self.client.client.call(move |engine| engine.spawn_until_exit(withdraw)));
-    }
 }
 
 /// The leases of a run that has ended. The next run of the same client waits for them, instead of being skipped.

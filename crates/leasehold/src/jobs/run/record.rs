@@ -2,28 +2,35 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture, join};
-use leasehold_core::{MAX_DURATION, Owner, RecordKind, Result};
+use leasehold_core::{Lost, MAX_DURATION, Owner, RecordKind, Result};
 
-use super::attempt::Attempt;
+use super::spec::RunSpec;
 use crate::client::Leasehold;
-use crate::history::{History, Outcome, RecordText, SkipReason, millis};
+use crate::config::OnceAfter;
+use crate::history::{EndedRun, History, Outcome, RecordText, SkipReason, millis};
 use crate::jobs::decide::limits::{self, START_ALLOWANCE};
-use crate::jobs::decide::overdue;
 use crate::jobs::decide::timetable::Timetable;
+use crate::jobs::decide::{overdue, settle};
 use crate::jobs::facts::attempts::Count;
 use crate::jobs::facts::definition::Counts;
 use crate::jobs::facts::entry::{self, Entry};
 use crate::jobs::facts::pauses;
 use crate::jobs::facts::pauses::past::{Excuses, PastPauses};
-use crate::jobs::facts::record::{NewRecord, ReadPast, Recorded};
-use crate::jobs::outcome::{AttemptEnd, Overdue, Warning};
+use crate::jobs::facts::record::{NewRecord, PendingPast, ReadPast, Recorded};
+use crate::jobs::facts::triggers::{self, Source, TriggerResult};
+use crate::jobs::outcome::{AttemptEnd, Overdue, RunEnd, Warning};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::Recording;
 
 /// How long after the next firing a skip is kept at most, for a scheduler whose clock is behind.
 const SKIP_MARGIN: Duration = Duration::from_secs(600);
+
+/// What the record of a success says if its release has found the lease gone.
+const LOST_AT_THE_END: &str = "its lease was lost as it ended";
+
+/// A shell adds this to the number of the signal that has ended a command.
+const SIGNALLED: i64 = 128;
 
 /// A record that has yet to be written. The default has nothing to write.
 #[derive(Default)]
@@ -43,107 +50,163 @@ impl PendingRecord {
     }
 }
 
-impl Attempt {
-    /// Prepares a record by `owner`. [`finish`](Self::finish) does that for a run under a lease, so a front end needs this
-    /// only for a skip, or for work without a lease.
-    pub fn record(&self, client: &Leasehold, owner: &Owner, text: RecordText) -> PendingRecord {
-        // A run that has lost its lease has had no release.
-        self.remove_work_marker(client).now_or_never();
-        let is_skip = text.outcome.as_ref().is_some_and(|outcome| outcome.kind() == RecordKind::Skip);
-        if is_skip && self.is_provisional() {
-            return PendingRecord::default();
-        }
-        let (own, ended, warning) = {
-            let mut state = self.state();
-            (
-                state.own.as_ref().map(|own| own.count),
-                state.ended.map(|(end, _)| end),
-                state.start_warning.take(),
-            )
-        };
-        // Nothing else shows a scheduler that starts later that a job without attempts has had its try.
-        let is_spent = self.settings.policy.role == Role::OnlyTry
-            && !text.is_success()
-            && text.reason != Some(SkipReason::Done)
-            && (is_skip || ended != Some(AttemptEnd::Stopped));
-        let skip =
-            is_spent.then(|| self.store_skip(client, text.reason.clone().unwrap_or(SkipReason::GaveUp)));
-        let text = match own.zip(ended).filter(|_| !is_skip) {
-            Some((count, end)) => self.with_attempt(text, count, end),
-            None => text,
-        };
-        let result = self.report_result(client, &owner.host, &text);
-        let record = self.record_of(client, owner, text);
-        PendingRecord(Some(Box::pin(async move {
-            let (recorded, _) = join(record.write(), OptionFuture::from(skip)).await;
-            // Last, so that whoever waits for it finds the record. A scheduler reports it if this fails.
-            OptionFuture::from(result).await;
-            Ok(warning.into_iter().chain(recorded?).collect())
-        })))
-    }
+/// The newest attempt that a run has seen at its slot.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct NewestAttempt {
+    /// Its token, or 0.
+    pub(super) token: u64,
+    pub(super) has_ended: bool,
+}
 
-    /// Stores that the firing is skipped, so that no scheduler that starts later runs it.
-    pub(crate) fn store_skip(
-        &self,
-        client: &Leasehold,
-        reason: SkipReason,
-    ) -> BoxFuture<'static, Result<()>> {
-        let after = self.observations(|it| (it.newest_token, it.has_newest_ended));
-        // Only the latest firing is asked about, and one slot may have thousands.
-        let lasting = self.next_firing_at.map(|next_at| {
-            let interval = Duration::from_micros(next_at.saturating_sub(self.requested_at));
-            let left = Duration::from_micros(next_at.saturating_sub(client.clock().wall_micros()));
-            (left + interval.min(SKIP_MARGIN)).min(MAX_DURATION)
-        });
-        let put = self.series(client).map(|series| Some(series?.0.put_skip(reason, after, lasting?)));
-        Box::pin(async move { OptionFuture::from(put?).await.unwrap_or(Ok(())) })
-    }
+/// What a record depends on, besides its text.
+#[derive(Debug, Default)]
+pub(super) struct Circumstances {
+    /// The read that was started for it.
+    pub(super) past: Option<PendingPast>,
+    pub(super) newest_attempt: NewestAttempt,
+    /// Whether the run was stopped in order.
+    pub(super) was_stopped: bool,
+    /// Whether it has failed, and no attempt follows.
+    pub(super) is_last_attempt: bool,
+    /// What its start has found.
+    pub(super) warning: Option<Warning>,
+}
 
-    /// Starts to read what the record needs, so that this takes no round trip of its own.
-    pub(super) fn read_for_record(&self, client: &Leasehold) {
-        if let Ok(Some(read)) = ReadPast::of(client, self.name(), &self.settings) {
-            self.state().past = Some(read.start(client.clone()));
-        }
-    }
+/// Returns the text for a run that has ended, if it gets a record. `lost` may also have been found by the release.
+pub(super) fn text_of_end(
+    spec: &RunSpec,
+    end: &RunEnd,
+    lost: Option<&Lost>,
+    is_marked: bool,
+) -> Option<RecordText> {
+    let outcome = settle::outcome(end, lost, is_marked, &spec.settings)?;
+    let error = match outcome {
+        Outcome::Ok if lost.is_some() => Some(LOST_AT_THE_END.to_owned()),
+        Outcome::AtMost if lost.is_some() => None,
+        Outcome::Ok | Outcome::Lost => None,
+        _ => end.details.error.clone(),
+    };
+    let ms = end.took.map(millis).or(end.details.ms);
+    Some(RecordText { outcome: Some(outcome), ms, error, ..end.details.clone() })
+}
 
-    /// Prepares a record with the job's details. The run may be another's.
-    pub(super) fn record_of(&self, client: &Leasehold, owner: &Owner, text: RecordText) -> PendingRecord {
-        let also = &self.target.also;
-        let full_names =
-            also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
-        let text = RecordText {
-            host: Some(owner.host.clone()),
-            slot: self.slot().map(|slot| slot.key().to_owned()),
-            also: Some(full_names.collect()).filter(|_| !also.is_empty()),
-            overdue_ms: self.settings.overdue.map(millis),
-            ignores_pauses: (!self.settings.respects_pauses).then_some(true),
-            error: text.error.as_deref().map(RecordText::short_error),
-            ..text
-        };
-        let ahead = self.state().past.take();
-        let Some(record) =
-            NewRecord::new(client, (self.name(), &self.settings), owner, text, ahead).transpose()
-        else {
-            return PendingRecord::default();
-        };
-        let client = client.clone();
-        PendingRecord(Some(Box::pin(async move { write(&client, &record?).await })))
+/// Prepares the record of this run or skip, with what its scheduler and its trigger need to know.
+pub(super) fn of_own_run(
+    client: &Leasehold,
+    spec: &RunSpec,
+    owner: &Owner,
+    text: RecordText,
+    circumstances: Circumstances,
+) -> PendingRecord {
+    let Circumstances { past, newest_attempt, was_stopped, is_last_attempt, warning } = circumstances;
+    let is_skip = text.outcome.as_ref().is_some_and(|outcome| outcome.kind() == RecordKind::Skip);
+    if is_skip && spec.is_provisional() {
+        return PendingRecord::default();
     }
+    let is_only_try = spec.settings.policy.role == Role::OnlyTry;
+    let mut skip = None;
+    // Nothing else shows a scheduler that starts later that a job without attempts has had its try.
+    if is_only_try && !text.is_success() && text.reason != Some(SkipReason::Done) && !was_stopped {
+        let reason = text.reason.clone().unwrap_or(SkipReason::GaveUp);
+        skip = Some(store_skip(client, spec, reason, newest_attempt));
+    }
+    let is_last = is_only_try || text.is_success() || is_last_attempt;
+    let result = if is_last { report_to_trigger(client, spec, &owner.host, &text) } else { None };
+    let record = of_any_run(client, spec, owner, text, past);
+    PendingRecord(Some(Box::pin(async move {
+        let (recorded, _) = join(record.write(), OptionFuture::from(skip)).await;
+        // Last, so that whoever waits for it finds the record. A scheduler reports it if this fails.
+        OptionFuture::from(result).await;
+        Ok(warning.into_iter().chain(recorded?).collect())
+    })))
+}
 
-    /// Adds an attempt's details to its record.
-    pub(super) fn with_attempt(&self, text: RecordText, count: Count, end: AttemptEnd) -> RecordText {
-        let recovery = self.settings.recovery.filter(|_| end != AttemptEnd::Succeeded);
-        let delay = recovery.and_then(|recovery| limits::delay_after(count, end, &recovery).ok());
-        let is_awaited = |delay: &Duration| self.settings.standby().is_none_or(|standby| *delay <= standby);
-        let cooldown = self.settings.cooldown(Duration::from_millis(text.ms.unwrap_or(0)), false);
-        RecordText {
-            attempt: Some(count.number),
-            takeover: count.is_takeover.then_some(true),
-            retry_within_ms: delay
-                .filter(is_awaited)
-                .map(|delay| millis(delay.max(cooldown) + START_ALLOWANCE)),
-            ..text
-        }
+/// Prepares a record with the job's details. The run may be another's.
+pub(super) fn of_any_run(
+    client: &Leasehold,
+    spec: &RunSpec,
+    owner: &Owner,
+    text: RecordText,
+    past: Option<PendingPast>,
+) -> PendingRecord {
+    let settings = &spec.settings;
+    let also = &spec.target.also;
+    let full_names = also.iter().filter_map(|name| Some(name.within(client.namespace()).ok()?.to_string()));
+    let text = RecordText {
+        host: Some(owner.host.clone()),
+        slot: spec.slot().map(|slot| slot.key().to_owned()),
+        also: if also.is_empty() { None } else { Some(full_names.collect()) },
+        overdue_ms: settings.overdue.map(millis),
+        ignores_pauses: if settings.respects_pauses { None } else { Some(true) },
+        error: text.error.as_deref().map(RecordText::short_error),
+        ..text
+    };
+    let Some(record) = NewRecord::new(client, (spec.name(), settings), owner, text, past).transpose() else {
+        return PendingRecord::default();
+    };
+    let client = client.clone();
+    PendingRecord(Some(Box::pin(async move { write(&client, &record?).await })))
+}
+
+/// Starts to read what a record needs, so that this takes no round trip of its own.
+pub(super) fn read_ahead(client: &Leasehold, spec: &RunSpec) -> Option<PendingPast> {
+    let read = ReadPast::of(client, spec.name(), &spec.settings).ok()??;
+    Some(read.start(client.clone()))
+}
+
+/// Stores that the firing is skipped, so that no scheduler that starts later runs it.
+pub(super) fn store_skip(
+    client: &Leasehold,
+    spec: &RunSpec,
+    reason: SkipReason,
+    after: NewestAttempt,
+) -> BoxFuture<'static, Result<()>> {
+    // Only the latest firing is asked about, and one slot may have thousands.
+    let lasting = spec.next_firing_at.map(|next_at| {
+        let interval = Duration::from_micros(next_at.saturating_sub(spec.requested_at));
+        let left = Duration::from_micros(next_at.saturating_sub(client.clock().wall_micros()));
+        (left + interval.min(SKIP_MARGIN)).min(MAX_DURATION)
+    });
+    let after = (after.token, after.has_ended);
+    let put = spec.series(client).map(|series| Some(series?.0.put_skip(reason, after, lasting?)));
+    Box::pin(async move { OptionFuture::from(put?).await.unwrap_or(Ok(())) })
+}
+
+/// Prepares the write that gives `leasehold trigger` the result of its last run, if it has asked for this one.
+fn report_to_trigger(
+    client: &Leasehold,
+    spec: &RunSpec,
+    host: &str,
+    text: &RecordText,
+) -> Option<BoxFuture<'static, Result<()>>> {
+    let id = spec.target.trigger.as_ref()?.id.clone();
+    let failure = match &text.reason {
+        Some(SkipReason::Done) if spec.settings.marks_after(OnceAfter::Success) => None,
+        Some(reason) => Some(format!("skipped ({reason})")),
+        None => EndedRun::of(text, Duration::ZERO).reason,
+    };
+    let result = TriggerResult {
+        failure: failure.as_deref().map(RecordText::short_error),
+        outcome: text.outcome.clone(),
+        exit_code: text.exit_code.or(text.signal.map(|signal| SIGNALLED + signal)),
+        host: Some(host.to_owned()),
+    };
+    let client = client.clone();
+    let job = spec.name().clone();
+    Some(Box::pin(async move { triggers::close(&client, &job, &id, (Source::Run, result)).await }))
+}
+
+/// Adds an attempt's details to its record.
+pub(super) fn with_attempt(spec: &RunSpec, text: RecordText, count: Count, end: AttemptEnd) -> RecordText {
+    let recovery = spec.settings.recovery.filter(|_| end != AttemptEnd::Succeeded);
+    let delay = recovery.and_then(|recovery| limits::delay_after(count, end, &recovery).ok());
+    let is_awaited = |delay: &Duration| spec.settings.standby().is_none_or(|standby| *delay <= standby);
+    let cooldown = spec.settings.cooldown(Duration::from_millis(text.ms.unwrap_or(0)), false);
+    RecordText {
+        attempt: Some(count.number),
+        takeover: count.is_takeover.then_some(true),
+        retry_within_ms: delay.filter(is_awaited).map(|delay| millis(delay.max(cooldown) + START_ALLOWANCE)),
+        ..text
     }
 }
 

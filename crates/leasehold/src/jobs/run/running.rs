@@ -8,20 +8,19 @@ use futures_util::future::{BoxFuture, Either, OptionFuture, join, select};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     BootTime, Code, Error, LockMode, LockName, Lost, LostReason, Op, Result, StoreError, StoreErrorKind,
-    Token,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Attempt, Runner};
-use super::finish::Finished;
+use super::finish::{Finishing, HeldLease};
 use super::leases::{DroppedLeases, EndingLeases, OwnLeases};
-use super::record::PendingRecord;
+use super::record::{self, PendingRecord};
+use super::started::{Finished, FollowUp, Started};
+use super::writes::marker_error;
 use crate::client::Leasehold;
-use crate::config::OnceAfter;
 use crate::history::{RecordText, millis, utc};
 use crate::jobs::decide::settle::MarkerChange;
 use crate::jobs::facts::{marker, replace};
-use crate::jobs::outcome::{Ending, RunEnd, Warning, WorkResult};
+use crate::jobs::outcome::{Commit, Committed, Ending, RunEnd, Warning, WorkResult};
 use crate::jobs::policy::FailedRelease;
 use crate::lease::Lease;
 use crate::primitives::run::first_lost;
@@ -31,61 +30,123 @@ const LIMIT_GRACE: Duration = Duration::from_secs(5);
 /// How long the caller of committed work waits for the store. Its transaction has already settled the matter.
 const COMMITTED_WAIT: Duration = Duration::from_secs(3);
 
-/// A run whose work has begun.
+/// The reason in the record of a run whose schedule was stopped, whichever error the stop has caused in its work.
+pub(super) const STOPPED: &str = "stopped";
+
+/// A run whose work has begun. Its caller, its time limit and its drop may each end it, so they share it.
 #[derive(Debug, Clone)]
 pub(super) struct Running {
     pub(super) client: Leasehold,
-    pub(super) attempt: Arc<Attempt>,
-    pub(super) token: Token,
-    pub(super) waited: Duration,
-    /// When the work started, on the boot clock and in wall-clock microseconds.
-    pub(super) started: (BootTime, u64),
+    pub(super) started: Arc<Started>,
+    waited: Duration,
+    started_at: BootTime,
+    /// The same time in wall-clock microseconds.
+    started_at_wall: u64,
     /// Limits the writes of its ending to one TTL.
-    pub(super) stop: CancellationToken,
+    stop: CancellationToken,
     /// Keeps a client open that closes when it is idle.
-    pub(super) _run: Arc<()>,
+    _open: Arc<()>,
+}
+
+/// How a run has ended, and what its transaction has committed.
+#[derive(Debug, Clone)]
+struct Conclusion {
+    end: RunEnd,
+    committed: Option<Committed>,
 }
 
 impl Running {
-    fn runner(&self, retry_for: Duration) -> Runner<'_> {
-        Runner { owner: self.client.owner(), token: self.token, retry_for }
+    pub(super) fn new(
+        client: &Leasehold,
+        started: Arc<Started>,
+        waited: Duration,
+        stop: CancellationToken,
+        open: Arc<()>,
+    ) -> Self {
+        let started_at = client.clock().now();
+        let started_at_wall = client.clock().wall_micros();
+        Self { client: client.clone(), started, waited, started_at, started_at_wall, stop, _open: open }
+    }
+
+    fn name(&self) -> &LockName {
+        self.started.spec().name()
+    }
+
+    /// Concludes the run. With `db`, only the `commit` says whether the work has succeeded.
+    fn conclude(
+        &self,
+        ending: Ending,
+        commit: Option<Commit>,
+        held: Result<(), Lost>,
+        remembered: Option<String>,
+    ) -> Conclusion {
+        let (work, error) = match commit {
+            Some(Commit::Done(committed)) => {
+                // The fence has protected the commit, even if the lease has ended since.
+                let remembered = committed.remembered.clone().map(|remembered| remembered.0);
+                let end =
+                    RunEnd { cooldown: ending.cooldown, remembered, ..self.end(WorkResult::Succeeded, None) };
+                return Conclusion { end, committed: Some(committed) };
+            }
+            // A stopped run uses no retry.
+            Some(Commit::Blocked) => (WorkResult::Stopped, Some("blocked by an open transaction".to_owned())),
+            Some(Commit::Pending) if ending.failure.is_none() => {
+                (WorkResult::Failed, Some("its transaction was rolled back".to_owned()))
+            }
+            Some(Commit::Pending) | None => (ending.work(), ending.failure),
+        };
+        let end = RunEnd { lease: held, cooldown: ending.cooldown, remembered, ..self.end(work, error) };
+        Conclusion { end, committed: None }
+    }
+
+    async fn finish(&self, conclusion: &Conclusion, retry_for: Duration, lease: &impl HeldLease) -> Finished {
+        let Conclusion { end, committed } = conclusion;
+        let finishing = Finishing {
+            run: &self.started,
+            client: &self.client,
+            end,
+            committed: committed.as_ref(),
+            retry_for,
+            lease,
+        };
+        Box::pin(finishing.run()).await
     }
 
     fn end(&self, work: WorkResult, error: Option<String>) -> RunEnd {
         let details = RecordText {
-            started_at: utc(self.started.1),
+            started_at: utc(self.started_at_wall),
             waited_ms: Some(millis(self.waited)),
             error,
             ..RecordText::default()
         };
-        RunEnd { details, ..RunEnd::new(work, self.client.clock().now().since(self.started.0)) }
+        RunEnd { details, ..RunEnd::new(work, self.client.clock().now().since(self.started_at)) }
     }
 
     /// Fails the attempt at its time limit, even if its work cannot be interrupted. Its lease expires some time after
     /// that, and a standby would take an attempt without an ending for one that has died.
     pub(super) fn watch_limit(&self, leases: &[Lease], working: &CancellationToken) {
-        if self.attempt.settings().at_most.is_none() {
+        if self.started.spec().settings.at_most.is_none() {
             return;
         }
         let run = self.clone();
         let leases: Vec<_> = leases.iter().map(Lease::view).collect();
         let working = working.clone();
         let watch = async move {
-            let Self { client, attempt, .. } = &run;
+            let Self { client, started, .. } = &run;
             let overrun = async {
                 let lost = first_lost(&Vec::from_iter(&leases)).await;
-                (lost.reason == LostReason::HeldTooLong).then_some(())?;
+                if lost.reason != LostReason::HeldTooLong {
+                    return None;
+                }
                 let end = run.end(WorkResult::AtMost, None);
-                attempt.settle(client, &end);
-                warn(
-                    attempt.name(),
-                    attempt.store_end(attempt.patience(client, leases.first()?.ttl())).await,
-                );
+                started.settle(client, &end);
+                let patience = started.spec().patience(client, started.writes.runner.retry_for);
+                warn(run.name(), started.writes.store_end(patience, &|| true).await);
                 client.client.sleep(LIMIT_GRACE).await.ok().map(|()| end)
             };
             if let Some(Some(end)) = working.run_until_cancelled(overrun).await {
-                let record = attempt.record_end(client, run.runner(Duration::ZERO), &end, (None, false));
-                write_record(attempt.name(), record).await;
+                let text = record::text_of_end(started.spec(), &end, None, false);
+                write_record(run.name(), started.record(client, text, None)).await;
             }
         };
         // A closed client has released the leases.
@@ -103,33 +164,33 @@ impl Running {
     }
 
     /// Keeps the leases until the marker, or the ending of the attempt, is stored.
-    fn finish_in_background(&self, end: RunEnd, mut leases: Vec<Lease>) {
-        if self.attempt.settle(&self.client, &end).is_expiring || !self.attempt.has_unfinished_writes() {
+    fn finish_in_background(&self, conclusion: Conclusion, mut leases: Vec<Lease>) {
+        if self.started.settle(&self.client, &conclusion.end).is_expiring
+            || !self.started.writes.is_unsettled()
+        {
             leases.clear();
         }
         let leases = DroppedLeases(Mutex::new(Some(EndingLeases::new(&self.client, leases))));
         let run = self.clone();
         self.in_background(async move {
-            let Self { client, attempt, .. } = &run;
-            let finished = attempt.finish(client, run.runner(client.client.shared.timeout), &end, &leases).await;
+            let finished = run.finish(&conclusion, run.client.client.shared.timeout, &leases).await;
             if finished.marked.is_err() {
-                tracing::warn!(target: "leasehold::job", "{} is done, but could not be marked as done", attempt.name());
+                tracing::warn!(target: "leasehold::job", "{} is done, but could not be marked as done", run.name());
             }
             // A cancelled write may have been repeated under another text.
-            warn(attempt.name(), finished.warning.filter(|warning| !matches!(warning, Warning::RanTwice(_))));
-            write_record(attempt.name(), finished.record).await;
+            warn(run.name(), finished.warning.filter(|warning| !matches!(warning, Warning::RanTwice(_))));
+            write_record(run.name(), finished.record).await;
         });
     }
 
     /// Finishes a run whose work has committed. If the store is slow or down, that goes on in the background.
-    async fn finish_committed(&self, end: RunEnd, leases: OwnLeases, lease: Lease) {
+    async fn finish_committed(&self, conclusion: Conclusion, leases: OwnLeases, lease: Lease) {
         let run = self.clone();
         let finish = async move {
-            let Self { client, attempt, .. } = &run;
-            let finished = attempt.finish(client, run.runner(lease.ttl()), &end, &leases).await;
+            let finished = run.finish(&conclusion, lease.ttl(), &leases).await;
             // A caller that got an error would take its work for undone.
             if let Err(error) = run.report(finished, &lease, Ok(())).await {
-                let name = attempt.name();
+                let name = run.name();
                 tracing::warn!(target: "leasehold::job", %name, %error, "the work is committed, and its row keeps it from being repeated");
             }
         };
@@ -146,12 +207,13 @@ impl Running {
 
     /// Records a finished run, and returns the error for its caller. `lease` is a view of the job's own.
     async fn report(&self, finished: Finished, lease: &Lease, held: Result<(), Lost>) -> Result<()> {
-        let Self { client, attempt, .. } = self;
-        let Finished { marked, warning, cooldown: _, released, lost, record } = finished;
-        let name = attempt.name().clone();
+        let client = &self.client;
+        let spec = self.started.spec();
+        let Finished { marked, has_marker, warning, released, lost, record, .. } = finished;
+        let name = spec.name().clone();
         let marked = match (marked, warning) {
             (Err(error), _) => {
-                Err(marker_error(client, attempt, error, lease.check().err().filter(is_real_loss)))
+                Err(marker_error(client, spec, error, lease.check().err().filter(is_real_loss)))
             }
             (Ok(_), Some(Warning::RanTwice(other))) => Err(ran_twice_error(client, lease, &other.by)),
             (Ok(is_marked), warning) => {
@@ -168,7 +230,7 @@ impl Running {
                 // The cooldown ends by itself if this fails.
                 drop(replace::report_stopped(client, &name).await);
             }
-            let may_warn = attempt.has_marker() && tracing::enabled!(tracing::Level::WARN);
+            let may_warn = has_marker && tracing::enabled!(tracing::Level::WARN);
             let eviction = OptionFuture::from(may_warn.then(|| marker::eviction_warning(client)));
             if let ((), Some(Some(warning))) = join(write_record(&name, record), eviction).await {
                 tracing::warn!(%name, "{warning}");
@@ -180,7 +242,7 @@ impl Running {
         self.warn_if_final();
         held?;
         marked?;
-        match (released, lost, attempt.settings().policy.failed_release) {
+        match (released, lost, spec.settings.policy.failed_release) {
             (Some(Err(error)), _, FailedRelease::Fail) => Err(error),
             (_, Some(lost), FailedRelease::FailIfLost) => Err(lost.into()),
             (Some(Err(error)), ..) => {
@@ -192,9 +254,9 @@ impl Running {
     }
 
     fn warn_if_final(&self) {
-        if let Some(why) = self.attempt.why_it_is_final() {
-            let why = self.attempt.explain(why);
-            tracing::warn!(target: "leasehold::job", "{} is not done: {why}", self.attempt.name());
+        if let FollowUp::Final(why) = self.started.follow_up() {
+            let why = self.started.spec().explain(why);
+            tracing::warn!(target: "leasehold::job", "{} is not done: {why}", self.name());
         }
     }
 }
@@ -222,14 +284,15 @@ pub(super) struct Unfinished {
     running: Running,
     leases: OwnLeases,
     /// How the work has ended, once it has. Cancelling the steps that follow does not change that.
-    end: Option<RunEnd>,
+    conclusion: Option<Conclusion>,
+    pub(super) commit: SharedCommit,
     is_finished: bool,
 }
 
 impl Unfinished {
     pub(super) fn new(running: Running) -> Self {
         let leases = OwnLeases { leases: Mutex::default(), stop: running.stop.clone() };
-        Self { running, leases, end: None, is_finished: false }
+        Self { running, leases, conclusion: None, commit: SharedCommit::default(), is_finished: false }
     }
 
     pub(super) fn client(&self) -> &Leasehold {
@@ -248,31 +311,28 @@ impl Unfinished {
     /// `held` is the state of the leases when the work ended.
     pub(super) async fn finish(
         &mut self,
-        ending: &Ending,
+        ending: Ending,
         held: Result<(), Lost>,
         remembered: Option<String>,
     ) -> Result<()> {
         let run = &self.running;
-        let end = run.end(ending.work(), ending.failure.clone());
-        let end = RunEnd { lease: held, cooldown: ending.cooldown, remembered, ..end };
-        let end = &*self.end.insert(run.attempt.as_committed(end));
-        let held = end.lease.clone();
+        let conclusion = &*self.conclusion.insert(run.conclude(ending, self.commit.get(), held, remembered));
+        let held = conclusion.end.lease.clone();
         let lease = self.leases.leases.lock().ignore_poison().first().map(Lease::view);
         let lease = lease.ok_or_else(|| Lost::new(LostReason::Released))?;
-        let settlement = run.attempt.settle(&run.client, end);
+        let settlement = run.started.settle(&run.client, &conclusion.end);
         if settlement.is_expiring && settlement.marker != MarkerChange::Write {
             // The caller must learn of the loss at once, so dropping this finishes the run.
             run.warn_if_final();
             return Ok(held?);
         }
-        if run.attempt.is_committed() {
+        if conclusion.committed.is_some() {
             self.is_finished = true;
             let leases = OwnLeases { leases: Mutex::new(self.leases.take()), stop: run.stop.clone() };
-            Box::pin(run.finish_committed(end.clone(), leases, lease)).await;
+            Box::pin(run.finish_committed(conclusion.clone(), leases, lease)).await;
             return Ok(());
         }
-        let finished =
-            Box::pin(run.attempt.finish(&run.client, run.runner(lease.ttl()), end, &self.leases)).await;
+        let finished = run.finish(conclusion, lease.ttl(), &self.leases).await;
         self.is_finished = true;
         run.report(finished, &lease, held).await
     }
@@ -283,9 +343,30 @@ impl Drop for Unfinished {
         if self.is_finished {
             return;
         }
-        let cancelled = || self.running.end(WorkResult::Stopped, Some("cancelled".to_owned()));
-        let end = self.end.take().unwrap_or_else(|| self.running.attempt.as_committed(cancelled()));
-        self.running.finish_in_background(end, self.leases.take());
+        let conclusion = self.conclusion.take().unwrap_or_else(|| {
+            let cancelled = Ending { is_stopped: true, ..Ending::failed("cancelled") };
+            self.running.conclude(cancelled, self.commit.get(), Ok(()), None)
+        });
+        self.running.finish_in_background(conclusion, self.leases.take());
+    }
+}
+
+/// How far the transaction of a run with `db` has got. The transaction and the run each have a clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SharedCommit(Arc<Mutex<Option<Commit>>>);
+
+impl SharedCommit {
+    /// Returns `None` for a run without `db`.
+    pub(crate) fn get(&self) -> Option<Commit> {
+        self.0.lock().ignore_poison().clone()
+    }
+
+    /// Notes how far the transaction has got. Committed work stays so.
+    pub(crate) fn note(&self, commit: Commit) {
+        let mut current = self.0.lock().ignore_poison();
+        if !matches!(*current, Some(Commit::Done(_))) {
+            *current = Some(commit);
+        }
     }
 }
 
@@ -319,31 +400,4 @@ fn ran_twice_error(client: &Leasehold, lease: &Lease, by: &str) -> Error {
         .code(Code::LOST)
         .help("check for duplicate effects; a resource that checks fencing tokens would have rejected one of the runs")
         .into()
-}
-
-/// Builds the error for a marker write that failed or has an unknown outcome.
-pub(super) fn marker_error(
-    client: &Leasehold,
-    attempt: &Attempt,
-    failed: Error,
-    lost: Option<Lost>,
-) -> Error {
-    let (what, help) = if attempt.settings().marks_after(OnceAfter::Start) {
-        (
-            "the work was not started: it could not be marked as started",
-            "try again; if the work is then reported as done by this client, call forget",
-        )
-    } else {
-        (
-            "the work is done, but could not be marked as done, so it may run again",
-            "check whether the work took effect before running it again",
-        )
-    };
-    let why = lost.as_ref().map_or_else(String::new, |lost| format!("{lost}: "));
-    let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, client.store())
-        .about(&attempt.name().within(client.namespace()).unwrap_or_else(|_| attempt.name().clone()))
-        .with_message(format!("{what}: {why}{failed}"))
-        .code(if lost.is_some() { Code::LOST } else { failed.code() })
-        .help(help);
-    if failed.outcome_unknown() { error.unknown() } else { error }.because(failed).into()
 }

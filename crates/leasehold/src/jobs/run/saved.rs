@@ -1,19 +1,25 @@
 //! A run that another process finishes. The HTTP service keeps it in the lease's handle.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{LockName, Owner, Result, Token};
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{Attempt, Runner};
-use super::start::owner_of;
+use super::claimant::Runner;
+use super::finish::HeldLease;
+use super::spec::RunSpec;
+use super::standby::Standby;
+use super::start::{Findings, owner_of};
+use super::started::Started;
+use super::writes::Writes;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnFail, OnceAfter};
-use crate::history::{micros, millis};
+use crate::history::{RecordText, micros, millis};
 use crate::jobs::decide::settle;
 use crate::jobs::facts::attempts::Count;
 use crate::jobs::facts::lock::LockState;
-use crate::jobs::facts::statement::WorkMarker;
+use crate::jobs::outcome::{RunEnd, WorkResult};
 use crate::jobs::policy::Rules;
 use crate::jobs::settings::{JobOptions, JobSettings};
 use crate::markers::OnceSpec;
@@ -71,14 +77,14 @@ impl SavedAttempt {
         self.once.is_some() || self.overdue_ms.is_some()
     }
 
-    /// Rebuilds the run, with its other locks. `file` supplies the overdue limit if the run has none.
+    /// Rebuilds what the run is for, with its other locks. `file` supplies the overdue limit if the run has none.
     pub fn restore(
         &self,
         name: &LockName,
         also: Vec<LockName>,
         file: &LockSettings,
         rules: Rules,
-    ) -> Result<Attempt> {
+    ) -> Result<RunSpec> {
         let duration = |ms: Option<u64>| ms.map(Duration::from_millis);
         let once =
             self.once.as_deref().map(|text| if self.is_key { OnceSpec::key(text) } else { text.parse() });
@@ -109,28 +115,49 @@ impl SavedAttempt {
             once.old_zone = self.old_tz.as_deref().map(str::parse).transpose()?;
         }
         let requested_at = self.at.saturating_sub(duration(self.tolerance_ms).map_or(0, micros));
-        Ok(Attempt::new(name.clone(), also, settings, requested_at))
+        Ok(RunSpec::new(name.clone(), also, settings, requested_at))
     }
 
-    /// Tells the restored run who holds it, so that it knows what its start has stored.
-    pub fn resume(&self, attempt: &Attempt, client: &Leasehold, runner: Runner<'_>) -> Result<()> {
-        if attempt.settings.marks_after(OnceAfter::Start) {
-            attempt.marker.adopt(attempt.slot_marker(client, runner, None)?);
+    /// Takes up the [restored](Self::restore) run as started by `runner`, without a request.
+    pub fn resume(
+        &self,
+        spec: impl Into<Arc<RunSpec>>,
+        client: &Leasehold,
+        runner: Runner,
+    ) -> Result<Started> {
+        let spec = spec.into();
+        let mut writes = Writes::new(spec.clone(), runner);
+        if spec.settings.marks_after(OnceAfter::Start) {
+            writes.marker.adopt(spec.slot_marker(client, &writes.runner, None, None)?);
         }
         if let Some(count) = self.count {
-            attempt.adopt(runner, count);
+            writes.adopt_attempt(count);
         }
-        if attempt.states_work() && (attempt.listed_as().is_none() || self.work_marker.is_some()) {
-            let marker = WorkMarker::new(attempt.target.full_lock(client)?, runner.token.get());
-            attempt.state().work_marker = Some(marker);
+        if spec.states_work() && (spec.listed_as().is_none() || self.work_marker.is_some()) {
+            writes.adopt_work_marker(client)?;
         }
-        Ok(())
+        Ok(Started::new(writes, Findings::default()))
     }
-}
 
-impl Attempt {
-    /// Saves the run.
-    pub fn save(&self) -> SavedAttempt {
+    /// Finishes and records the restored run as killed, even if its work had succeeded: nothing has marked it as done.
+    /// `took` is `None` if the work had not begun.
+    ///
+    /// Release the lease only afterwards, so that the failure cannot seem newer than the next holder's success.
+    pub async fn record_as_killed(
+        &self,
+        spec: RunSpec,
+        client: &Leasehold,
+        runner: Runner,
+        took: Option<Duration>,
+        details: RecordText,
+    ) -> Result<()> {
+        let end = RunEnd { took, details, ..RunEnd::new(WorkResult::Killed, Duration::ZERO) };
+        let finished = self.resume(spec, client, runner)?.finish(client, &end, &ReleasedLater).await;
+        finished.record.write().await.map(drop)
+    }
+
+    pub(super) fn of(writes: &Writes) -> Self {
+        let spec = &writes.spec;
         let JobSettings {
             once,
             at_least,
@@ -146,17 +173,17 @@ impl Attempt {
             overlaps: _,
             records_slots: _,
             siblings: _,
-        } = &self.settings;
+        } = &spec.settings;
         let once = once.as_ref();
         let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);
-        let has_work_marker = self.listed_as().is_some() && self.state().work_marker.is_some();
-        SavedAttempt {
+        let has_work_marker = spec.listed_as().is_some() && writes.has_work_marker();
+        Self {
             once: once.map(|once| once.spec.text()),
             is_key: once.is_some_and(|once| once.spec.is_literal()),
             tz: once.map(|once| once.zone.to_string()),
-            at: self.requested_at.saturating_add(once.map_or(0, |once| micros(once.tolerance))),
+            at: spec.requested_at.saturating_add(once.map_or(0, |once| micros(once.tolerance))),
             old_tz: once.and_then(|once| once.old_zone.as_ref()).map(ToString::to_string),
-            after: self.settings.marks_after(OnceAfter::Start).then(|| OnceAfter::Start.to_string()),
+            after: spec.settings.marks_after(OnceAfter::Start).then(|| OnceAfter::Start.to_string()),
             keep_ms: once.and_then(|once| once.keep).map(millis),
             tolerance_ms: once.and_then(|once| unless_zero(once.tolerance)),
             at_least_ms: unless_zero(*at_least),
@@ -167,30 +194,33 @@ impl Attempt {
             standby_ms: recovery.map(|recovery| millis(recovery.standby)),
             retries: recovery.map(|recovery| recovery.retries),
             retry_delay_ms: recovery.map(|recovery| millis(recovery.retry_delay)),
-            count: self.count(),
+            count: writes.count(),
             work_marker: has_work_marker.then_some(true),
         }
     }
+}
 
-    /// Returns the holder and the age of the attempt with this token, if its success may still be marked although its lease
-    /// is gone. That is so if the job has a standby, and nobody has taken over.
-    pub async fn find_unclaimed(
-        &self,
-        client: &Leasehold,
-        token: Token,
-    ) -> Result<Option<(Owner, Duration)>> {
-        if self.settings.standby().is_none() {
-            return Ok(None);
-        }
-        let facts = self.read(client, LockState::read(client, &self.target).await?).await?;
-        let attempt = settle::unclaimed_attempt(&facts, token.get(), &self.settings);
-        Ok(attempt.map(|attempt| (owner_of(&attempt.text.holder), attempt.marker.age)))
-    }
+/// A lease that its holder releases after the record.
+struct ReleasedLater;
 
-    /// Returns the run as it was `age` ago, if that was in another slot. A repeated request gets an earlier grant.
-    pub fn backdated(&self, age: Duration) -> Option<Self> {
-        let at = self.requested_at.saturating_sub(micros(age));
-        let earlier = Self::new(self.name().clone(), self.target.also.clone(), self.settings.clone(), at);
-        (earlier.slot()?.key() != self.slot()?.key()).then_some(earlier)
+impl HeldLease for ReleasedLater {
+    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> Result<()> {
+        Ok(())
     }
+}
+
+/// Returns the holder and the age of the attempt with this token, if its success may still be marked although its lease is
+/// gone. That is so if the job has a standby, and nobody has taken over.
+pub async fn find_unclaimed(
+    client: &Leasehold,
+    spec: &RunSpec,
+    token: Token,
+) -> Result<Option<(Owner, Duration)>> {
+    if spec.settings.standby().is_none() {
+        return Ok(None);
+    }
+    let lock = LockState::read(client, &spec.target).await?;
+    let facts = Standby::new(spec.clone()).read(client, lock).await?;
+    let attempt = settle::unclaimed_attempt(&facts, token.get(), &spec.settings);
+    Ok(attempt.map(|attempt| (owner_of(&attempt.text.holder), attempt.marker.age)))
 }

@@ -10,7 +10,7 @@ use crate::client::Leasehold;
 use crate::history::millis;
 use crate::jobs::facts::triggers::Trigger;
 use crate::jobs::policy::Role;
-use crate::jobs::run::attempt::{Assignment, Attempt};
+use crate::jobs::run::spec::{Assignment, RunSpec};
 use crate::jobs::settings::{JobOptions, JobSettings, OnceSettings};
 use crate::lease::Lease;
 use crate::markers::{FixedSlot, OnceSpec};
@@ -101,10 +101,10 @@ impl Firing {
         })
     }
 
-    /// Creates the run. Its `settings` come from options that this firing was [applied to](Self::apply_to).
+    /// Describes the run. Its `settings` come from options that this firing was [applied to](Self::apply_to).
     #[must_use]
-    pub fn attempt(&self, name: LockName, also: Vec<LockName>, settings: JobSettings) -> Attempt {
-        self.assign(Attempt::new(name, also, settings, self.at_micros))
+    pub fn spec(&self, name: LockName, also: Vec<LockName>, settings: JobSettings) -> RunSpec {
+        self.assign(RunSpec::new(name, also, settings, self.at_micros))
     }
 
     /// Takes over the job's lock, if the scheduler has claimed a placeholder for this try and still has it.
@@ -129,10 +129,10 @@ impl Firing {
 
     /// Makes a run that was restored the run of this firing again.
     #[must_use]
-    pub fn assign(&self, attempt: Attempt) -> Attempt {
+    pub fn assign(&self, spec: RunSpec) -> RunSpec {
         let Self { is_last, slot, siblings, next_start, next_at, trigger, .. } = self.clone();
         let trigger = trigger.map(|trigger| *trigger);
         let role = if self.has_standby() { Role::Try { is_last } } else { Role::OnlyTry };
-        attempt.assigned(Assignment { role, slot, siblings, next_start, next_at, trigger })
+        spec.assigned(Assignment { role, slot, siblings, next_start, next_at, trigger })
     }
 }

@@ -22,10 +22,11 @@ use crate::jobs::decide::scheduler::step::TryResult;
 use crate::jobs::facts::login::check_login;
 use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::job::stop::StopHandle;
+use crate::jobs::job::work::{Perform, Plain};
 use crate::jobs::outcome::{AttemptEnd, Skip};
-use crate::jobs::run::attempt::Attempt;
-use crate::jobs::run::begin::warn_of_own_file;
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::library::warn_of_own_file;
+use crate::jobs::run::started::Started;
 
 /// The runs of a scheduled job.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ pub(crate) struct Runs {
     /// It tells the client's other schedules of the same name about this one.
     active: Arc<ActiveSchedule>,
     /// The run that was returned last.
-    last: Option<Arc<Attempt>>,
+    last: Option<Arc<Started>>,
 }
 
 impl Runs {
@@ -70,7 +71,7 @@ impl Runs {
             }
         };
         let run = active.stop.run_until_cancelled(begin).await.flatten()?;
-        *last = Some(run.steps());
+        *last = Some(run.started());
         run.leases().iter().for_each(|lease| job.client.client.schedulers.add_run(lease.shared()));
         if let Some(grace) = job.stop_grace {
             run.interrupt_after(after_grace(job.client.clone(), active.stop.clone(), grace));
@@ -117,7 +118,7 @@ impl Job {
     async fn begin_firing(&self, firing: &Firing) -> Result<ControlFlow<Skip, JobRun>> {
         let file = self.file();
         let (name, also, settings) = self.resolve(firing.apply_to(self.options.clone()?)?, &file)?;
-        self.begin_as(firing.attempt(name, also, settings), &file).await
+        self.begin_as(firing.spec(name, also, settings), &file).await
     }
 
     /// Sets how late a [schedule](Self::schedule) may start the latest firing after a time in which no scheduler was up.
@@ -177,10 +178,18 @@ impl Job {
         &self,
         work: impl AsyncFnOnce(&JobRun) -> Result<T, E> + Clone,
     ) -> Result<()> {
+        self.perform_scheduled(Plain(work)).await
+    }
+
+    /// Does the work of each firing, until the schedule ends.
+    pub(crate) async fn perform_scheduled<T, E: fmt::Display>(
+        &self,
+        mut work: impl Perform<T, E>,
+    ) -> Result<()> {
         let mut runs = self.runs(self.firings()?)?;
         runs.check_login().await?;
         while let Some(run) = Box::pin(runs.next()).await {
-            let outcome = Box::pin(AssertUnwindSafe(Self::perform(run, work.clone())).catch_unwind()).await;
+            let outcome = Box::pin(AssertUnwindSafe(work.perform(run)).catch_unwind()).await;
             runs.log(outcome);
         }
         Ok(())
@@ -188,8 +197,8 @@ impl Job {
 
     /// Returns the starts of the job's periods.
     pub(crate) fn firings(&self) -> Result<Firings> {
-        let attempt = self.attempt(&self.file())?;
-        let once = attempt.settings().once.as_ref();
+        let spec = self.spec(&self.file())?;
+        let once = spec.settings().once.as_ref();
         Ok(once.and_then(|once| Firings::of_period(&once.spec, &once.zone)).ok_or_else(no_period)?)
     }
 
@@ -211,19 +220,19 @@ impl Job {
     /// Starts the job's schedule, without a request.
     pub(crate) fn runs(&self, firings: Firings) -> Result<Runs> {
         let file = self.file();
-        let attempt = self.attempt(&file)?;
-        let lock = self.primary_lock(&attempt, &file)?;
+        let spec = self.spec(&file)?;
+        let lock = self.primary_lock(&spec, &file)?;
         lock.full_name()?;
-        let once = attempt.settings().once.as_ref().ok_or_else(no_period)?;
+        let once = spec.settings().once.as_ref().ok_or_else(no_period)?;
         let stop = self.stop.clone().unwrap_or_default().0;
         let active =
             Arc::new(ActiveSchedule { period: once.spec.period().clone(), zone: once.zone.clone(), stop });
-        self.client.client.schedulers.add(attempt.name(), &active);
-        warn_of_own_file(&self.client, attempt.name());
+        self.client.client.schedulers.add(spec.name(), &active);
+        warn_of_own_file(&self.client, spec.name());
         let job = ScheduledJob {
-            name: attempt.name().clone(),
-            also: attempt.names().skip(1).cloned().collect(),
-            settings: attempt.settings().clone(),
+            name: spec.name().clone(),
+            also: spec.names().skip(1).cloned().collect(),
+            settings: spec.settings().clone(),
             excludes_standby: false,
             ttl: lock.options(true)?.ttl,
             task: (once.spec == *firings.as_period()).then(Vec::new),

@@ -15,10 +15,11 @@ use crate::jobs::decide::scheduler::line::Line;
 use crate::jobs::decide::scheduler::step::Sight;
 use crate::jobs::outcome::GiveUp;
 use crate::jobs::policy::Role;
-use crate::jobs::run::attempt::{Assignment, Attempt};
+use crate::jobs::run::spec::{Assignment, RunSpec};
+use crate::jobs::run::standby::Standby;
 
 pub(super) struct Watcher {
-    standby: Attempt,
+    standby: Standby,
     /// The TTL of the job's lock.
     ttl: Duration,
     /// What each try for the firing is made from.
@@ -30,18 +31,17 @@ impl Watcher {
         let Line { job, once } = line;
         let at = terms.window.start;
         let assignment = assignment(client, line, terms);
-        let mut standby = Attempt::new(job.name.clone(), job.also.clone(), terms.settings(job), at)
+        let spec = RunSpec::new(job.name.clone(), job.also.clone(), terms.settings(job), at)
             .assigned(assignment.clone())
             .on_retry(move |error| reporter.error(error));
+        let mut standby = Standby::new(spec);
         if terms.late_start.is_some() {
-            standby = standby.asking_about(job.firings.to_string());
+            standby.ask_about(job.firings.to_string());
         }
         standby.begin_watching(client, job.ttl, terms.since);
-        standby.observations(|observations| {
-            observations.late_start = terms.late_start;
-            observations.is_requested = terms.is_requested;
-            observations.has_failed = terms.has_failed;
-        });
+        standby.observations.late_start = terms.late_start;
+        standby.observations.is_requested = terms.is_requested;
+        standby.observations.has_failed = terms.has_failed;
         let firing = Firing::new(at, once, terms.standby.unwrap_or_default(), assignment);
         Self { standby, ttl: job.ttl, firing }
     }
@@ -58,28 +58,27 @@ impl Watcher {
     }
 
     fn sight(&self, next: Result<Next>) -> Box<Sight> {
-        self.standby.observations(|observations| {
-            let has_read = observations.marker.last_read.is_some();
-            Box::new(Sight { next, newest_token: observations.newest_token, has_read })
-        })
+        let observations = &self.standby.observations;
+        let has_read = observations.marker.last_read.is_some();
+        Box::new(Sight { next, newest_token: observations.newest_token, has_read })
     }
 
     /// Makes the next watch look at once.
     pub(super) fn note_interruption(&mut self) {
-        self.standby.observations(|observations| observations.was_interrupted = true);
+        self.standby.observations.was_interrupted = true;
     }
 
     /// Notes that the process with this id, on this host, has reported no failure.
     pub(super) fn trust_process(&mut self, client: &Leasehold, pid: u32) {
         let process = format!("{}/{pid}/", client.owner().host);
-        self.standby.observations(|observations| observations.exited_well = Some(process));
+        self.standby.observations.exited_well = Some(process);
     }
 
     /// Warns that the standby has given up, unless something else reports that.
     pub(super) fn warn_of(&self, why: GiveUp, reporter: &Reporter) {
         if self.standby.warns_of(why) {
-            let slot = self.standby.slot().map_or("", |slot| slot.key());
-            reporter.warn(format_args!("is not done for {slot}: {}", self.standby.explain(why)));
+            let slot = self.standby.spec.slot().map_or("", |slot| slot.key());
+            reporter.warn(format_args!("is not done for {slot}: {}", self.standby.spec.explain(why)));
         }
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold::config::Pattern;
 use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::list::{Index, JobState, JobStatus, Storage};
-use leasehold::jobs::{Attempt, JobOptions, JobSettings, Rules, Runner, Warning, pauses};
-use leasehold::{Ledger as _, Marker, MarkerKind, Token};
+use leasehold::jobs::{Begun, JobOptions, JobSettings, Rules, RunSpec, Standby, Warning, pauses};
+use leasehold::{Ledger as _, Marker, MarkerKind};
 
 use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
 
@@ -39,22 +39,21 @@ impl World {
         self.resume(pattern).await;
     }
 
-    fn attempt(&self, options: JobOptions) -> Attempt {
+    fn spec(&self, options: JobOptions) -> RunSpec {
         let settings = JobSettings::resolve(options, &self.config.lock("a"), Rules::All).unwrap();
-        Attempt::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
+        RunSpec::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
     }
 
     /// Records a skip of a job with a limit of one hour, and returns whether it warns.
     async fn skip_warns(&self, reason: SkipReason) -> bool {
-        let attempt = self.attempt(JobOptions { overdue: Some(HOUR), ..JobOptions::default() });
-        let record = attempt.record(&self.client, self.client.owner(), RecordText::skipped(reason));
+        let standby = Standby::new(self.spec(JobOptions { overdue: Some(HOUR), ..JobOptions::default() }));
+        let record = standby.record(&self.client, self.client.owner(), RecordText::skipped(reason));
         matches!(record.write().await.unwrap()[..], [Warning::Overdue(_)])
     }
 
     /// Starts a run that holds no lock and never ends.
     async fn start_and_die(&self, options: JobOptions) {
-        let runner = Runner { owner: self.client.owner(), token: Token::new(9).unwrap(), retry_for: SECOND };
-        assert!(self.attempt(options).start(&self.client, runner, || true).await.unwrap().is_none());
+        assert!(matches!(self.begin_without_lease(self.spec(options)).await, Begun::Started(..)));
     }
 
     /// Reads the job as a server does, which remembers its last read.
@@ -213,9 +212,8 @@ async fn a_run_that_leaves_no_result_has_failed() {
 async fn a_run_that_is_broken_and_leaves_no_result_is_shown_as_broken() {
     let world = World::new();
     let lease = world.client.lock("a").acquire().await.unwrap();
-    let runner = Runner { owner: world.client.owner(), token: lease.token(), retry_for: SECOND };
-    let attempt = world.attempt(JobOptions { once: Some("daily".parse().unwrap()), ..JobOptions::default() });
-    assert!(attempt.start(&world.client, runner, || true).await.unwrap().is_none());
+    let spec = world.spec(JobOptions { once: Some("daily".parse().unwrap()), ..JobOptions::default() });
+    assert!(matches!(world.begin_with_token(spec, lease.token()).await, Begun::Started(..)));
     world.client.break_lease("a", lease.token()).await.unwrap();
     assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
     assert_eq!(world.job().await.last_failure.unwrap().reason.as_deref(), Some("broken"));

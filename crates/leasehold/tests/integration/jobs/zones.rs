@@ -2,46 +2,32 @@
 
 use std::time::Duration;
 
-use leasehold::Token;
 use leasehold::jobs::{
-    Attempt, HeldLease, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, Runner, WorkResult,
+    Begun, Cause, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, RunSpec, WorkResult,
 };
 
+use super::no_lease::NoLease;
 use super::{DAY, HOUR, World, name};
 
-struct NoLease;
-
-impl HeldLease for NoLease {
-    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
-        Ok(())
-    }
-}
-
 impl World {
-    fn daily(&self, tz: Option<&str>) -> Attempt {
+    fn daily(&self, tz: Option<&str>) -> RunSpec {
         let options = JobOptions {
             once: "daily".parse().ok(),
             tz: tz.map(|tz| tz.parse().unwrap()),
             ..JobOptions::default()
         };
         let settings = JobSettings::resolve(options, &self.config.lock("a"), Rules::Http).unwrap();
-        Attempt::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
+        RunSpec::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
     }
 
     /// Returns whether the job ran. Another server finishes it.
-    async fn runs(&self, attempt: Attempt) -> bool {
-        if attempt.check(&self.client).await.unwrap().is_some() {
-            return false;
-        }
-        let attempt =
-            attempt.save().restore(&name("a"), Vec::new(), &self.config.lock("a"), Rules::Http).unwrap();
-        let runner = Runner {
-            owner: self.client.owner(),
-            token: Token::new(self.clock.wall_micros()).unwrap(),
-            retry_for: Duration::ZERO,
-        };
+    async fn runs(&self, spec: RunSpec) -> bool {
+        let Begun::Started(run, runner) = self.begin_without_lease(spec).await else { return false };
+        let saved = run.save();
+        let spec = saved.restore(&name("a"), Vec::new(), &self.config.lock("a"), Rules::Http).unwrap();
+        let run = saved.resume(spec, &self.client, runner.clone()).unwrap();
         let end = RunEnd::new(WorkResult::Succeeded, Duration::ZERO);
-        let finished = attempt.finish(&self.client, runner, &end, &NoLease).await;
+        let finished = run.finish(&self.client, &end, &NoLease(runner)).await;
         assert!(finished.marked.unwrap() && finished.warning.is_none());
         true
     }
@@ -69,11 +55,9 @@ async fn a_skip_just_before_the_next_period_is_suspect() {
         world.clock.advance(ran_at * HOUR);
         assert!(world.runs(world.daily(None)).await);
         world.clock.advance(DAY - ran_at * HOUR - Duration::from_secs(early));
-        let attempt = world.daily(None);
-        let Some(Refusal::Done(marker)) = attempt.check(&world.client).await.unwrap() else {
-            panic!("it is done")
-        };
-        let warning = attempt.skip_warning(&marker, world.clock.wall_micros());
+        let begun = world.begin_without_lease(world.daily(None)).await;
+        let Begun::Skipped(run, Cause::Refused(Refusal::Done(marker))) = begun else { panic!("it is done") };
+        let warning = run.spec().skip_warning(&marker, world.clock.wall_micros());
         assert_eq!(matches!(warning, Some((_, Remedy::Tolerance))), is_suspect, "{ran_at} {early}");
     }
 }

@@ -7,8 +7,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::config::LockSettings;
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{Attempt, HeldLease, JobSettings, Refusal, Rules, RunEnd, Runner, WorkResult};
-use leasehold::{Error, Lease, Leasehold, Result};
+use leasehold::jobs::{
+    self, Begun, Cause, Claimant, Conditions, Grant, Halt, HeldLease, JobSettings, Phase, Requested, Rules,
+    RunEnd, RunSpec, Runner, Terms, Warning, WorkResult,
+};
+use leasehold::{Error, Lease, Leasehold, Lock, LockName, Lost, Result};
 
 use super::guard::KilledRun;
 use super::{Command, Exit, Line, Started};
@@ -24,66 +27,94 @@ pub(super) struct Child<C> {
 
 struct OwnLease(RefCell<Option<Lease>>);
 
+/// Claims the lock as the command does: it takes over its scheduler's placeholder, if there is one.
+struct ChildsClaim<'a> {
+    client: &'a Leasehold,
+    link: &'a Link,
+    firing: &'a Firing,
+    name: &'a LockName,
+    lock: Lock,
+}
+
+/// The child has been told to stop.
+struct Signal;
+
+impl Claimant for ChildsClaim<'_> {
+    type Lease = Lease;
+    type Stop = Signal;
+
+    async fn claim(&self, _terms: &Terms<'_>) -> Result<Lease, Halt<Signal>> {
+        let acquire = async {
+            match self.firing.take_over(self.client, self.name, &self.lock).await? {
+                Some(lease) => Ok(lease),
+                None => self.lock.attempt().await,
+            }
+        };
+        self.supervise(Phase::Claim, Box::pin(acquire)).await
+    }
+
+    fn grant(&self, lease: &Lease) -> Grant {
+        Grant { runner: Runner::of(self.client, lease.token(), lease.ttl()), held_for: None }
+    }
+
+    fn check(&self, lease: &Lease) -> Result<(), Lost> {
+        lease.check().map(drop)
+    }
+
+    async fn hand_over(&self, _lease: &mut Lease) -> Result<()> {
+        Ok(())
+    }
+
+    async fn give_back(&self, lease: Lease, _error: Option<&Error>) {
+        drop(lease.unused().release().await);
+    }
+
+    fn abandon(&self, lease: Lease) -> Box<dyn Send> {
+        Box::new(lease.unused())
+    }
+
+    fn warn(&self, _warning: Warning) {}
+
+    async fn supervise<T>(
+        &self,
+        phase: Phase,
+        requests: impl Future<Output = Result<T>>,
+    ) -> Result<T, Halt<Signal>> {
+        if phase == Phase::Withdraw {
+            return Ok(requests.await?);
+        }
+        Ok(self.link.stopped.run_until_cancelled(requests).await.ok_or(Halt::Stop(Signal))??)
+    }
+}
+
 impl<C: Command> Child<C> {
     /// Makes the try for the JSON of a firing.
     pub(super) async fn run(&self, client: &Leasehold, firing: &str) -> Exit {
         self.link.reach(Milestone::Fired);
-        let Some((firing, attempt)) = self.line.read_firing(firing) else {
+        let Some((firing, spec)) = self.line.read_firing(firing) else {
             self.link.fail("a child cannot read its firing");
             return Exit::Failed;
         };
-        match Box::pin(self.begin(client, &firing, &attempt)).await {
-            Ok(Some(lease)) => Box::pin(self.perform(client, firing, &attempt, lease)).await,
-            Ok(None) | Err(Error::Busy(_)) => Exit::Clean,
-            Err(_) => Exit::Failed,
-        }
-    }
-
-    async fn begin(&self, client: &Leasehold, firing: &Firing, attempt: &Attempt) -> Result<Option<Lease>> {
         let Line { name, ttl, .. } = &*self.line;
-        let lock = attempt.settings().apply_to(client.lock(name).ttl(*ttl), client);
-        let requested = client.clock().now();
-        let acquire = async || {
-            if attempt.stand_by(client, *ttl, requested).await?.is_some() {
-                return Ok(None);
-            }
-            match firing.take_over(client, name, &lock).await? {
-                Some(lease) => Ok(Some(lease)),
-                None => lock.attempt().await.map(Some),
-            }
-        };
-        loop {
-            let lease = match self.link.stopped.run_until_cancelled(Box::pin(acquire())).await {
-                Some(Ok(Some(lease))) => lease,
-                None | Some(Ok(None)) => return Ok(None),
-                Some(Err(error)) if attempt.stays_after(client, &error) => continue,
-                Some(Err(error)) => return Err(error),
-            };
-            let runner = Runner { owner: client.owner(), token: lease.token(), retry_for: *ttl };
-            let started = attempt.start(client, runner, || lease.check().is_ok()).await;
-            if matches!(started, Ok(None)) {
-                return Ok(Some(lease));
-            }
-            if started.is_err() {
-                attempt.withdraw(client, *ttl).await;
-            }
-            drop(lease.unused().release().await);
-            if !matches!(started?, Some(Refusal::Postponed)) {
-                return Ok(None);
-            }
+        let lock = spec.settings().apply_to(client.lock(name).ttl(*ttl), client);
+        let claim = ChildsClaim { client, link: &self.link, firing: &firing, name, lock };
+        let conditions = Conditions::new(client.clock().now(), *ttl);
+        match Requested::new(spec).begin(client, &claim, conditions).await {
+            Begun::Started(run, lease) => Box::pin(self.perform(client, &firing, *run, lease)).await,
+            Begun::Skipped(_, Cause::Failed(..) | Cause::TimedOut { .. }) => Exit::Failed,
+            Begun::Skipped(_, Cause::Refused(_) | Cause::Busy(_) | Cause::Stopped(Signal)) => Exit::Clean,
         }
     }
 
-    async fn perform(&self, client: &Leasehold, firing: Firing, attempt: &Attempt, lease: Lease) -> Exit {
-        let runner = Runner { owner: client.owner(), token: lease.token(), retry_for: self.line.ttl };
-        let end = Box::pin(self.work(client, firing, attempt, &lease)).await;
-        let finished = attempt.finish(client, runner, &end, &OwnLease(RefCell::new(Some(lease)))).await;
+    async fn perform(&self, client: &Leasehold, firing: &Firing, run: jobs::Started, lease: Lease) -> Exit {
+        let end = Box::pin(self.work(client, firing, &run, &lease)).await;
+        let finished = run.finish(client, &end, &OwnLease(RefCell::new(Some(lease)))).await;
         self.for_guard.take();
         drop(finished.record.write().await);
         if end.work == WorkResult::Succeeded && finished.lost.is_none() { Exit::Clean } else { Exit::Failed }
     }
 
-    async fn work(&self, client: &Leasehold, firing: Firing, attempt: &Attempt, lease: &Lease) -> RunEnd {
+    async fn work(&self, client: &Leasehold, firing: &Firing, run: &jobs::Started, lease: &Lease) -> RunEnd {
         let not_started =
             |work| RunEnd { took: None, lease: lease.check().map(drop), ..RunEnd::new(work, Duration::ZERO) };
         // A store that is down has no ticket for the guard, which then leaves the lease to expire.
@@ -96,11 +127,11 @@ impl<C: Command> Child<C> {
         }
         let began = client.clock().now();
         let owner = client.owner().clone();
-        let saved = serde_json::to_string(&(attempt.save(), firing)).unwrap_or_default();
+        let saved = serde_json::to_string(&(run.save(), firing)).unwrap_or_default();
         self.for_guard.replace(Some(KilledRun { saved, owner, token: lease.token(), began, ticket }));
-        let start = attempt.slot().and_then(|slot| slot.start_micros());
+        let start = run.spec().slot().and_then(|slot| slot.start_micros());
         let period_start = start.map(|start| UNIX_EPOCH + Duration::from_micros(start));
-        let run = Started { lease, attempt: attempt.number(), period_start };
+        let run = Started { lease, attempt: run.number(), period_start };
         let work = tokio::select! {
             biased;
             () = self.link.stopped.cancelled() => WorkResult::Stopped,
@@ -114,12 +145,12 @@ impl<C: Command> Child<C> {
 }
 
 impl<C> Line<C> {
-    fn read_firing(&self, json: &str) -> Option<(Firing, Attempt)> {
+    fn read_firing(&self, json: &str) -> Option<(Firing, RunSpec)> {
         let firing: Firing = serde_json::from_str(json).ok()?;
         let options = firing.apply_to(self.options.clone()).ok()?;
         let settings = JobSettings::resolve(options, &LockSettings::default(), Rules::Command).ok()?;
-        let attempt = firing.attempt(self.name.clone(), Vec::new(), settings);
-        Some((firing, attempt))
+        let spec = firing.spec(self.name.clone(), Vec::new(), settings);
+        Some((firing, spec))
     }
 }
 

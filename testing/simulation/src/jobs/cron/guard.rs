@@ -1,11 +1,13 @@
 //! Stands for the guard of a child that was killed: it records the run, and then releases the lease.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::LockSettings;
+use leasehold::history::RecordText;
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{HeldLease, Rules, RunEnd, Runner, SavedAttempt, WorkResult};
+use leasehold::jobs::{Rules, Runner, SavedAttempt};
 use leasehold::{BootTime, LeaseTicket, Leasehold, Owner, Token};
 
 use super::Line;
@@ -37,21 +39,12 @@ pub(super) async fn clean_up<C>(line: &Line<C>, client: &Leasehold, run: &Killed
 
 async fn record<C>(line: &Line<C>, client: &Leasehold, run: &KilledRun) -> Result<(), Box<dyn Error>> {
     let (saved, firing): (SavedAttempt, Firing) = serde_json::from_str(&run.saved)?;
-    let attempt = saved.restore(&line.name, Vec::new(), &LockSettings::default(), Rules::Command)?;
-    let attempt = firing.assign(attempt);
-    let runner = Runner { owner: &run.owner, token: run.token, retry_for: Duration::ZERO };
-    saved.resume(&attempt, client, runner)?;
-    let end = RunEnd::new(WorkResult::Killed, client.clock().now().since(run.began));
-    if attempt.finish(client, runner, &end, &ReleasedLater).await.record.write().await.is_ok() {
+    let spec =
+        firing.assign(saved.restore(&line.name, Vec::new(), &LockSettings::default(), Rules::Command)?);
+    let runner = Runner { owner: Arc::new(run.owner.clone()), token: run.token, retry_for: Duration::ZERO };
+    let took = Some(client.clock().now().since(run.began));
+    if saved.record_as_killed(spec, client, runner, took, RecordText::default()).await.is_ok() {
         line.link.count(Event::KillRecordedByGuard);
     }
     Ok(())
-}
-
-struct ReleasedLater;
-
-impl HeldLease for ReleasedLater {
-    async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
-        Ok(())
-    }
 }

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use leasehold::bindings::job::{self, Description};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::schedule::{self, Schedule};
-use leasehold::jobs::{self, JobOptions, Rules, bound_by_attempts};
+use leasehold::jobs::{self, JobOptions, Rules};
 use leasehold::{JobRun, Lease, Leasehold, LockName, LostReason, StopHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -43,7 +43,12 @@ struct Working<'a> {
 }
 
 /// Describes the job as every host does. `period` matters only if the job has keys.
-pub(super) fn describe(plan: &Plan, schedule: &str, period: usize) -> leasehold::Result<Description> {
+pub(super) fn describe(
+    plan: &Plan,
+    schedule: &str,
+    period: usize,
+    rules: Rules,
+) -> leasehold::Result<Description> {
     let unless_zero = |time| (time > 0).then(|| duration(time));
     let has_keys = plan.starter == Starter::Keys;
     let options = job::Options {
@@ -59,7 +64,7 @@ pub(super) fn describe(plan: &Plan, schedule: &str, period: usize) -> leasehold:
         lock: vec![Setting::Ttl(duration(plan.ttl))],
         ..job::Options::default()
     };
-    Description::new(NAME.to_owned(), Rules::All, options)
+    Description::new(NAME.to_owned(), rules, options)
 }
 
 impl Command for Program {
@@ -117,7 +122,9 @@ impl Program {
     /// Ignores the outcome of a call, because the checks judge what has run.
     async fn try_run(&self, client: &Leasehold) -> leasehold::Result<()> {
         let plan = &self.stage.plan;
-        let job = describe(plan, self.process.schedule, self.process.period.unwrap_or_default())?;
+        let is_command = !plan.is_scheduled() && !plan.ignores_cancellation;
+        let rules = if is_command { Rules::Command } else { Rules::All };
+        let job = describe(plan, self.process.schedule, self.process.period.unwrap_or_default(), rules)?;
         let catch_up = duration(plan.catch_up);
         let work = async |run: &JobRun| self.work(run.lease(), run.period_start()).await;
         match (plan.is_scheduled(), plan.ignores_cancellation) {
@@ -136,7 +143,7 @@ impl Program {
                 };
                 self.until_retired(Box::pin(runs), || schedule.stop()).await;
             }
-            (false, false) => drop(Box::pin(bound_by_attempts(job.job(client)).run_retrying(work)).await),
+            (false, false) => drop(Box::pin(job.job(client).run_retrying(work)).await),
             (false, true) => {
                 let mut begun = job.begin(client).await.ok();
                 while let Some(ControlFlow::Continue(run)) = begun {

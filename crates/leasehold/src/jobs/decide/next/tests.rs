@@ -4,7 +4,7 @@ use leasehold_core::{ClaimId, Entry, Holder, LockMode, LockName, MarkerKind, Not
 
 use super::*;
 use crate::config::{LockSettings, Wait};
-use crate::jobs::decide::observations::{LateStart, PreviousAttempt, Standby};
+use crate::jobs::decide::observations::{LateStart, PreviousAttempt, Watching};
 use crate::jobs::outcome::AttemptEnd::{Failed, Lost, Stopped, Succeeded};
 use crate::jobs::policy::Rules;
 use crate::jobs::settings::JobOptions;
@@ -56,7 +56,7 @@ fn case(rules: Rules, standby: u64) -> Case {
     let mut observations = Observations::default();
     observations.marker.lifetime = secs(2 * DAY);
     if watches(&observations, &settings) {
-        observations.standby = Some(Standby { since: now, ttl: TTL, after_firing: Duration::ZERO });
+        observations.standby = Some(Watching { since: now, ttl: TTL, after_firing: Duration::ZERO });
     }
     Case { facts: Facts { lock: LockState::Free, ..Facts::default() }, observations, settings, now }
 }
@@ -105,7 +105,7 @@ impl Case {
             PreviousAttempt { text: self.text(1, Some(Failed)), ended_at: self.now.before(secs(ago)) };
         self.attempt(1, None, ago + 1).with(|case| {
             case.observations.standby =
-                Some(Standby { since: previous.ended_at, ttl: TTL, after_firing: secs(0) });
+                Some(Watching { since: previous.ended_at, ttl: TTL, after_firing: secs(0) });
             case.observations.previous = Some(previous);
         })
     }

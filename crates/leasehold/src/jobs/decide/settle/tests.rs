@@ -32,6 +32,7 @@ fn every_front_end_stores_the_same_ending() {
         (Succeeded, None, "Succeeded Write ok"),
         (Failed, None, "Failed Keep failed"),
         (Stopped, None, "Stopped Keep failed"),
+        (Stopped, Some(LostReason::Expired), "Stopped Keep failed"),
         (AtMost, None, "Failed Keep at_most"),
         (Killed, None, "Lost Keep failed"),
         (Abandoned, None, "Lost Keep -"),

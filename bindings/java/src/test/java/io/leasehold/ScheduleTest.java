@@ -214,7 +214,7 @@ class ScheduleTest extends WithClients {
             child.awaitExit();
         }
         assertThat(history("brief")).containsExactly("ok");
-        assertThat(history("long")).containsExactly("failed java.lang.InterruptedException");
+        assertThat(history("long")).containsExactly("failed stopped");
         assertThat(isFree("long")).isTrue();
     }
 }

@@ -50,7 +50,9 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 /** Scheduled jobs whose nodes shut down and start. No run is lost, and none is committed twice. */
 class DeploymentTest extends WithContext {
     private static final String NO_WAIT = "spring.lifecycle.timeout-per-shutdown-phase=0s";
-    private static final String STOPPED = "failed java.lang.InterruptedException";
+    private static final String STOPPED = "failed stopped";
+    /** A fixed rate or delay is no schedule of the library, so its record names the exception. */
+    private static final String INTERRUPTED = "failed java.lang.InterruptedException";
 
     private final CompletableFuture<Thread> started = new CompletableFuture<>();
     private final List<JobRun> runs = new CopyOnWriteArrayList<>();
@@ -183,7 +185,7 @@ class DeploymentTest extends WithContext {
             });
         });
         assertThat(runs).hasSize(1);
-        assertThat(history("report")).containsSubsequence(STOPPED, "ok");
+        assertThat(history("report")).containsSubsequence(job == Cron.class ? STOPPED : INTERRUPTED, "ok");
     }
 
     @Test
@@ -212,7 +214,7 @@ class DeploymentTest extends WithContext {
         node(Delay.class, () -> awaitInterrupt(Reaction.CATCHES), NO_WAIT).withBean(SimpleAsyncTaskScheduler.class)
                 .run(context -> result(started));
         awaitRecords(1);
-        assertThat(history("report")).containsExactly(STOPPED);
+        assertThat(history("report")).containsExactly(INTERRUPTED);
         assertThat(isFree("report")).isTrue();
     }
 
@@ -357,7 +359,7 @@ class DeploymentTest extends WithContext {
             node.process().destroy();
             node.awaitExit();
         }
-        assertThat(history("report")).containsExactly(STOPPED);
+        assertThat(history("report")).containsExactly(INTERRUPTED);
         assertThat(other.inspect("report").cooldown().orElseThrow())
                 .isBetween(Duration.ofMinutes(5), Duration.ofMinutes(10));
     }

@@ -127,7 +127,7 @@ class FleetTest {
             until(() -> done().contains(step.firing()));
             List<String> history = History.of(directory, redis.url(), "report");
             assertThat(history).filteredOn(outcome -> !outcome.equals("ok"))
-                    .endsWith(isKilled ? "vanished" : "failed java.lang.InterruptedException");
+                    .endsWith(isKilled ? "vanished" : "failed stopped");
         }
         Step last = awaitStart();
         until(() -> done().contains(last.firing()));

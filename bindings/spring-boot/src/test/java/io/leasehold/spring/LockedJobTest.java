@@ -172,7 +172,7 @@ class LockedJobTest extends WithContext {
             });
         });
         assertThat(runs).extracting(JobRun::attempt).containsExactly(2);
-        assertThat(history("report")).containsSubsequence("failed java.lang.InterruptedException", "ok");
+        assertThat(history("report")).containsSubsequence("failed stopped", "ok");
     }
 
     @Test

@@ -115,7 +115,7 @@ class SchedulerTest extends WithContext {
             assertThat(task(context).nextExecution()).isNull();
         });
         assertThat(events).containsExactly("job");
-        assertThat(history("report")).contains(mayInterrupt ? "failed java.lang.InterruptedException" : "ok");
+        assertThat(history("report")).contains(mayInterrupt ? "failed stopped" : "ok");
     }
 
     @Test
