@@ -69,11 +69,10 @@ impl Program {
         job.period(period).tz(zone).ttl(duration(self.plan.ttl))
     }
 
-    fn job(&self, client: &Leasehold) -> Job {
+    fn job(&self, client: &Leasehold) -> leasehold::Result<Job> {
         let line = self.line();
         let rules = if self.firing.caller == Caller::Command { Rules::Command } else { Rules::All };
-        let described = Description::new(NAME.to_owned(), rules, Options::default());
-        let job = described.map_or_else(|_| client.job(NAME), |described| described.job(client));
+        let job = Description::new(NAME.to_owned(), rules, Options::default())?.job(client);
         let mut job = self.with_period(job, self.plan.hosts[self.firing.host].zone);
         job = job.tolerance(duration(line.tolerance)).standby(duration(line.standby)).retries(line.retries);
         if line.retries > 0 {
@@ -85,12 +84,15 @@ impl Program {
         if line.is_marked_at_start {
             job = job.after(OnceAfter::Start);
         }
-        job
+        Ok(job)
     }
 
     pub(super) async fn run(self: Rc<Self>) {
         let client = self.client("outer");
-        let job = self.job(&client);
+        let job = match self.job(&client) {
+            Ok(job) => job,
+            Err(error) => return self.link.fail(&format!("the job is invalid: {error}")),
+        };
         self.link.note(|process, now| {
             process.called_at = now;
             process.wall = client.clock().wall_micros().cast_signed() / 1000;
