@@ -63,7 +63,6 @@ async fn run_attempts(
     args.options.firing = plan::options::firing_from_environment()?;
     args.options.scheduler_output = SchedulerOutput::from_environment();
     let mut plan = Plan::new(args, global, &config)?;
-    let report = plan.options.report.take();
     let observer = Arc::new(ClientObserver::new(printer));
     printer.debug(format_args!("{}: ttl {}, grace {}", plan.name, exact(plan.ttl), exact(plan.grace)));
     if let Some(result) =
@@ -71,6 +70,7 @@ async fn run_attempts(
     {
         return result;
     }
+    let report = plan.options.report.take();
     if plan.options.dry_run {
         let shown = tokio::select! {
             biased;

@@ -16,6 +16,7 @@ use crate::output::printer::Printer;
 use crate::runner::args::Nested;
 use crate::runner::nested::{self, OuterRun};
 use crate::runner::plan::Plan;
+use crate::runner::report::destination::Report;
 use crate::sys::signals::Signals;
 
 /// Runs the command under the lease of an outer `run` or of an earlier `acquire`. `None` if neither holds the lock.
@@ -39,7 +40,8 @@ pub(crate) async fn under_outer_lease(
     if let Some(signal) = signals.termination_signal() {
         return Some(Ok(exit::signalled(signal)));
     }
-    Some(Box::pin(under_outer_run(plan, config, &outer, argv, signals, printer)).await)
+    let report = plan.options.report.take();
+    Some(Box::pin(under_outer_run(plan, config, &outer, argv, report, signals, printer)).await)
 }
 
 /// Warns of each flag that a run cannot honour under an outer lease. `applies` says whether a flag was given.
@@ -75,6 +77,7 @@ async fn under_outer_run(
     config: &Config,
     outer: &OuterRun,
     argv: &[OsString],
+    report: Option<Report>,
     signals: &mut Signals,
     printer: Printer,
 ) -> Result<u8, Failure> {
@@ -97,7 +100,7 @@ async fn under_outer_run(
     if (has_flag(argv, "--once") || has_flag(argv, "--once-key"))
         && let Some(run) = OwnPeriod::of(plan, outer)
     {
-        return run.execute(config, signals, printer).await;
+        return run.execute(config, report, signals, printer).await;
     }
     let error = outer.exec_command(&plan.command);
     Err(Failure { rows: Vec::new(), ..not_started(&plan.command, &error) })

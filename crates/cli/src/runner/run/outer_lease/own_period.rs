@@ -23,6 +23,9 @@ use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::runner::nested::OuterRun;
 use crate::runner::plan::{self, Plan};
+use crate::runner::report::destination::Report;
+use crate::runner::report::json::RunReport;
+use crate::runner::report::{RunInfo, Skipped};
 use crate::runner::run::NOT_RUN;
 use crate::runner::run::errors::not_started;
 use crate::sys::signals::Signals;
@@ -33,6 +36,7 @@ pub(super) struct OwnPeriod<'a> {
     /// That of the outer lease.
     token: Token,
     spec: RunSpec,
+    info: RunInfo,
 }
 
 impl<'a> OwnPeriod<'a> {
@@ -42,12 +46,33 @@ impl<'a> OwnPeriod<'a> {
         let mut settings = plan.options.job.clone();
         settings.at_most = None;
         // The outer run holds all the plan's locks.
-        let spec = RunSpec::new(plan.name.clone(), Vec::new(), settings, Clock::system().wall_micros());
-        if spec.has_slot_of_outer_run(token) { None } else { Some(Self { plan, outer, token, spec }) }
+        let requested_at = Clock::system().wall_micros();
+        let spec = RunSpec::new(plan.name.clone(), Vec::new(), settings, requested_at);
+        let info = RunInfo { requested_at, ..RunInfo::default() };
+        if spec.has_slot_of_outer_run(token) { None } else { Some(Self { plan, outer, token, spec, info }) }
     }
 
     pub(super) async fn execute(
-        &self,
+        mut self,
+        config: &Config,
+        report: Option<Report>,
+        signals: &mut Signals,
+        printer: Printer,
+    ) -> Result<u8, Failure> {
+        let result = Box::pin(self.open_and_run(config, signals, printer)).await;
+        if let Some(report) = report {
+            let Plan { name, store, .. } = self.plan;
+            let json =
+                RunReport::new(&self.info, &result, name.as_str(), &store.to_string(), self.spec.slot());
+            if let Err(error) = report.write(&json) {
+                printer.warn(error);
+            }
+        }
+        result
+    }
+
+    async fn open_and_run(
+        &mut self,
         config: &Config,
         signals: &mut Signals,
         printer: Printer,
@@ -73,7 +98,7 @@ impl<'a> OwnPeriod<'a> {
     }
 
     async fn begin_and_run(
-        &self,
+        &mut self,
         client: &Leasehold,
         signals: &mut Signals,
         printer: Printer,
@@ -85,15 +110,20 @@ impl<'a> OwnPeriod<'a> {
         };
         let run = match begun.map_err(|error| connect::failure(&error, NOT_RUN, false))? {
             ControlFlow::Continue(run) => run,
-            ControlFlow::Break(skip) => return self.report(skip, printer),
+            ControlFlow::Break(skip) => return self.on_skip(skip, printer),
         };
+        let clock = client.clock();
+        let started = clock.now();
+        self.info.token = Some(self.token.get());
+        self.info.attempt = Some(run.attempt());
+        self.info.started = Some((started, clock.wall_micros()));
         let status = self.run_command(&run, signals).await;
-        let ending = match &status {
-            Ok(status) if status.success() => Ending::default(),
-            Ok(_) | Err(_) => Ending::failed("failed"),
-        };
-        if let Err(error) = run.finish(ending).await {
-            printer.warn(format_args!("{}: {error}", self.plan.name));
+        self.info.ran = Some(clock.now().since(started));
+        self.info.status = status.as_ref().ok().copied();
+        let has_succeeded = status.as_ref().is_ok_and(ExitStatus::success);
+        match run.finish(if has_succeeded { Ending::default() } else { Ending::failed("failed") }).await {
+            Ok(()) => self.info.is_done = has_succeeded,
+            Err(error) => printer.warn(format_args!("{}: {error}", self.plan.name)),
         }
         let status = status.map_err(|error| not_started(&self.plan.command, &error))?;
         Ok(match status.signal() {
@@ -128,19 +158,21 @@ impl<'a> OwnPeriod<'a> {
         }
     }
 
-    fn report(&self, skip: Skip, printer: Printer) -> Result<u8, Failure> {
+    fn on_skip(&mut self, skip: Skip, printer: Printer) -> Result<u8, Failure> {
         let plan = self.plan;
         let slot = self.spec.slot().map_or("", |slot| slot.key());
-        let reason = match skip {
+        let (skipped, reason) = match skip {
             Skip::Held(busy) if plan.busy == OnBusy::Fail || plan.wait.is_some() => {
                 return Err(plan.busy_failure(&busy));
             }
             Skip::Done { by, age, .. } => {
-                format!("is done for {slot}, by {} {} ago", host_of(&by), humanize(age))
+                (Skipped::Done, format!("is done for {slot}, by {} {} ago", host_of(&by), humanize(age)))
             }
-            Skip::GaveUp { why, .. } => format!("is not done for {slot}: {why}"),
-            _ => format!("is running for {slot} under the same outer run"),
+            Skip::GaveUp { why, .. } => (Skipped::GaveUp, format!("is not done for {slot}: {why}")),
+            _ => (Skipped::Busy, format!("is running for {slot} under the same outer run")),
         };
+        self.info.skipped = Some(skipped);
+        self.info.is_done = skipped == Skipped::Done;
         printer.info(format_args!("skipped, {} {}", plan.name, sanitize(&reason)));
         Ok(exit::OK)
     }
