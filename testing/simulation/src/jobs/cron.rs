@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold::config::LockSettings;
 use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
-use leasehold::jobs::{JobOptions, JobSettings, Rules};
+use leasehold::jobs::{JobOptions, JobSettings, Requested, Rules, RunSpec};
 use leasehold::{JobRun, Lease, Leasehold, LockName};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_local;
@@ -64,7 +64,7 @@ pub(super) struct Kill {
 /// A line of the crontab.
 pub(super) struct Line<C> {
     pub(super) name: LockName,
-    /// Its period is its schedule.
+    /// Its period, if it is scheduled, is its schedule.
     pub(super) options: JobOptions,
     pub(super) ttl: Duration,
     pub(super) catch_up: Duration,
@@ -141,9 +141,21 @@ impl<C: Command> Line<C> {
         Ok(())
     }
 
+    /// Runs the line once in this process, without a scheduler, as `leasehold run` does.
+    pub(super) async fn call(self, client: &Leasehold) -> leasehold::Result<()> {
+        let spec =
+            RunSpec::new(self.name.clone(), Vec::new(), self.settings()?, client.clock().wall_micros());
+        let run = Child { link: self.link.clone(), line: Rc::new(self), for_guard: Rc::default() };
+        run.drive(client, Requested::new(spec), None).await;
+        Ok(())
+    }
+
+    fn settings(&self) -> leasehold::Result<JobSettings> {
+        Ok(JobSettings::resolve(self.options.clone(), &LockSettings::default(), Rules::Command)?)
+    }
+
     fn job(&self) -> Result<ScheduledJob, Box<dyn Error>> {
-        let settings = JobSettings::resolve(self.options.clone(), &LockSettings::default(), Rules::Command)
-            .map_err(leasehold::Error::from)?;
+        let settings = self.settings()?;
         let once = settings.once.as_ref().ok_or("the line has no period")?;
         Ok(ScheduledJob {
             name: self.name.clone(),

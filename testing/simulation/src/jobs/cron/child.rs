@@ -1,4 +1,4 @@
-//! Stands for the `leasehold run` that a scheduler starts for one try.
+//! Stands for the `leasehold run` that a scheduler starts for one try, or that the system's cron starts.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::config::LockSettings;
+use leasehold::history::RecordText;
 use leasehold::jobs::schedule::Firing;
 use leasehold::jobs::{
-    self, Begun, Cause, Claimant, Conditions, Grant, Halt, HeldLease, JobSettings, Phase, Requested, Rules,
-    RunEnd, RunSpec, Runner, Terms, Warning, WorkResult,
+    self, Begun, Cause, Claimant, Conditions, FollowUp, Grant, Halt, HeldLease, JobSettings, Phase,
+    Requested, Rules, RunEnd, RunSpec, Runner, Terms, Warning, WorkResult,
 };
 use leasehold::{Error, Lease, Leasehold, Lock, LockName, Lost, Result};
 
@@ -31,7 +32,7 @@ struct OwnLease(RefCell<Option<Lease>>);
 struct ChildsClaim<'a> {
     client: &'a Leasehold,
     link: &'a Link,
-    firing: &'a Firing,
+    firing: Option<&'a Firing>,
     name: &'a LockName,
     lock: Lock,
 }
@@ -45,10 +46,12 @@ impl Claimant for ChildsClaim<'_> {
 
     async fn claim(&self, _terms: &Terms<'_>) -> Result<Lease, Halt<Signal>> {
         let acquire = async {
-            match self.firing.take_over(self.client, self.name, &self.lock).await? {
-                Some(lease) => Ok(lease),
-                None => self.lock.attempt().await,
+            if let Some(firing) = self.firing
+                && let Some(lease) = firing.take_over(self.client, self.name, &self.lock).await?
+            {
+                return Ok(lease);
             }
+            self.lock.attempt().await
         };
         self.supervise(Phase::Claim, Box::pin(acquire)).await
     }
@@ -95,26 +98,58 @@ impl<C: Command> Child<C> {
             self.link.fail("a child cannot read its firing");
             return Exit::Failed;
         };
+        self.drive(client, Requested::new(spec), Some(&firing)).await
+    }
+
+    /// Makes the attempts of a run. One that has no `firing` has no scheduler, so it stands by and records its skip itself.
+    pub(super) async fn drive(
+        &self,
+        client: &Leasehold,
+        mut run: Requested,
+        firing: Option<&Firing>,
+    ) -> Exit {
         let Line { name, ttl, .. } = &*self.line;
-        let lock = spec.settings().apply_to(client.lock(name).ttl(*ttl), client);
-        let claim = ChildsClaim { client, link: &self.link, firing: &firing, name, lock };
-        let conditions = Conditions::new(client.clock().now(), *ttl);
-        match Requested::new(spec).begin(client, &claim, conditions).await {
-            Begun::Started(run, lease) => Box::pin(self.perform(client, &firing, *run, lease)).await,
-            Begun::Skipped(_, Cause::Failed(..) | Cause::TimedOut { .. }) => Exit::Failed,
-            Begun::Skipped(_, Cause::Refused(_) | Cause::Busy(_) | Cause::Stopped(Signal)) => Exit::Clean,
+        let lock = run.spec().settings().apply_to(client.lock(name).ttl(*ttl), client);
+        let claim = ChildsClaim { client, link: &self.link, firing, name, lock };
+        loop {
+            let conditions = Conditions::new(client.clock().now(), *ttl);
+            let (started, lease) = match run.begin(client, &claim, conditions).await {
+                Begun::Started(started, lease) => (*started, lease),
+                Begun::Skipped(skipped, Cause::Refused(refusal)) if firing.is_none() => {
+                    drop(
+                        skipped
+                            .record(client, client.owner(), RecordText::skipped(refusal.reason()))
+                            .write()
+                            .await,
+                    );
+                    return Exit::Clean;
+                }
+                Begun::Skipped(_, Cause::Failed(..) | Cause::TimedOut { .. }) => return Exit::Failed,
+                Begun::Skipped(_, Cause::Refused(_) | Cause::Busy(_) | Cause::Stopped(Signal)) => {
+                    return Exit::Clean;
+                }
+            };
+            let end = Box::pin(self.work(client, firing, &started, &lease)).await;
+            let finished = Box::pin(started.finish(client, &end, &OwnLease(RefCell::new(Some(lease))))).await;
+            self.for_guard.take();
+            drop(finished.record.write().await);
+            if end.work == WorkResult::Succeeded && finished.lost.is_none() {
+                return Exit::Clean;
+            }
+            match finished.follow_up {
+                FollowUp::Retry { run: next, .. } => run = next,
+                FollowUp::None | FollowUp::Final(_) => return Exit::Failed,
+            }
         }
     }
 
-    async fn perform(&self, client: &Leasehold, firing: &Firing, run: jobs::Started, lease: Lease) -> Exit {
-        let end = Box::pin(self.work(client, firing, &run, &lease)).await;
-        let finished = run.finish(client, &end, &OwnLease(RefCell::new(Some(lease)))).await;
-        self.for_guard.take();
-        drop(finished.record.write().await);
-        if end.work == WorkResult::Succeeded && finished.lost.is_none() { Exit::Clean } else { Exit::Failed }
-    }
-
-    async fn work(&self, client: &Leasehold, firing: &Firing, run: &jobs::Started, lease: &Lease) -> RunEnd {
+    async fn work(
+        &self,
+        client: &Leasehold,
+        firing: Option<&Firing>,
+        run: &jobs::Started,
+        lease: &Lease,
+    ) -> RunEnd {
         let not_started =
             |work| RunEnd { took: None, lease: lease.check().map(drop), ..RunEnd::new(work, Duration::ZERO) };
         // A store that is down has no ticket for the guard, which then leaves the lease to expire.

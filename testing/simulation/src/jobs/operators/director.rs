@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use leasehold::config::{Config, Pattern};
 use leasehold::history::RecordText;
-use leasehold::jobs::{self, Rules, list, pauses};
+use leasehold::jobs::{self, list, pauses};
 use leasehold::{JobRun, Leasehold, Ledger as _, LockName, Marker, MarkerKind, RecordId, Token};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
@@ -170,7 +170,7 @@ impl Director {
 
     /// Forgets the period. Without schedulers, the hosts then call the job again.
     async fn forget(&self, period: usize) -> Acted {
-        let job = describe(&self.stage.plan, self.stage.schedule(0), period, Rules::All)?.job(&self.client);
+        let job = describe(&self.stage.plan, self.stage.schedule(0), period)?.job(&self.client);
         self.stage.journal.borrow_mut().forgets.push(self.stage.now());
         job.forget().await?;
         self.call_on_all_hosts(period, self.stage.now() + MAX_SKEW);

@@ -195,8 +195,8 @@ impl Plan {
         self.starter == Starter::Schedulers
     }
 
-    /// Returns whether the schedulers are those of `leasehold cron`. The command's supervisor, which enforces `at_most`, is
-    /// not simulated.
+    /// Returns whether the schedulers are those of `leasehold cron`. The others are the library's, which also get
+    /// every job with `at_most`.
     pub(super) fn has_children(&self) -> bool {
         self.is_scheduled() && !self.ignores_cancellation && self.at_most == 0 && !self.seed.is_multiple_of(5)
     }

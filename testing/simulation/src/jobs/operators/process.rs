@@ -10,6 +10,7 @@ use leasehold::bindings::job::{self, Description};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::schedule::{self, Schedule};
 use leasehold::jobs::{self, JobOptions, Rules};
+use leasehold::markers::OnceSpec;
 use leasehold::{JobRun, Lease, Leasehold, LockName, LostReason, StopHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -42,19 +43,18 @@ struct Working<'a> {
     index: usize,
 }
 
+fn key(period: usize) -> String {
+    format!("version-{period}")
+}
+
 /// Describes the job as every host does. `period` matters only if the job has keys.
-pub(super) fn describe(
-    plan: &Plan,
-    schedule: &str,
-    period: usize,
-    rules: Rules,
-) -> leasehold::Result<Description> {
+pub(super) fn describe(plan: &Plan, schedule: &str, period: usize) -> leasehold::Result<Description> {
     let unless_zero = |time| (time > 0).then(|| duration(time));
     let has_keys = plan.starter == Starter::Keys;
     let options = job::Options {
         period: (!has_keys).then(|| schedule.to_owned()),
         tz: (!has_keys).then(|| "UTC".to_owned()),
-        key: has_keys.then(|| format!("version-{period}")),
+        key: has_keys.then(|| key(period)),
         at_least: unless_zero(plan.at_least),
         at_most: unless_zero(plan.at_most),
         overdue: Some(duration(OVERDUE)),
@@ -64,7 +64,7 @@ pub(super) fn describe(
         lock: vec![Setting::Ttl(duration(plan.ttl))],
         ..job::Options::default()
     };
-    Description::new(NAME.to_owned(), rules, options)
+    Description::new(NAME.to_owned(), Rules::All, options)
 }
 
 impl Command for Program {
@@ -86,45 +86,46 @@ impl Command for Program {
 
 impl Program {
     pub(super) async fn run(self: &Rc<Self>, client: &Leasehold) {
-        let result = if self.stage.plan.has_children() {
-            Box::pin(self.cron(client)).await
-        } else {
-            Box::pin(self.try_run(client)).await.map_err(Into::into)
-        };
-        if let Err(error) = result {
+        if let Err(error) = Box::pin(self.try_run(client)).await {
             self.stage.journal.borrow_mut().errors.push(format!("process {} has failed: {error}", self.id));
         }
     }
 
-    async fn cron(self: &Rc<Self>, client: &Leasehold) -> Result<(), Box<dyn Error>> {
+    /// Describes the job as a line of a crontab.
+    fn line(self: &Rc<Self>) -> leasehold::Result<cron::Line<Self>> {
         let plan = &self.stage.plan;
-        let options = JobOptions {
-            once: Some(self.process.schedule.parse()?),
-            tz: Some("UTC".parse()?),
+        let mut options = JobOptions {
             at_least: Some(duration(plan.at_least)),
+            at_most: Some(duration(plan.at_most)),
             overdue: Some(duration(OVERDUE)),
             standby: Some(duration(plan.standby)),
             retries: Some(plan.retries),
             retry_delay: if plan.retries > 0 { Some(duration(plan.retry_delay)) } else { None },
             ..JobOptions::default()
         };
-        let line = cron::Line {
+        if plan.starter == Starter::Keys {
+            options.once = Some(OnceSpec::key(&key(self.process.period.unwrap_or_default()))?);
+        } else {
+            options.once = Some(self.process.schedule.parse()?);
+            options.tz = Some("UTC".parse()?);
+        }
+        Ok(cron::Line {
             name: LockName::parse(NAME)?,
             options,
             ttl: duration(plan.ttl),
             catch_up: duration(plan.catch_up),
             command: self.clone(),
             link: self.link.clone(),
-        };
-        line.run(client, &self.retired).await
+        })
     }
 
     /// Ignores the outcome of a call, because the checks judge what has run.
-    async fn try_run(&self, client: &Leasehold) -> leasehold::Result<()> {
+    async fn try_run(self: &Rc<Self>, client: &Leasehold) -> Result<(), Box<dyn Error>> {
         let plan = &self.stage.plan;
-        let is_command = !plan.is_scheduled() && !plan.ignores_cancellation;
-        let rules = if is_command { Rules::Command } else { Rules::All };
-        let job = describe(plan, self.process.schedule, self.process.period.unwrap_or_default(), rules)?;
+        if plan.has_children() {
+            return Box::pin(self.line()?.run(client, &self.retired)).await;
+        }
+        let job = describe(plan, self.process.schedule, self.process.period.unwrap_or_default())?;
         let catch_up = duration(plan.catch_up);
         let work = async |run: &JobRun| self.work(run.lease(), run.period_start()).await;
         match (plan.is_scheduled(), plan.ignores_cancellation) {
@@ -143,7 +144,7 @@ impl Program {
                 };
                 self.until_retired(Box::pin(runs), || schedule.stop()).await;
             }
-            (false, false) => drop(Box::pin(job.job(client).run_retrying(work)).await),
+            (false, false) => Box::pin(self.line()?.call(client)).await?,
             (false, true) => {
                 let mut begun = job.begin(client).await.ok();
                 while let Some(ControlFlow::Continue(run)) = begun {
