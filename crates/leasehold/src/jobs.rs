@@ -39,18 +39,17 @@ pub use self::forget::{Forgotten, ListedPeriods, forget, listed_periods};
 pub use self::job::nested;
 pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};
 pub use self::policy::Rules;
-pub use self::run::begin::{Begun, Requested};
+pub use self::run::begin::Begun;
 pub use self::run::busy::BusyWarning;
-pub use self::run::claimant::{
-    AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Runner, Sharing, Terms,
-};
-pub use self::run::finish::{HeldLease, Step};
+pub use self::run::claimant::{AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Sharing, Terms};
+pub use self::run::finish::{Finished, HeldLease, Step};
 pub use self::run::record::PendingRecord;
+pub use self::run::requested::Requested;
 pub use self::run::saved::{SavedAttempt, find_unclaimed};
 pub use self::run::skipped::{Cause, Skipped};
-pub use self::run::spec::RunSpec;
+pub use self::run::spec::{RunSpec, Runner};
 pub use self::run::standby::{Forecast, Standby};
-pub use self::run::started::{Finished, FollowUp, Started};
+pub use self::run::started::{FollowUp, Started};
 pub use self::settings::{
     DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery,
     lock_mode,

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | [`spec`] | What a run is for. All stages share it, and none changes it. |
 //! | [`standby`] | Watches without a lease, and owns the observations. Schedulers and dry runs use it alone. |
-//! | [`begin`] | `Requested`, and the one loop: watch, claim, confirm, and withdraw if the work must not begin. |
+//! | [`requested`], [`begin`] | A run before its beginning, and the one loop: watch, claim, confirm, and withdraw if the work must not begin. |
 //! | [`start`] | Confirms under the lease, and stores the start. |
 //! | [`writes`] | What a run has stored under its lease, and its withdrawal. |
 //! | [`skipped`], [`busy`] | A run that has not started, and whether that leaves its work undone. |
@@ -30,6 +30,7 @@ pub(crate) mod job_run;
 mod leases;
 pub(crate) mod library;
 pub(crate) mod record;
+pub(crate) mod requested;
 pub(crate) mod running;
 pub(crate) mod saved;
 pub(crate) mod skipped;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
 use leasehold::jobs::{
-    Begun, Claimant, Conditions, Grant, Halt, Phase, Requested, Runner, Sharing, Started, Terms, Warning,
+    Begun, Claimant, Conditions, Grant, Halt, Phase, Requested, Runner, SavedAttempt, Sharing, Started,
+    Terms, Warning,
 };
 use leasehold::markers::PeriodSlot;
 use leasehold::{Error, Lock, Lost, Owner, Unsupported};
@@ -113,7 +114,7 @@ impl Leases {
         let handle = Handle {
             id: lease.id(),
             token: lease.token(),
-            job: run.map(|run| Box::new(run.save())),
+            job: run.map(|run| Box::new(SavedAttempt::of(run))),
             idempotent: request.idempotent.clone(),
             lock: run.map(|_| lock_digest(&self.client, &request.name)),
         };
@@ -223,7 +224,7 @@ impl Claimant for ClientsClaim<'_> {
     type Lease = Detached;
     type Stop = Problem;
 
-    async fn claim(&self, terms: &Terms<'_>) -> Result<Detached, Halt<Problem>> {
+    async fn take_lease(&self, terms: &Terms<'_>) -> Result<Detached, Halt<Problem>> {
         self.acquire(&terms.apply_to(self.request.lock.clone())).await
     }
 

@@ -50,7 +50,7 @@ impl KilledRun {
         text: RecordText,
     ) -> String {
         let names = run.spec().names().map(ToString::to_string).collect();
-        let attempt = run.save();
+        let attempt = SavedAttempt::of(run);
         let started = started.as_nanos();
         let pid = owner.pid;
         let tag = owner.tag.clone();

@@ -99,7 +99,7 @@ impl Claimant for RunClaimant<'_> {
     type Lease = Leases;
     type Stop = i32;
 
-    async fn claim(&self, terms: &Terms<'_>) -> Result<Leases, Halt<i32>> {
+    async fn take_lease(&self, terms: &Terms<'_>) -> Result<Leases, Halt<i32>> {
         let Self { run, client, .. } = *self;
         let plan = run.plan;
         let gives_up = match plan.wait {

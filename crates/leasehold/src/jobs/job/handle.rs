@@ -9,7 +9,6 @@ use futures_util::FutureExt as _;
 use leasehold_core::{Code, ConfigError, Result, Token};
 
 use super::stop::StopHandle;
-use super::work::{Perform, Plain};
 use crate::client::Leasehold;
 use crate::config::period::{KEY_FLAG_ADVICE, cron, lookalike};
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
@@ -305,60 +304,6 @@ impl Job {
         let outcome = Self::perform(run, work).await;
         self.warn_if_retry_is_left(&started);
         outcome
-    }
-
-    /// Like [`run`](Self::run), for work that can be called again. After a failure or a lost lease, the call stands by for
-    /// the next attempt, as far as [`retries`](Self::retries) and [`standby`](Self::standby) allow.
-    ///
-    /// Each attempt calls a clone of `work`, so it may capture shared references and `Arc`s, but no `&mut`.
-    ///
-    /// It returns the outcome of its last attempt, or [`Skip::Done`] if another host has then succeeded.
-    ///
-    /// ```
-    /// # leasehold::doc_test(async {
-    /// use std::time::Duration;
-    /// use leasehold::{JobOutcome, JobRun};
-    ///
-    /// let client = leasehold::Leasehold::memory();
-    /// let report = client.job("report").period("daily").standby(Duration::from_secs(7200));
-    /// let report = report.retries(2).retry_delay(Duration::from_millis(10));
-    /// let build = async |run: &JobRun| if run.attempt() < 3 { Err("the database is busy") } else { Ok(17) };
-    /// assert!(matches!(report.run_retrying(build).await?, JobOutcome::Ran(Ok(17))));
-    /// # Ok(()) });
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// Same as [`run`](Self::run).
-    ///
-    /// # Cancel safety
-    ///
-    /// Same as [`run`](Self::run).
-    pub async fn run_retrying<T, E>(
-        &self,
-        work: impl AsyncFnOnce(&JobRun) -> Result<T, E> + Clone,
-    ) -> Result<JobOutcome<T, E>> {
-        self.perform_retrying(Plain(work)).await
-    }
-
-    /// Makes attempts for as long as this caller gets one.
-    pub(crate) async fn perform_retrying<T, E>(
-        &self,
-        mut work: impl Perform<T, E>,
-    ) -> Result<JobOutcome<T, E>> {
-        let mut begun = Box::pin(self.begin()).await?;
-        loop {
-            let run = match begun {
-                ControlFlow::Continue(run) => run,
-                ControlFlow::Break(skip) => return Ok(JobOutcome::Skipped(skip)),
-            };
-            let started = run.started();
-            let outcome = work.perform(run).await;
-            match Box::pin(self.begin_after(&started)).await {
-                Some(next) => begun = next,
-                None => return outcome,
-            }
-        }
     }
 
     /// Warns that a caller whose work cannot be called again leaves the next attempt to others.

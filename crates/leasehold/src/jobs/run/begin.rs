@@ -1,15 +1,14 @@
 //! The one way in which a run begins, for the library, the command and the service: watch, claim, confirm, or withdraw.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Error, StoreErrorKind};
 
 use super::busy::Inquiry;
 use super::claimant::{AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Sharing, Terms};
+use super::requested::Requested;
 use super::skipped::{Cause, Skipped};
-use super::spec::RunSpec;
 use super::standby::Standby;
 use super::start::{self, Findings};
 use super::started::Started;
@@ -23,11 +22,6 @@ use crate::jobs::outcome::Refusal;
 /// The pauses before each look for the start marker of a run that has only just got its lease.
 const START_PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
-/// A run that has yet to ask the store.
-#[derive(Debug)]
-#[must_use = "this does nothing until you call `begin`"]
-pub struct Requested(pub(super) Box<Standby>);
-
 /// The result of [`Requested::begin`].
 #[derive(Debug)]
 #[must_use = "a run that has started must be finished, and a skip must be recorded"]
@@ -39,17 +33,6 @@ pub enum Begun<L, S> {
 }
 
 impl Requested {
-    /// Requests the first attempt that this caller makes.
-    pub fn new(spec: impl Into<Arc<RunSpec>>) -> Self {
-        Self(Box::new(Standby::new(spec)))
-    }
-
-    /// Returns what the run is for.
-    #[must_use]
-    pub fn spec(&self) -> &Arc<RunSpec> {
-        &self.0.spec
-    }
-
     /// Takes the run's locks and stores its start, or finds why it must be skipped. A job with a standby tries for as long
     /// as that lasts.
     ///
@@ -189,7 +172,8 @@ impl<C: Claimant> Driver<'_, C> {
         }
         let error = loop {
             let terms = Terms { wait: self.wait_left(), marker_check, inquiry: &self.inquiry };
-            let error = match self.standby.while_waiting(client, Box::pin(claimant.claim(&terms))).await {
+            let error = match self.standby.while_waiting(client, Box::pin(claimant.take_lease(&terms))).await
+            {
                 Ok(lease) => return Ok(Turn::Confirm(lease)),
                 Err(Halt::Stop(stop)) => return Err(Cause::Stopped(stop)),
                 Err(Halt::Error(error)) => error,

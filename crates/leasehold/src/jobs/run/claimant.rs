@@ -1,11 +1,12 @@
-//! What a front end supplies to [`Requested::begin`](super::begin::Requested::begin): its own kind of lease.
+//! What a front end supplies to [`Requested::begin`](super::requested::Requested::begin): its own kind of lease.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Busy, Error, Lost, Owner, Result, Token};
+use leasehold_core::{BootTime, Busy, Error, Lost, Result};
 
 use super::busy::Inquiry;
+use super::spec::Runner;
 use crate::client::Leasehold;
 use crate::config::Wait;
 use crate::engine::shared::marker_check::MarkerCheck;
@@ -20,7 +21,7 @@ pub trait Claimant {
     type Stop;
 
     /// Acquires the run's locks. It fails with [`Error::Busy`] or [`Error::TimedOut`] if they are taken.
-    fn claim(&self, terms: &Terms<'_>) -> impl Future<Output = Result<Self::Lease, Halt<Self::Stop>>>;
+    fn take_lease(&self, terms: &Terms<'_>) -> impl Future<Output = Result<Self::Lease, Halt<Self::Stop>>>;
 
     /// Tries the lock once, in the request that also reads the marker. `None` leads to the separate requests.
     fn claim_at_once(&self, _terms: &Terms<'_>) -> impl Future<Output = Result<Option<Self::Lease>>> {
@@ -168,23 +169,4 @@ pub struct Grant {
     pub runner: Runner,
     /// For how long an earlier request with the same claim has held it.
     pub held_for: Option<Duration>,
-}
-
-/// The holder of a run's lease.
-#[derive(Debug, Clone)]
-pub struct Runner {
-    /// Who runs the job.
-    pub owner: Arc<Owner>,
-    /// The lease's fencing token.
-    pub token: Token,
-    /// For how long a failed write is retried. It is normally the TTL, and zero for a caller that repeats its own request.
-    pub retry_for: Duration,
-}
-
-impl Runner {
-    /// Returns `client` as the holder of a lease.
-    #[must_use]
-    pub fn of(client: &Leasehold, token: Token, retry_for: Duration) -> Self {
-        Self { owner: client.client.shared.owner.clone(), token, retry_for }
-    }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{OptionFuture, join, join3};
-use leasehold_core::{Error, LockName, Marker, MarkerOutcome, Result};
+use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
 
 use super::record::{self, PendingRecord};
-use super::started::{Finished, Started};
+use super::started::{FollowUp, Started};
 use crate::client::Leasehold;
 use crate::jobs::decide::settle::{self, MarkerChange, Settlement};
 use crate::jobs::facts::marker::Progress;
@@ -66,6 +66,40 @@ pub enum Step {
     StoreLoss,
     /// It releases the lease.
     Release,
+}
+
+/// What [`Started::finish`] has done.
+#[derive(Debug)]
+#[must_use = "its record has yet to be written"]
+pub struct Finished {
+    /// Whether it has written the marker of a success, or why it could not.
+    pub marked: Result<bool>,
+    /// Whether its slot is known to be done, also by a marker from its start.
+    pub is_done: bool,
+    /// Whether the store may have its marker.
+    pub has_marker: bool,
+    /// What went wrong before the release.
+    pub warning: Option<Warning>,
+    /// The cooldown that it has asked for.
+    pub cooldown: Duration,
+    /// The result of the release. `None` if nobody has waited for that.
+    pub released: Option<Result<()>>,
+    /// How the lease was lost before the work ended, if it was.
+    pub lost: Option<Lost>,
+    /// The record. The front end chooses when to wait for it.
+    pub record: PendingRecord,
+    /// What follows the run.
+    pub follow_up: FollowUp,
+}
+
+impl Started {
+    /// Stores how the run has ended, releases its lease, and prepares its record.
+    ///
+    /// The lease may run out while the marker of a success is retried: a late marker still stops the next run.
+    pub async fn finish(self, client: &Leasehold, end: &RunEnd, lease: &impl HeldLease) -> Finished {
+        let retry_for = self.writes.runner.retry_for;
+        Box::pin(Finishing { run: &self, client, end, committed: None, retry_for, lease }.run()).await
+    }
 }
 
 /// The requests that end a run. If they are cancelled, they may be sent again with the same `end`.

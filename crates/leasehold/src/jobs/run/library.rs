@@ -7,13 +7,14 @@ use std::time::Duration;
 use leasehold_core::{Busy, Error, LockName, Lost, Reach, Result};
 use tokio_util::sync::CancellationToken;
 
-use super::begin::{Begun, Requested};
-use super::claimant::{Claimant, Conditions, Grant, Halt, Runner, Terms};
+use super::begin::Begun;
+use super::claimant::{Claimant, Conditions, Grant, Halt, Terms};
 use super::job_run::JobRun;
 use super::leases::{self, EndingLeases};
+use super::requested::Requested;
 use super::running::{Running, warn, write_record};
 use super::skipped::{Cause, Skipped};
-use super::spec::RunSpec;
+use super::spec::{RunSpec, Runner};
 use crate::client::Leasehold;
 use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
 use crate::jobs::facts::pauses;
@@ -87,7 +88,7 @@ impl Claimant for LockClaimant<'_> {
     type Lease = Vec<Lease>;
     type Stop = Never;
 
-    async fn claim(&self, terms: &Terms<'_>) -> Result<Vec<Lease>, Halt<Never>> {
+    async fn take_lease(&self, terms: &Terms<'_>) -> Result<Vec<Lease>, Halt<Never>> {
         let lock = terms.apply_to(self.lock.clone());
         match leases::acquire(self.client, self.spec, &lock, terms.wait).await {
             // The wait that follows a probe outlasts a short outage.

@@ -11,10 +11,10 @@ use leasehold_core::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::finish::{Finishing, HeldLease};
+use super::finish::{Finished, Finishing, HeldLease};
 use super::leases::{DroppedLeases, EndingLeases, OwnLeases};
 use super::record::{self, PendingRecord};
-use super::started::{Finished, FollowUp, Started};
+use super::started::{FollowUp, Started};
 use super::writes::marker_error;
 use crate::client::Leasehold;
 use crate::history::{RecordText, millis, utc};

@@ -6,9 +6,8 @@ use std::time::Duration;
 use leasehold_core::{LockName, Owner, Result, Token};
 use serde::{Deserialize, Serialize};
 
-use super::claimant::Runner;
 use super::finish::HeldLease;
-use super::spec::RunSpec;
+use super::spec::{RunSpec, Runner};
 use super::standby::Standby;
 use super::start::{Findings, owner_of};
 use super::started::Started;
@@ -156,7 +155,10 @@ impl SavedAttempt {
         finished.record.write().await.map(drop)
     }
 
-    pub(super) fn of(writes: &Writes) -> Self {
+    /// Saves a run, so that another process can finish it.
+    #[must_use]
+    pub fn of(run: &Started) -> Self {
+        let writes = &run.writes;
         let spec = &writes.spec;
         let JobSettings {
             once,

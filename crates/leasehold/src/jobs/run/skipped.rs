@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use leasehold_core::{Busy, Error, Owner};
 
-use super::begin::Requested;
 use super::busy::{BusyWarning, Inquiry};
 use super::claimant::{Halt, Phase};
 use super::record::{self, Circumstances, PendingRecord};
+use super::requested::Requested;
 use super::spec::RunSpec;
 use super::standby::Standby;
 use crate::client::Leasehold;

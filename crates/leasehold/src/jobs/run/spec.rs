@@ -4,10 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Result, Token, fault};
+use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Owner, Result, Token, fault};
 use serde_json::{Value, json};
 
-use super::claimant::Runner;
 use super::hint::{Approach, Hint};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
@@ -38,6 +37,25 @@ pub(crate) struct Assignment {
     pub(crate) next_at: Option<u64>,
     /// Set if `leasehold trigger` has asked for it.
     pub(crate) trigger: Option<Trigger>,
+}
+
+/// The holder of a run's lease.
+#[derive(Debug, Clone)]
+pub struct Runner {
+    /// Who runs the job.
+    pub owner: Arc<Owner>,
+    /// The lease's fencing token.
+    pub token: Token,
+    /// For how long a failed write is retried. It is normally the TTL, and zero for a caller that repeats its own request.
+    pub retry_for: Duration,
+}
+
+impl Runner {
+    /// Returns `client` as the holder of a lease.
+    #[must_use]
+    pub fn of(client: &Leasehold, token: Token, retry_for: Duration) -> Self {
+        Self { owner: client.client.shared.owner.clone(), token, retry_for }
+    }
 }
 
 /// The locks, the slot and the settings of a run. It makes no request, and the run does not change it.

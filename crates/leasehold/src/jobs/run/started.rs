@@ -1,16 +1,14 @@
-//! A run whose work has begun, and what is left of it once it is finished.
+//! A run whose work has begun, and what follows it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Lost, Result};
+use leasehold_core::Result;
 
-use super::begin::Requested;
-use super::finish::{Finishing, HeldLease};
 use super::record::{self, Circumstances, PendingRecord};
-use super::saved::SavedAttempt;
+use super::requested::Requested;
 use super::spec::{self, RunSpec};
 use super::standby::Standby;
 use super::start::Findings;
@@ -23,7 +21,7 @@ use crate::jobs::decide::settle::{self, Settlement};
 use crate::jobs::facts::attempts::AttemptText;
 use crate::jobs::facts::definition::Definition;
 use crate::jobs::facts::record::PendingPast;
-use crate::jobs::outcome::{AttemptEnd, GiveUp, RunEnd, Warning};
+use crate::jobs::outcome::{AttemptEnd, GiveUp, RunEnd};
 
 /// A run whose start is stored.
 #[derive(Debug)]
@@ -33,30 +31,6 @@ pub struct Started {
     pub(super) findings: Findings,
     /// A library's run that reaches its time limit is recorded while its work goes on.
     is_recorded: AtomicBool,
-}
-
-/// What [`Started::finish`] has done.
-#[derive(Debug)]
-#[must_use = "its record has yet to be written"]
-pub struct Finished {
-    /// Whether it has written the marker of a success, or why it could not.
-    pub marked: Result<bool>,
-    /// Whether its slot is known to be done, also by a marker from its start.
-    pub is_done: bool,
-    /// Whether the store may have its marker.
-    pub has_marker: bool,
-    /// What went wrong before the release.
-    pub warning: Option<Warning>,
-    /// The cooldown that it has asked for.
-    pub cooldown: Duration,
-    /// The result of the release. `None` if nobody has waited for that.
-    pub released: Option<Result<()>>,
-    /// How the lease was lost before the work ended, if it was.
-    pub lost: Option<Lost>,
-    /// The record. The front end chooses when to wait for it.
-    pub record: PendingRecord,
-    /// What follows the run.
-    pub follow_up: FollowUp,
 }
 
 /// What follows a run that has ended.
@@ -105,12 +79,6 @@ impl Started {
         self.findings.pause_warning(self.spec())
     }
 
-    /// Saves the run, so that another process can finish it.
-    #[must_use]
-    pub fn save(&self) -> SavedAttempt {
-        SavedAttempt::of(&self.writes)
-    }
-
     /// Stores that the lease now lasts until the time limit. If the attempt leaves no ending, it has then failed at that
     /// limit, and has not died. This is for a holder that cannot store its ending at the limit itself.
     pub async fn expect_limit(&self, client: &Leasehold) -> Result<()> {
@@ -118,14 +86,6 @@ impl Started {
         let Some((series, lasting)) = self.spec().series(client)? else { return Ok(()) };
         let text = AttemptText { reaches_limit: true, ..attempt };
         series.put(&text, lasting, self.spec().patience(client, Duration::ZERO), || false).await.map(drop)
-    }
-
-    /// Stores how the run has ended, releases its lease, and prepares its record.
-    ///
-    /// The lease may run out while the marker of a success is retried: a late marker still stops the next run.
-    pub async fn finish(self, client: &Leasehold, end: &RunEnd, lease: &impl HeldLease) -> Finished {
-        let retry_for = self.writes.runner.retry_for;
-        Box::pin(Finishing { run: &self, client, end, committed: None, retry_for, lease }.run()).await
     }
 
     /// Returns how it has ended, if it has.

@@ -8,8 +8,7 @@ use futures_util::future::join;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Code, Error, Lost, Op, Result, StoreError, StoreErrorKind};
 
-use super::claimant::Runner;
-use super::spec::RunSpec;
+use super::spec::{RunSpec, Runner};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::jobs::facts::attempts::{AttemptText, Count};

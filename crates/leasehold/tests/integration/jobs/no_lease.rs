@@ -27,7 +27,7 @@ impl Claimant for NoLease {
     type Lease = Runner;
     type Stop = ();
 
-    async fn claim(&self, _terms: &Terms<'_>) -> Result<Runner, Halt<()>> {
+    async fn take_lease(&self, _terms: &Terms<'_>) -> Result<Runner, Halt<()>> {
         Ok(self.0.clone())
     }
 

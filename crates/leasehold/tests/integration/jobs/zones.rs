@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::jobs::{
-    Begun, Cause, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, RunSpec, WorkResult,
+    Begun, Cause, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, RunSpec, SavedAttempt, WorkResult,
 };
 
 use super::no_lease::NoLease;
@@ -23,7 +23,7 @@ impl World {
     /// Returns whether the job ran. Another server finishes it.
     async fn runs(&self, spec: RunSpec) -> bool {
         let Begun::Started(run, runner) = self.begin_without_lease(spec).await else { return false };
-        let saved = run.save();
+        let saved = SavedAttempt::of(&run);
         let spec = saved.restore(&name("a"), Vec::new(), &self.config.lock("a"), Rules::Http).unwrap();
         let run = saved.resume(spec, &self.client, runner.clone()).unwrap();
         let end = RunEnd::new(WorkResult::Succeeded, Duration::ZERO);

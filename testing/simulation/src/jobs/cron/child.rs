@@ -10,7 +10,7 @@ use leasehold::history::RecordText;
 use leasehold::jobs::schedule::Firing;
 use leasehold::jobs::{
     self, Begun, Cause, Claimant, Conditions, FollowUp, Grant, Halt, HeldLease, JobSettings, Phase,
-    Requested, Rules, RunEnd, RunSpec, Runner, Terms, Warning, WorkResult,
+    Requested, Rules, RunEnd, RunSpec, Runner, SavedAttempt, Terms, Warning, WorkResult,
 };
 use leasehold::{Error, Lease, Leasehold, Lock, LockName, Lost, Result};
 
@@ -44,7 +44,7 @@ impl Claimant for ChildsClaim<'_> {
     type Lease = Lease;
     type Stop = Signal;
 
-    async fn claim(&self, _terms: &Terms<'_>) -> Result<Lease, Halt<Signal>> {
+    async fn take_lease(&self, _terms: &Terms<'_>) -> Result<Lease, Halt<Signal>> {
         let acquire = async {
             if let Some(firing) = self.firing
                 && let Some(lease) = firing.take_over(self.client, self.name, &self.lock).await?
@@ -162,7 +162,7 @@ impl<C: Command> Child<C> {
         }
         let began = client.clock().now();
         let owner = client.owner().clone();
-        let saved = serde_json::to_string(&(run.save(), firing)).unwrap_or_default();
+        let saved = serde_json::to_string(&(SavedAttempt::of(run), firing)).unwrap_or_default();
         self.for_guard.replace(Some(KilledRun { saved, owner, token: lease.token(), began, ticket }));
         let start = run.spec().slot().and_then(|slot| slot.start_micros());
         let period_start = start.map(|start| UNIX_EPOCH + Duration::from_micros(start));
