@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::config::LockSettings;
-use leasehold::history::RecordText;
+use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::schedule::Firing;
 use leasehold::jobs::{
     self, Begun, Cause, Claimant, Conditions, FollowUp, Grant, Halt, HeldLease, JobSettings, Phase,
@@ -115,17 +115,18 @@ impl<C: Command> Child<C> {
             let conditions = Conditions::new(client.clock().now(), *ttl);
             let (started, lease) = match run.begin(client, &claim, conditions).await {
                 Begun::Started(started, lease) => (*started, lease),
-                Begun::Skipped(skipped, Cause::Refused(refusal)) if firing.is_none() => {
-                    drop(
-                        skipped
-                            .record(client, client.owner(), RecordText::skipped(refusal.reason()))
-                            .write()
-                            .await,
-                    );
-                    return Exit::Clean;
-                }
-                Begun::Skipped(_, Cause::Failed(..) | Cause::TimedOut { .. }) => return Exit::Failed,
-                Begun::Skipped(_, Cause::Refused(_) | Cause::Busy(_) | Cause::Stopped(Signal)) => {
+                Begun::Skipped(skipped, cause) => {
+                    let reason = match cause {
+                        Cause::Refused(refusal) => refusal.reason(),
+                        Cause::Busy(_) => SkipReason::Busy,
+                        Cause::Stopped(Signal) => return Exit::Clean,
+                        Cause::Failed(..) | Cause::TimedOut { .. } => return Exit::Failed,
+                    };
+                    if firing.is_none() {
+                        drop(
+                            skipped.record(client, client.owner(), RecordText::skipped(reason)).write().await,
+                        );
+                    }
                     return Exit::Clean;
                 }
             };
