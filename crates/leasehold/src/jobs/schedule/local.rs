@@ -23,7 +23,7 @@ use crate::jobs::facts::login::check_login;
 use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::job::stop::StopHandle;
 use crate::jobs::job::work::{Perform, Plain};
-use crate::jobs::outcome::{AttemptEnd, Skip};
+use crate::jobs::outcome::Skip;
 use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::library::warn_of_own_file;
 use crate::jobs::run::started::Started;
@@ -50,10 +50,8 @@ impl Runs {
     /// Waits for the next run, and begins it. Returns `None` once the schedule is stopped or the client is closed.
     pub(crate) async fn next(&mut self) -> Option<JobRun> {
         let Self { job, firings, scheduler, active, last } = self;
-        match last.take().and_then(|run| run.end()) {
-            Some(AttemptEnd::Succeeded) => scheduler.report(TryResult::Succeeded),
-            Some(AttemptEnd::Failed) => scheduler.report(TryResult::Failed("failed".to_owned())),
-            Some(_) | None => {}
+        if let Some(result) = last.take().and_then(|run| run.end()).and_then(TryResult::of_ending) {
+            scheduler.report(result);
         }
         let begin = async {
             loop {

@@ -9,16 +9,13 @@ use super::siblings::siblings;
 use crate::client::Leasehold;
 use crate::config::exact;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
-use crate::jobs::decide::scheduler::waits::REGISTER_EVERY;
+use crate::jobs::decide::scheduler::waits::{MAX_CLOCK_OFFSET, REGISTER_EVERY};
 use crate::jobs::facts::definition::{Counts, Definition};
 use crate::jobs::facts::entry::{self, Fact, Names};
 use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::{self, ClockOffset};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::{JobSettings, Recording};
-
-/// The largest difference from the store's clock that passes without a warning.
-const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
 
 /// Stores the marker of the job's schedule. Also adds the job to the list, so that it is overdue even if it never runs.
 pub(super) async fn register(client: &Leasehold, line: &Line, reporter: &Reporter) -> Result<()> {

@@ -11,7 +11,7 @@ use crate::history::{RecordText, SkipReason};
 use crate::jobs::decide::next::Next;
 use crate::jobs::facts::requests::RequestId;
 use crate::jobs::facts::triggers::{Trigger, TriggerResult};
-use crate::jobs::outcome::GiveUp;
+use crate::jobs::outcome::{AttemptEnd, GiveUp};
 
 /// What has become of a try, as far as its scheduler can tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +29,19 @@ pub enum TryResult {
     Failed(String),
     /// Only the store can tell.
     Unknown,
+}
+
+impl TryResult {
+    /// Returns the result of a try in the scheduler's own process. After any other ending, the store decides what follows.
+    pub(crate) fn of_ending(end: AttemptEnd) -> Option<Self> {
+        if end == AttemptEnd::Succeeded {
+            return Some(Self::Succeeded);
+        }
+        if end == AttemptEnd::Failed {
+            return Some(Self::Failed("failed".to_owned()));
+        }
+        None
+    }
 }
 
 /// What the loop must do next. It then passes [`Event::Done`], unless another event is named.

@@ -1,4 +1,4 @@
-//! How long a scheduler waits.
+//! How long a scheduler waits, and its other limits of time.
 
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ pub(super) const MIN_WAIT: Duration = Duration::from_millis(1);
 const IDLE_INTERVAL: Duration = READ_INTERVAL.saturating_mul(6);
 /// A store that has lost its data learns the schedule again within this time.
 pub(crate) const REGISTER_EVERY: Duration = Duration::from_secs(3600);
+/// The largest difference from the store's clock that passes without a warning.
+pub(crate) const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
 /// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
