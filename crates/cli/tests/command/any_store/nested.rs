@@ -41,6 +41,25 @@ fn an_inner_run_obeys_a_key_or_period_that_the_outer_run_lacks() {
 }
 
 #[test]
+fn an_inner_run_that_is_interrupted_does_not_mark_its_period() {
+    let env = Fixture::any_store();
+    // The signal goes to the command's parent, which is the inner run, or to both.
+    for (kill, flags, code) in [
+        ("kill -s TERM $PPID $$", "", 0),
+        ("kill -s TERM $PPID", "--on-interrupt fail", 143),
+        ("kill -s HUP $PPID", "", 0),
+    ] {
+        env.write("work", &format!("trap 'exit 0' TERM HUP; {kill}; while :; do sleep 0.1; done"));
+        let inner = format!("\"$LH\" run demo --once 3650d {flags} -- sh work");
+        let output = env.shell(&format!("\"$LH\" run demo -- {inner}")).finish();
+        assert_eq!(output.exit_code(), code, "{kill}: {output:?}");
+        assert!(output.stderr.contains("not marked as done"), "{kill}: {output:?}");
+    }
+    let alone = env.shell("\"$LH\" run demo --once 3650d -- echo ran").finish();
+    assert_eq!(alone.stdout.trim(), "ran", "{alone:?}");
+}
+
+#[test]
 fn check_17_reuse_works_through_other_locks() {
     let env = Fixture::any_store();
     let script = "

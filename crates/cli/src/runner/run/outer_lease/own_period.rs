@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 
 use leasehold::bindings::job;
-use leasehold::config::{Config, OnBusy};
+use leasehold::config::{Config, OnBusy, OnInterrupt};
 use leasehold::jobs::{Ending, RunSpec};
 use leasehold::{Clock, Leasehold, Skip, Token};
 use leasehold_query::format::{host_of, humanize, sanitize};
@@ -21,6 +21,7 @@ use crate::context::observer::ClientObserver;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::Printer;
+use crate::process::terminal::Terminal;
 use crate::runner::nested::OuterRun;
 use crate::runner::plan::{self, Plan};
 use crate::runner::report::destination::Report;
@@ -28,7 +29,7 @@ use crate::runner::report::json::RunReport;
 use crate::runner::report::{RunInfo, Skipped};
 use crate::runner::run::NOT_RUN;
 use crate::runner::run::errors::not_started;
-use crate::sys::signals::Signals;
+use crate::sys::signals::{KEYBOARD, Signals};
 
 pub(super) struct OwnPeriod<'a> {
     plan: &'a Plan,
@@ -120,12 +121,22 @@ impl<'a> OwnPeriod<'a> {
         let status = self.run_command(&run, signals).await;
         self.info.ran = Some(clock.now().since(started));
         self.info.status = status.as_ref().ok().copied();
-        let has_succeeded = status.as_ref().is_ok_and(ExitStatus::success);
+        let exited_with_0 = status.as_ref().is_ok_and(ExitStatus::success);
+        // The enclosing run may have stopped the command at its time limit, or for a takeover. This process cannot tell.
+        let interrupted_by = signals.termination_signal();
+        let has_succeeded = exited_with_0 && interrupted_by.is_none();
         match run.finish(if has_succeeded { Ending::default() } else { Ending::failed("failed") }).await {
             Ok(()) => self.info.is_done = has_succeeded,
             Err(error) => printer.warn(format_args!("{}: {error}", self.plan.name)),
         }
         let status = status.map_err(|error| not_started(&self.plan.command, &error))?;
+        if exited_with_0 && let Some(signal) = interrupted_by {
+            let name = &self.plan.name;
+            printer.warn(format_args!("{name}: the command was interrupted, so it is not marked as done"));
+            if self.plan.options.on_interrupt == OnInterrupt::Fail {
+                return Ok(exit::signalled(signal));
+            }
+        }
         Ok(match status.signal() {
             Some(signal) => exit::signalled(signal),
             None => status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX),
@@ -149,9 +160,10 @@ impl<'a> OwnPeriod<'a> {
                 biased;
                 status = &mut exited => return status?,
                 signal = signals.next_termination() => {
-                    // It may have been sent to this process alone. Those of a terminal reach the command anyway.
-                    if signal == libc::SIGTERM {
-                        let _ = kill_process(pid, Signal::TERM);
+                    // It may have been sent to this process alone. Those of a terminal's keys reach the command anyway.
+                    let is_from_key = KEYBOARD.contains(&signal) && Terminal::open().is_some();
+                    if !is_from_key && let Some(signal) = Signal::from_named_raw(signal) {
+                        let _ = kill_process(pid, signal);
                     }
                 }
             }
