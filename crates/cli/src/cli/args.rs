@@ -35,7 +35,6 @@ use crate::runner::args::RunArgs;
 const MAIN_EXAMPLES: &str = "\
 Examples:
   leasehold run report --once daily -- ./report.sh   once a day, on any one server
-  leasehold run sync -- ./sync.sh                    hold the lock sync while the command runs
   leasehold explain                                  list help topics and error codes";
 
 /// Distributed locks: run a command on one of N servers.

@@ -172,15 +172,15 @@ async fn renew_until_exit(args: &KeeperArgs, global: &Global, printer: Printer) 
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
     let mut script = Script::watch(args, lease.owner_id());
     notify_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
-    let is_lost = tokio::select! {
+    let lost = tokio::select! {
         biased;
-        _ = lease.lost() => true,
-        () = script.ended() => false,
+        lost = lease.lost() => Some(lost),
+        () = script.ended() => None,
     };
-    let released = if is_lost {
+    let released = if let Some(lost) = lost {
         // The store may still have the lease, and the script or its runs may be working under it.
         lease.keep();
-        Ok(())
+        Err(Error::from(lost))
     } else {
         release(&client, &name, lease).await
     };

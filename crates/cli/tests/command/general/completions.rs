@@ -80,9 +80,7 @@ fn every_command_has_a_man_page() {
     assert_eq!((output.exit_code(), output.stderr.len()), (0, 0), "{output:?}");
     let run = env.read("man1/leasehold-run.1");
     let usage = r"leasehold run [OPTIONS] <NAME> \-\- <COMMAND>";
-    for part in
-        [".TH leasehold-run 1", usage, r"\-\-at\-most", ".SH MORE\n.nf\n", "leasehold run deploy:prod"]
-    {
+    for part in [".TH leasehold-run 1", usage, r"\-\-at\-most", ".SH MORE\n.nf\n", "leasehold run deploy "] {
         assert!(run.contains(part), "{part}: {run}");
     }
     assert!(!run.contains("\\fR\n\n"), "a flag has no text: {run}");

@@ -20,8 +20,10 @@ fn run_samples(page: &str) {
         // `run` keeps its sockets in the directory `leasehold`.
         std::fs::create_dir(fixture.path("bin")).unwrap();
         symlink(binary(), fixture.path("bin/leasehold")).unwrap();
-        let script = format!("PATH=$HOME/bin:$PATH\n{sample}");
-        let finished = fixture.command("bash").args(["-ec", &script]).finish();
+        fixture.write("text", sample);
+        // A sample may execute itself. A file that this process has written could still be open in another thread's fork.
+        let script = "PATH=$HOME/bin:$PATH; cp text sample; chmod +x sample; exec bash -e ./sample";
+        let finished = fixture.command("bash").args(["-ec", script]).finish();
         assert_eq!(finished.code, Some(0), "{page}:\n{sample}{finished:?}");
     }
 }

@@ -156,7 +156,7 @@ fn the_container_recipe_excludes_the_host() {
     for (name, text) in [
         ("docker", DOCKER),
         ("leasehold", "#!/bin/sh\nexec $LH \"$@\"\n"),
-        ("report", &*format!("#!/bin/sh\necho >> ran; {HOLD}\n")),
+        ("sync.sh", &*format!("#!/bin/sh\necho >> ran; {HOLD}\n")),
     ] {
         std::fs::write(fixture.path(name), text).unwrap();
         std::fs::set_permissions(fixture.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
