@@ -195,6 +195,26 @@ async fn holder_restores_the_lease_on_a_node_that_lost_it() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
+async fn a_restored_lease_is_shown_with_its_holders_token() {
+    let name = LockName::parse("x").unwrap();
+    for first in 0..5 {
+        let nodes = Nodes::new();
+        let host = nodes.host();
+        let other = nodes.host();
+        let lease = host.client.lock("x").acquire().await.unwrap();
+        paused::settle().await;
+        for node in (first..first + 4).map(|index| &nodes.0[index % 5]) {
+            node.forget(Duration::MAX);
+            // A contender's proposal raises that node's counter.
+            assert!(other.client.lock("x").try_acquire().await.unwrap().is_none());
+            sleep(DEFAULT_TTL / 2).await;
+            assert!(node.inspect(&name).await.unwrap().holders[0].token > Some(lease.token()));
+            assert_eq!(other.quorum.inspect(&name).await.unwrap().holders[0].token, Some(lease.token()));
+        }
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
 async fn node_whose_clock_jumped_does_not_vote() {
     let clocks: Vec<Clock> = (0..3).map(|_| paused::clock()).collect();
     let stores: Vec<_> = clocks.iter().map(|clock| MemoryStore::with_clock(clock.clone())).collect();

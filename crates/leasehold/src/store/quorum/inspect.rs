@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use leasehold_core::{Cooldown, Cursor, Entry, LockName, Op, Result, Snapshot};
+use leasehold_core::{Cooldown, Cursor, Entry, LockName, Op, Result, Snapshot, Token};
 
 use super::Quorum;
 use super::broadcast::{Report, node_request};
@@ -105,7 +105,10 @@ impl Quorum {
         let undecided = |count: usize| count < needed && count + open >= needed;
         let holders = holders(snapshots);
         let cooldowns = snapshots.iter().filter(|(_, snapshot)| snapshot.closed.is_some()).count();
-        open == 0 || !(holders.values().any(|entries| undecided(entries.len())) || undecided(cooldowns))
+        let is_holder_open = |entries: &Vec<&Entry>| {
+            undecided(entries.len()) || (entries.len() >= needed && token_on(needed, entries).is_none())
+        };
+        open == 0 || !(holders.values().any(is_holder_open) || undecided(cooldowns))
     }
 
     /// Returns the holders present on a majority, each with the time until it loses that majority.
@@ -113,7 +116,11 @@ impl Quorum {
         let needed = self.majority_size();
         let agreed = holders(snapshots).into_values().filter_map(|mut entries| {
             entries.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.left));
-            entries.get(needed - 1).map(|entry| (*entry).clone())
+            let mut entry = (*entries.get(needed - 1)?).clone();
+            // A node that missed or lost the lease may get it back under a higher token, which its holder never has.
+            let lowest = entries.iter().filter_map(|entry| entry.token).min();
+            entry.token = token_on(needed, &entries).or(lowest);
+            Some(entry)
         });
         agreed.collect()
     }
@@ -168,6 +175,12 @@ impl Quorum {
         let names = counts.into_iter().filter(|(name, count)| *count >= needed && within(name));
         Ok((names.map(|(name, _)| name).collect(), horizon))
     }
+}
+
+/// Returns the token that at least `needed` of one holder's entries have.
+fn token_on(needed: usize, entries: &[&Entry]) -> Option<Token> {
+    let count = |token: Token| entries.iter().filter(|entry| entry.token == Some(token)).count();
+    entries.iter().filter_map(|entry| entry.token).find(|token| count(*token) >= needed)
 }
 
 pub(super) fn holders(snapshots: &[(usize, Snapshot)]) -> BTreeMap<leasehold_core::ClaimId, Vec<&Entry>> {
