@@ -22,7 +22,8 @@ pub trait Backend: fmt::Display + Send + Sync + 'static {
     fn profile(&self) -> Profile;
 
     /// Connects. The adapter shares the result among concurrent requests, and calls this again if the connection has
-    /// gone silent or was denied access. Read credentials here, so that they can be rotated.
+    /// gone silent or was denied access. Read credentials here, so that they can be rotated. If a call takes longer than
+    /// [`Profile::timeout`], a second one starts beside it, and the slower one is dropped.
     ///
     /// # Errors
     ///

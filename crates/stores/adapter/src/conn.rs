@@ -200,7 +200,7 @@ impl<B: Backend> Link<B> {
         let start = || {
             let link = self.clone();
             let limit = CONNECT_TIMEOUT.max(self.profile.timeout * 4).max(self.profile.patience);
-            let task = tokio::spawn(async move { tokio::time::timeout(limit, link.backend.connect()).await });
+            let task = tokio::spawn(async move { tokio::time::timeout(limit, link.dial()).await });
             let connected = async move {
                 let connection = task.await.map_err(aborted)?.unwrap_or_else(|_| Err(silent(limit)));
                 connection.map(Arc::new).map_err(Failure::not_executed)
@@ -217,6 +217,20 @@ impl<B: Backend> Link<B> {
             connecting
         };
         self.state().connection.get_or_insert_with(start).clone()
+    }
+
+    /// Connects. A login that outlasts a request's timeout may be slow, or its connection may be dead. So it goes on, and
+    /// a second one starts beside it. Only the first one's failure counts, since a full server may refuse the second.
+    async fn dial(&self) -> Result<B::Connection> {
+        let second = async {
+            tokio::time::sleep(self.profile.timeout).await;
+            self.backend.connect().await
+        };
+        tokio::select! {
+            biased;
+            result = self.backend.connect() => result,
+            Ok(connection) = second => Ok(connection),
+        }
     }
 
     /// Makes the next request connect again, unless that has happened. Returns whether it had not.

@@ -23,19 +23,17 @@ pub(super) type Probe<C> = WeakShared<BoxFuture<'static, Finding<C>>>;
 
 /// What a probe has found.
 pub(super) enum Finding<C> {
-    /// This connection works.
-    Answered(Arc<C>),
+    /// This connection works. Opening it and reading has taken this long.
+    Answered(Arc<C>, Duration),
     /// The database can be reached or ruled out quickly, so it is not merely slow.
     Refused,
-    Silent,
 }
 
 impl<C> Clone for Finding<C> {
     fn clone(&self) -> Self {
         match self {
-            Self::Answered(connection) => Self::Answered(connection.clone()),
+            Self::Answered(connection, took) => Self::Answered(connection.clone(), *took),
             Self::Refused => Self::Refused,
-            Self::Silent => Self::Silent,
         }
     }
 }
@@ -98,19 +96,22 @@ impl<B: Backend> Link<B> {
     }
 
     async fn until_overtaken(self: &Arc<Self>, connecting: &Connecting<B::Connection>, sent: BootTime) {
-        let mut finding = Finding::Silent;
+        let mut probe = None;
+        let mut finding = None;
         loop {
             if let Some(took) = self.later_round_trip(sent) {
                 sleep(sent.after(took * ROUND_TRIPS).since(self.clock.now())).await;
                 return;
             }
             match finding {
-                Finding::Answered(connection) => {
+                Some(Finding::Answered(connection, took)) => {
+                    // The probe may have begun for an earlier request, so this one gets as much time as it has had.
+                    sleep(sent.after(self.profile.timeout + took).since(self.clock.now())).await;
                     self.replace(connecting, connection);
                     return;
                 }
-                Finding::Refused => return,
-                Finding::Silent => finding = self.probe().await,
+                Some(Finding::Refused) => return,
+                None => finding = timeout(self.limit(), probe.get_or_insert_with(|| self.probe())).await.ok(),
             }
         }
     }
@@ -134,24 +135,42 @@ impl<B: Backend> Link<B> {
         if let Some(probe) = running.filter(|probe| probe.peek().is_none()) {
             return probe;
         }
-        let probe = self.clone().read_on_new_connection().boxed().shared();
+        let probe = self.clone().try_new_connections().boxed().shared();
         state.probe = probe.downgrade();
         probe
     }
 
-    async fn read_on_new_connection(self: Arc<Self>) -> Finding<B::Connection> {
+    /// The first connection may only be slow to log in, so it goes on while others are tried, one for each timeout.
+    async fn try_new_connections(self: Arc<Self>) -> Finding<B::Connection> {
+        let others = async {
+            sleep(self.limit()).await;
+            loop {
+                self.state().timeouts += 1;
+                if let Ok(Some(finding)) = timeout(self.limit(), self.read_on_new_connection()).await {
+                    return finding;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            Some(finding) = self.read_on_new_connection() => finding,
+            finding = others => finding,
+        }
+    }
+
+    /// Returns `None` after a slow failure, which does not tell a dead connection from a slow database.
+    async fn read_on_new_connection(&self) -> Option<Finding<B::Connection>> {
         let start = self.clock.now();
         let read = async {
             let connection = self.backend.connect().await?;
             connection.read(&Key::probe(), true).await.map(|_| Arc::new(connection))
         };
-        match timeout(self.limit(), read).await {
-            Ok(Ok(connection)) => Finding::Answered(connection),
-            Ok(Err(_)) if self.clock.now().since(start) < self.profile.timeout => Finding::Refused,
-            Ok(Err(_)) | Err(_) => {
-                self.state().timeouts += 1;
-                Finding::Silent
-            }
+        let result = read.await;
+        let took = self.clock.now().since(start);
+        match result {
+            Ok(connection) => Some(Finding::Answered(connection, took)),
+            Err(_) if took < self.profile.timeout => Some(Finding::Refused),
+            Err(_) => None,
         }
     }
 }

@@ -33,6 +33,9 @@ pub(crate) struct Flaws {
     pub(crate) write_delay: Duration,
     /// The connections up to this number never respond.
     pub(crate) dead_connections: u32,
+    /// The logins up to this number never end.
+    pub(crate) dead_logins: u32,
+    pub(crate) login_delay: Duration,
     pub(crate) is_stamp_frozen: bool,
     /// How far the time in a response is ahead.
     pub(crate) date_ahead: Duration,
@@ -103,7 +106,15 @@ impl Backend for Flawed {
     }
 
     async fn connect(&self) -> Result<Self> {
-        Ok(Self { number: self.connections.fetch_add(1, Ordering::Relaxed) + 1, ..self.clone() })
+        let number = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
+        let flaws = *self.flaws.lock().unwrap();
+        if number <= flaws.dead_logins {
+            std::future::pending::<()>().await;
+        }
+        if !flaws.login_delay.is_zero() {
+            tokio::time::sleep(flaws.login_delay).await;
+        }
+        Ok(Self { number, ..self.clone() })
     }
 }
 

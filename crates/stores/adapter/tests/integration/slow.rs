@@ -51,6 +51,38 @@ async fn a_dead_connection_is_replaced_at_the_timeout_by_one_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_login_without_a_response_costs_one_timeout() {
+    let database = Flawed::new(Timing::StoreClock);
+    database.flaws.lock().unwrap().dead_logins = 1;
+    let start = Instant::now();
+    granted(&client(&database), &claim()).await;
+    assert_eq!(start.elapsed(), database.profile.timeout);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_login_goes_on_beside_one_other() {
+    let database = Flawed::new(Timing::StoreClock);
+    database.flaws.lock().unwrap().login_delay = 8 * SECOND;
+    let start = Instant::now();
+    client(&database).inspect(&name()).await.unwrap();
+    assert_eq!(start.elapsed(), 8 * SECOND);
+    assert_eq!(database.connections.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_connection_is_replaced_after_one_slow_login() {
+    let database = Flawed::new(Timing::StoreClock);
+    let client = client(&database);
+    client.inspect(&name()).await.unwrap();
+    database.flaws.lock().unwrap().dead_connections = 1;
+    database.flaws.lock().unwrap().login_delay = 4 * SECOND;
+    let start = Instant::now();
+    client.inspect(&name()).await.unwrap_err();
+    client.inspect(&name()).await.unwrap();
+    assert_eq!(start.elapsed(), database.profile.timeout + 4 * SECOND);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_database_fails_a_request_when_its_patience_ends() {
     for (patience, took) in [(20 * SECOND, 20), (Duration::ZERO, 1)] {
         let mut database = Flawed::new(Timing::StoreClock);
