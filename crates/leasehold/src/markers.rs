@@ -10,7 +10,9 @@ mod spec;
 mod transaction;
 
 pub use crontab::first_skipped_firing;
-pub(crate) use ops::{Put, Remove, Written, forget_hint, is_forgotten, list, list_for, withdraw, write};
+pub(crate) use ops::{
+    Put, Remove, RemoveByMajority, Written, add, forget_hint, is_forgotten, list, list_for, withdraw, write,
+};
 pub use ops::{eviction_warning, forget};
 pub(crate) use persist::persist;
 pub(crate) use slot::{

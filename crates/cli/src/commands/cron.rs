@@ -7,8 +7,10 @@ mod comment;
 mod daemon;
 mod fields;
 mod line;
+mod names;
 mod plain;
 mod reload;
+mod scheduled;
 mod stores;
 mod table;
 mod variables;
@@ -45,6 +47,9 @@ Example:
 pub(crate) struct CronArgs {
     /// A crontab of at most 1 MiB
     file: PathBuf,
+    /// Name this crontab, so that its unnamed lines stay the same jobs in a new release folder
+    #[arg(long, value_name = "APP", value_parser = names::parse_crontab_name)]
+    name: Option<String>,
     /// Check the file and print each job's next firings; run nothing
     #[arg(long)]
     check: bool,
@@ -77,9 +82,10 @@ pub(crate) async fn cron(
     parser: Parser,
     printer: Printer,
 ) -> Result<u8, Failure> {
-    let CronArgs { file, check, system, watch, drain, catch_up, max_running, output } = args;
+    let CronArgs { file, name, check, system, watch, drain, catch_up, max_running, output } = args;
     let source = Source {
         file,
+        name,
         user: system.then(leasehold::bindings::user_name),
         is_watched: watch,
         global: global.clone(),

@@ -23,6 +23,8 @@ const LOGIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 pub(crate) struct ActiveSchedule {
     pub(crate) period: Period,
     pub(crate) zone: Zone,
+    /// When it fires, as the store has that.
+    pub(crate) schedule: String,
     pub(crate) stop: CancellationToken,
 }
 

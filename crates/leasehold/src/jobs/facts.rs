@@ -4,6 +4,7 @@
 
 pub(crate) mod attempts;
 mod bookmark;
+pub(crate) mod crontabs;
 pub(crate) mod days;
 pub(crate) mod definition;
 pub(crate) mod entry;
@@ -12,6 +13,7 @@ pub(crate) mod listing;
 pub(crate) mod lock;
 pub(crate) mod login;
 pub(crate) mod marker;
+pub mod namespaces;
 pub mod output;
 pub mod pauses;
 pub(crate) mod read;

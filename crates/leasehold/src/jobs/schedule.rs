@@ -2,12 +2,13 @@
 //!
 //! A [`Scheduler`] computes the firings, and stands by for each like any other run. When the job can start, it offers a try as
 //! a [`Firing`]. The libraries make that try in their own process. `leasehold cron` is a [`Launcher`], which starts a child
-//! `run` for it.
+//! `run` for it, and has a [`Table`] for its reloads.
 //!
 //! This module does the I/O. The rules are in `decide/scheduler`.
 
 mod firing;
 mod inbox;
+mod keeper;
 mod lane;
 mod launcher;
 pub(crate) mod lifetime;
@@ -19,13 +20,16 @@ mod reporter;
 mod requested;
 mod scheduler;
 mod siblings;
+mod table;
 mod watcher;
 
 pub use self::firing::Firing;
+pub use self::keeper::Keeper;
 pub use self::launcher::Launcher;
 pub use self::progress::Progress;
 pub use self::scheduler::Scheduler;
+pub use self::table::{Occasion, Table, TableLine};
 pub use crate::jobs::decide::scheduler::firings::Firings;
-pub use crate::jobs::decide::scheduler::line::ScheduledJob;
+pub use crate::jobs::decide::scheduler::line::{CrontabLine, ScheduledJob};
 pub use crate::jobs::decide::scheduler::placeholder::TryClaim;
 pub use crate::jobs::decide::scheduler::step::TryResult;

@@ -103,7 +103,7 @@ async fn put(
                 return Ok(Some(existing));
             }
             MarkerOutcome::Already(_) => {
-                persist(client, MakeRoom(marker.name.clone(), marker.key.clone()), retry).await?;
+                persist(client, RemoveByMajority(marker.name.clone(), marker.key.clone()), retry).await?;
                 replaced = true;
             }
         }
@@ -211,6 +211,26 @@ pub(crate) async fn list(client: &Leasehold, kind: MarkerKind, name: &LockName) 
     client.read_ledger(List(kind, name.clone())).await
 }
 
+/// Stores a marker of the kind `once` for the client's own bookkeeping, unless that key has one. It makes one request.
+pub(crate) async fn add(
+    client: &Leasehold,
+    name: LockName,
+    key: String,
+    text: String,
+    lasting: Duration,
+) -> Result<()> {
+    let marker = Marker {
+        kind: MarkerKind::Once,
+        name,
+        key,
+        by: client.owner().id(),
+        text,
+        lasting: lasting.min(leasehold_core::MAX_DURATION),
+        age: Duration::ZERO,
+    };
+    client.with_ledger(Put(marker)).await.map(drop)
+}
+
 /// Reads the markers that may say that a slot is done. For a constant key that is one, among any number.
 pub(crate) async fn list_for(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<Vec<Marker>> {
     match slot.constant_key() {
@@ -268,11 +288,11 @@ impl AsyncLedger<bool> for Remove {
     }
 }
 
-/// Removes a marker in order to replace it. A majority of a quorum's nodes is enough for that.
+/// Removes a marker in order to replace it, or to tidy up. A majority of a quorum's nodes is enough for that.
 #[derive(Clone)]
-struct MakeRoom(LockName, String);
+pub(crate) struct RemoveByMajority(pub(crate) LockName, pub(crate) String);
 
-impl AsyncLedger<()> for MakeRoom {
+impl AsyncLedger<()> for RemoveByMajority {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match ledger.unmark(MarkerKind::Once, &self.0, &self.1).await {

@@ -32,7 +32,7 @@ impl Clashes {
         let spelling = format!("{job} {} {}", slot.period(), slot.key());
         let span = start.map(|start| format!("{job} {start} {end:?}"));
         let groups: Vec<_> = std::iter::once(spelling).chain(span).collect();
-        let schedule = format!("{job} {}", entry.schedule());
+        let schedule = format!("{job} {}", entry.job.schedule_and_period());
         let candidates = groups.iter().filter_map(|group| self.groups.get(group)).flatten();
         let has_slot = |other: &&Entry| {
             other.job.settings.once.as_ref().is_some_and(|theirs| theirs.shares_slot_with(once, self.now))

@@ -4,19 +4,12 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use leasehold::jobs::idempotent::Fingerprint;
-
-use super::comment::Arguments;
 use super::line::{self, LineCommand, Parts};
 use super::variables::Variables;
 use super::{Parser, fields};
 use crate::context::crontab::shell_words::{Script, Word};
 use crate::context::crontab::{self, Problem, problem};
 
-/// Commands that only prepare for a line's program. Names depend on this list, so it must never change.
-const PREPARATIONS: [&str; 9] = [".", "[", "cd", "export", "set", "sleep", "source", "test", "umask"];
-const MAX_PROGRAM_BYTES: usize = 40;
-const DIGEST_DIGITS: usize = 10;
 /// Words that a shell understands without a file of that name.
 const BUILT_IN: &str = ": ! . [ [[ { alias builtin case cd command declare echo eval exec exit export false for function if \
     kill let printf pushd pwd read readonly set shopt source test time trap true type ulimit umask unset until wait while";
@@ -25,11 +18,20 @@ const POSIX_SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
 /// Users that a crontab may name although this host lacks them.
 const COMMON_USERS: [&str; 3] = ["nobody", "root", "www-data"];
 
-/// What a scheduler says when it first has such lines.
-pub(super) const NOTICE: &str =
-    "each line now runs on only one of the hosts that share this store and namespace
-  Editing the command of an unnamed line makes it a new job. To name it, write above it: # leasehold: NAME
-  Hosts with different crontabs need different namespaces (--namespace), or they share their equal lines.";
+/// Returns what a scheduler says when it first has such lines.
+pub(super) fn notice(is_crontab_named: bool) -> String {
+    let advice = if is_crontab_named {
+        "An unnamed line stays the same job when a release folder in it changes, but not after other edits of its command."
+    } else {
+        "Editing the command of an unnamed line makes it a new job, and different crontabs share their equal lines.
+  With --name APP, the lines are this crontab's own, keep their jobs in a new release folder, and retire when removed."
+    };
+    format!(
+        "each line now runs on only one of the hosts that share this store and namespace
+  {advice}
+  To name a line, write above it: # leasehold: NAME"
+    )
+}
 
 /// Returns whether a command has a `leasehold run`, even behind a wrapper or an operator.
 pub(super) fn has_run(script: &Script, parser: Parser) -> bool {
@@ -66,8 +68,12 @@ fn is_run(words: &[Word], is_first: bool, parser: Parser) -> bool {
 }
 
 /// Returns the `leasehold run` that the line stands for.
-pub(super) fn command(parts: &Parts<'_>, arguments: Arguments, variables: &Variables) -> LineCommand {
-    let Arguments { name, flags } = arguments;
+pub(super) fn command(
+    parts: &Parts<'_>,
+    name: String,
+    flags: Vec<String>,
+    variables: &Variables,
+) -> LineCommand {
     let shell = line::shell_of(variables);
     let mut variables = variables.clone();
     // Cron sets these three.
@@ -79,40 +85,10 @@ pub(super) fn command(parts: &Parts<'_>, arguments: Arguments, variables: &Varia
         let home = std::env::home_dir().and_then(|home| home.into_os_string().into_string().ok());
         variables.set_own("HOME", home.unwrap_or_else(|| "/".to_owned()));
     }
-    let start = ["run".to_owned(), name.unwrap_or_else(|| default_name(parts))];
+    let start = ["run".to_owned(), name];
     let end = ["--".to_owned(), shell, "-c".to_owned(), parts.text.replace(r"\\", r"\")];
     let words = start.into_iter().chain(flags).chain(end).map(|text| Word { text, ..Word::default() });
     LineCommand::plain(words.collect(), parts.input.clone(), variables)
-}
-
-/// Returns the base name of the program, and a digest of the command and its input. This is a stored format: if it
-/// changed, two versions would each run the job.
-fn default_name(parts: &Parts<'_>) -> String {
-    let content = serde_json::json!([parts.text.trim_end(), parts.input]).to_string();
-    let digest = Fingerprint::new("crontab", content.as_bytes()).shortened();
-    format!("{}-{}", program_name(&parts.script).unwrap_or("job"), &digest[..DIGEST_DIGITS])
-}
-
-/// Returns `None` wherever a word might be an argument, which may hold a password.
-fn program_name(script: &Script) -> Option<&str> {
-    for command in script.commands.iter().filter(|command| !command.words.is_empty()) {
-        let program =
-            command.words.iter().find(|word| crontab::assignment(word).is_none() && word.text != "{");
-        let is_whole = |word: &Word| !word.text.contains("${") || word.text.contains('}');
-        if !command.words.iter().all(is_whole) {
-            return None;
-        }
-        if let Some(Word { text, .. }) = program.filter(|word| !PREPARATIONS.contains(&word.text.as_str())) {
-            let name = text.rsplit('/').next().filter(|_| !text.contains(['(', '`']))?;
-            let is_safe = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-                && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-            return is_safe.then(|| &name[..name.len().min(MAX_PROGRAM_BYTES)]);
-        }
-        if !["&&", "||", ";"].contains(&command.operator.as_str()) {
-            return None;
-        }
-    }
-    None
 }
 
 /// Refuses a line that cannot be what its author meant. Otherwise returns its warnings.

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{Config, LockSettings, StoreChoice, StoreDown, exact};
-use leasehold::jobs::schedule::{Firings, ScheduledJob};
+use leasehold::jobs::schedule::{CrontabLine, Firings, ScheduledJob};
 use leasehold::{Code, Scheme, Zone};
 
 use super::clashes::Clashes;
 use super::comment::{Arguments, Comment};
-use super::line::{self, LineCommand};
+use super::line::{self, LineCommand, Parts};
+use super::names::{self, Names};
 use super::variables::Variables;
 use super::{Parser, fields, plain, warnings};
 use crate::context::crontab::{self, PROGRAM, Problem, problem};
@@ -38,6 +39,8 @@ const OVERRUN_ADVICE: &str = "; if its runs may overlap, give the line --overlap
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) file: PathBuf,
+    /// The value of `--name`.
+    pub(super) name: Option<String>,
     /// The user that each line must name, if the file has a user column.
     pub(super) user: Option<String>,
     /// Whether a change of its content reloads it.
@@ -72,6 +75,7 @@ impl From<Problem> for Failure {
 /// The state of reading one file.
 struct Reader<'a> {
     source: &'a Source,
+    names: Names,
     /// The scheduler's own flags, as variables. They override the file's.
     flags: BTreeMap<String, String>,
     variables: Variables,
@@ -121,7 +125,7 @@ impl Source {
     /// Resolves the file's content, and prints its warnings. Fails unless every line is valid.
     pub(super) fn load(&self, text: &str, printer: Printer) -> Result<Vec<Entry>, Failure> {
         let file = self.file.display();
-        let mut reader = Reader::new(self);
+        let mut reader = Reader::new(self, Names::new(self.name.clone(), self.unnamed_lines(text)));
         let mut failures = reader.take_all(text).into_iter();
         if let Some((number, first)) = failures.next() {
             let message = leasehold::config::redact(&format!("{file} line {number}: {}", first.message));
@@ -136,6 +140,35 @@ impl Source {
         }
         reader.link_siblings();
         Ok(reader.entries)
+    }
+
+    /// Returns the jobs that no comment names. It leaves the errors to the [`Reader`].
+    fn unnamed_lines<'a>(&self, text: &'a str) -> impl Iterator<Item = (usize, Parts<'a>)> {
+        let mut previous = "";
+        crontab::all_lines(text).filter_map(move |(number, line)| {
+            let above = Comment::find(std::mem::replace(&mut previous, line));
+            let is_named = above.is_some_and(|comment| comment.arguments().is_ok_and(|it| it.name.is_some()));
+            if is_named || crontab::is_remark(line) || crontab::variable(line).is_some() {
+                return None;
+            }
+            Some((number, line::split(line, self.user.as_deref()).ok()?))
+        })
+    }
+
+    /// Describes the line with this number.
+    fn describe(&self, number: usize, is_plain: bool, is_unnamed: bool) -> CrontabLine {
+        let crontab = self.name.clone().unwrap_or_else(|| {
+            let path = std::path::absolute(&self.file).unwrap_or_else(|_| self.file.clone());
+            names::without_release_folders(&path.to_string_lossy())
+        });
+        CrontabLine {
+            crontab,
+            is_crontab_named: self.name.is_some(),
+            origin: format!("{} line {number}", self.file.display()),
+            is_plain,
+            has_generated_name: is_unnamed && self.name.is_some(),
+            sibling_schedules: Arc::default(),
+        }
     }
 }
 
@@ -172,13 +205,14 @@ fn flag_variables(global: &Global) -> BTreeMap<String, String> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(source: &'a Source) -> Self {
+    fn new(source: &'a Source, names: Names) -> Self {
         let mut flags = flag_variables(&source.global);
         flags.extend(source.output.clone().map(|value| (OUTPUT_VARIABLE.to_owned(), value)));
         let mut variables = Variables::default();
         flags.iter().for_each(|(name, value)| variables.assign(name, value));
         Self {
             source,
+            names,
             flags,
             variables,
             config: None,
@@ -256,9 +290,14 @@ impl<'a> Reader<'a> {
         let schedule = parts.schedule;
         // The flags of a plain line are in its comment.
         let flags_line = comment.as_ref().map_or(number, |(number, _)| *number);
+        let mut is_unnamed = false;
         let command = if is_plain {
             let arguments = comment.map_or_else(|| Ok(Arguments::default()), |(_, it)| it.arguments());
-            plain::command(&parts, arguments.map_err(at(flags_line))?, &self.variables)
+            let Arguments { name, flags } = arguments.map_err(at(flags_line))?;
+            is_unnamed = name.is_none();
+            let (name, warning) = name.map_or_else(|| self.names.of(&parts), |name| (name, None));
+            self.warn(number, warning);
+            plain::command(&parts, name, flags, &self.variables)
         } else {
             line::parse_run(&parts, &self.variables).map_err(at(number))?
         };
@@ -268,7 +307,8 @@ impl<'a> Reader<'a> {
         if is_plain {
             self.warn(number, plain::check(&parts, &command.variables).map_err(at(number))?);
         }
-        let entry = self.resolve(number, (firings, zone), command).map_err(at(flags_line))?;
+        let line = self.source.describe(number, is_plain, is_unnamed);
+        let entry = self.resolve(number, line, (firings, zone), command).map_err(at(flags_line))?;
         self.warn(number, warnings::of(&entry));
         self.clashes.add(&entry, &self.entries).map_err(at(number))?;
         self.entries.push(entry);
@@ -279,6 +319,7 @@ impl<'a> Reader<'a> {
     fn resolve(
         &mut self,
         number: usize,
+        line: CrontabLine,
         (firings, zone): (Firings, Zone),
         command: LineCommand,
     ) -> Result<Entry, Failure> {
@@ -308,6 +349,8 @@ impl<'a> Reader<'a> {
         }
         self.warnings.extend(config.own_file_warning(&plan.store).map(|text| (number, text.to_owned())));
         let may_take_over = plan.may_take_over();
+        // A generated name stands for its command, in any release folder.
+        let task = if line.has_generated_name { plan.name.to_string().into_bytes() } else { command.task() };
         let job = ScheduledJob {
             excludes_standby: plan.excludes_standby(),
             name: plan.name,
@@ -316,7 +359,8 @@ impl<'a> Reader<'a> {
             ttl: plan.ttl,
             firings,
             catch_up: self.source.catch_up,
-            task: (!has_own_period).then(|| command.task()),
+            task: if has_own_period { None } else { Some(task) },
+            line: Some(line),
             siblings: Arc::default(),
             overrun_advice: if overlaps { "" } else { OVERRUN_ADVICE },
         };
@@ -367,7 +411,13 @@ impl<'a> Reader<'a> {
             let periods = jobs.iter().filter_map(|job| job.settings.once.as_ref());
             let periods: Arc<[_]> =
                 periods.map(|once| (once.spec.period().clone(), once.zone.clone())).collect();
-            jobs.into_iter().for_each(|job| job.siblings = periods.clone());
+            let schedules: Arc<[_]> = jobs.iter().map(|job| job.firings.to_string()).collect();
+            for job in jobs {
+                job.siblings = periods.clone();
+                if let Some(line) = &mut job.line {
+                    line.sibling_schedules = schedules.clone();
+                }
+            }
         }
     }
 }
@@ -383,13 +433,6 @@ impl Entry {
     /// Returns its store, without secrets, and its namespace.
     pub(super) fn location(&self) -> String {
         format!("{} {}", self.store, self.config.namespace().value)
-    }
-
-    /// Returns its firings and its period.
-    pub(super) fn schedule(&self) -> String {
-        let period: String =
-            self.job.settings.once.iter().map(|once| once.spec.period().to_string()).collect();
-        format!("{} {period}", self.job.firings)
     }
 }
 

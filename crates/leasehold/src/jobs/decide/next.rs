@@ -8,7 +8,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, MAX_DURATION, Marker};
 
 use super::limits::{self, START_ALLOWANCE};
-use super::observations::Observations;
+use super::observations::{Grace, LateStart, Observations};
 use crate::config::OnceAfter;
 use crate::history::SkipReason;
 use crate::jobs::facts::attempts::{AttemptText, Count, SkippedFiring, StoredAttempt};
@@ -20,10 +20,11 @@ use crate::jobs::policy::{FirstTry, Role};
 use crate::jobs::settings::{JobSettings, Recording};
 use crate::markers::Relation;
 
-/// A firing that a scheduler sees less late than this always counts.
+/// A firing that a scheduler sees less late than this needs no catch-up; see [`Grace`].
 pub(crate) const GRACE: Duration = Duration::from_secs(60);
 /// The longest that a caller that has failed leaves the next attempt to others. It is less than [`START_ALLOWANCE`].
 const MAX_YIELD: Duration = Duration::from_secs(60);
+const PASS: Next = Next::Pass { why: Passed::Settled };
 
 /// What a run does next.
 #[derive(Debug, Clone)]
@@ -38,10 +39,18 @@ pub(crate) enum Next {
     /// It does not start, and reports why.
     Skip(Refusal),
     /// A scheduler passes over a firing that it was not up for, or whose skip has been reported.
-    Pass {
-        /// Whether only a longer catch-up would have run it.
-        is_missed: bool,
-    },
+    Pass { why: Passed },
+}
+
+/// Why a scheduler passes over a firing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Passed {
+    /// Nothing is expected of this scheduler.
+    Settled,
+    /// Only a longer catch-up would have run it.
+    Missed,
+    /// It is recent enough to run, but its plain line was not scheduled then.
+    NotInForce,
 }
 
 /// Decides what a run does next. The `observations` include the `facts`.
@@ -169,29 +178,53 @@ impl<'a> Situation<'a> {
 
     /// The rules that keep a restart, or a further scheduler, from changing what runs.
     fn if_passed_over(&self) -> Option<Next> {
-        const PASS: Next = Next::Pass { is_missed: false };
         if self.settings.policy.role != Role::Scheduler {
             return None;
         }
         if self.has_succeeded_unmarked() || self.facts.skips.iter().any(|skip| self.obeys(skip)) {
             return Some(PASS);
         }
+        // A removed line starts a firing that was due, but neither retries nor resumes it.
+        if self.observations.is_leaving && self.latest.is_some() {
+            return Some(PASS);
+        }
         let late = self.observations.late_start?;
         if self.facts.is_superseded {
             return Some(PASS);
         }
-        if late.by <= GRACE || self.latest.is_some() || self.observations.is_requested {
+        if self.latest.is_some() || self.observations.is_requested {
             return None;
+        }
+        self.if_too_late(late)
+    }
+
+    /// The rules for a firing that the scheduler was not up for, and that nobody has begun.
+    fn if_too_late(&self, late: LateStart) -> Option<Next> {
+        let has_grace = match late.grace {
+            Grace::Always => true,
+            Grace::IfInForce => self.facts.was_scheduled,
+            Grace::Never => false,
+        };
+        if late.by <= GRACE && has_grace {
+            return None;
+        }
+        if !self.facts.was_scheduled {
+            let is_expected = late.grace == Grace::IfInForce && late.by <= GRACE.max(late.catch_up);
+            return Some(if is_expected { Next::Pass { why: Passed::NotInForce } } else { PASS });
         }
         // The marker may have expired. A success may also seem older than the firing, if clocks differ.
         let may_have_run = match self.settings.recovery {
             Some(_) => newest_attempt(self.facts).is_some(),
             None => self.observations.marker.lifetime <= late.by,
         };
-        if may_have_run || !self.facts.was_scheduled {
+        if may_have_run {
             return Some(PASS);
         }
-        (late.by > late.catch_up).then_some(Next::Pass { is_missed: true })
+        if late.by <= late.catch_up {
+            return None;
+        }
+        // So soon after the firing, a scheduler that was up may be about to start it.
+        Some(if late.by <= GRACE { PASS } else { Next::Pass { why: Passed::Missed } })
     }
 
     /// Returns whether the newest attempt is the scheduler's own, which has succeeded but could store nothing.
@@ -229,7 +262,7 @@ impl<'a> Situation<'a> {
             return skip;
         }
         match next {
-            Next::Pass { .. } => Next::Pass { is_missed: false },
+            Next::Pass { .. } => PASS,
             Next::Skip(_) => next,
             _ if self.observations.is_requested => Next::Wait(self.now.after(MAX_DURATION)),
             _ if self.has_begun() && self.now < self.ends() => Next::Wait(self.ends()),
@@ -281,9 +314,17 @@ impl<'a> Situation<'a> {
         match limits::delay_after(latest.text.count, end, &recovery) {
             _ if is_exempt => self.when_free(claim, None),
             Err(why) => give_up(why),
+            Ok(delay) if latest.age < delay && self.outwaits_standby(end) => {
+                Next::Wait(self.now.after(delay - latest.age))
+            }
             Ok(delay) if latest.age < delay => self.wait_until_due(self.now.after(delay - latest.age)),
             Ok(delay) => self.when_free(claim, Some(self.now.before(latest.age - delay))),
         }
+    }
+
+    /// A scheduler gives up stopped work only for its next firing, and not at the end of the job's `standby`.
+    fn outwaits_standby(&self, end: AttemptEnd) -> bool {
+        end == AttemptEnd::Stopped && self.observations.ends_early && !self.facts.is_slot_over
     }
 
     /// Returns the run's own attempt, if the request that has started it is being repeated.

@@ -25,6 +25,10 @@ pub(crate) struct Observations {
     pub(crate) standby: Option<Watching>,
     /// Set for a scheduler that was not up at the firing.
     pub(crate) late_start: Option<LateStart>,
+    /// Whether a reload has removed the scheduler's line.
+    pub(crate) is_leaving: bool,
+    /// Whether the scheduler's standby ends before its next firing.
+    pub(crate) ends_early: bool,
     /// Whether an operator has asked a scheduler to run the firing.
     pub(crate) is_requested: bool,
     /// Whether that request is one of `leasehold trigger`, which no later firing ends.
@@ -76,6 +80,18 @@ pub(crate) struct LateStart {
     pub(crate) by: Duration,
     /// How late it may be.
     pub(crate) catch_up: Duration,
+    pub(crate) grace: Grace,
+}
+
+/// When a firing that is under a minute late runs without a catch-up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grace {
+    /// For a library, or a line with `leasehold run`.
+    Always,
+    /// For a plain line, which may have run a moment ago under another name.
+    IfInForce,
+    /// For a line or a schedule that a reload has added.
+    Never,
 }
 
 /// An attempt of the same caller, which has ended.

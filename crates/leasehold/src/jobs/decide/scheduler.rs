@@ -8,6 +8,7 @@
 //! | [`due`] | For how long, and on which terms, does it stand by for a firing? |
 //! | [`placeholder`] | When does it claim the lock for a process, and for how long? |
 //! | [`answer`] | Which firing does `leasehold trigger` mean, does it run, and who pursues it? |
+//! | [`edits`] | Which line carries on after a load, which schedules end, and which jobs retire? |
 //! | [`waits`] | How long does it wait? |
 //! | [`line`] | What does it know of its job? |
 //! | [`firings`] | When does a schedule fire? |
@@ -17,6 +18,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod due;
+pub(crate) mod edits;
 pub(crate) mod firings;
 pub(crate) mod line;
 pub(crate) mod machine;

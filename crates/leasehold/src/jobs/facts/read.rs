@@ -5,9 +5,10 @@ use leasehold_core::{LockName, Marker, MarkerKind, Result, Token};
 
 use super::attempts::{Series, SkippedFiring, StoredAttempt};
 use super::lock::LockState;
+use super::schedules::{InForce, OwnSchedules, Schedules};
 use super::statement::RunningWork;
 use super::target::Target;
-use super::{marker, pauses, schedules};
+use super::{marker, pauses};
 use crate::client::Leasehold;
 use crate::engine::context::admission::Urgency;
 use crate::jobs::settings::JobSettings;
@@ -39,7 +40,7 @@ pub(crate) struct Facts {
     pub(crate) holders_work: Option<Relation>,
     /// The token of the newest run that has said what it does, or 0.
     pub(crate) newest_run: u64,
-    /// Whether the schedule that was asked about was in force at the firing.
+    /// Whether the firing that was asked about was on the job's schedule when it came.
     pub(crate) was_scheduled: bool,
 }
 
@@ -50,7 +51,7 @@ pub(crate) struct Scope<'a> {
     /// The attempts, the breaks and what other runs have said.
     pub(crate) other_runs: bool,
     /// A schedule, and the wall-clock time of one of its firings.
-    pub(crate) firing: Option<(&'a str, u64)>,
+    pub(crate) firing: Option<(&'a OwnSchedules, u64)>,
 }
 
 impl Facts {
@@ -103,19 +104,25 @@ impl Facts {
         lock: &LockState,
         scope: Scope<'_>,
     ) -> Result<Self> {
-        let was_scheduled = async {
-            let Some((schedule, at)) = scope.firing else { return Ok(false) };
-            schedules::was_in_force(client, &target.name, schedule, at).await
+        let in_force = async {
+            let Some((own, at)) = scope.firing else { return Ok(InForce::None) };
+            Ok(Schedules::read(client, &target.name).await?.in_force_at(at, own))
         };
-        let ((attempts, skips), breaks, running, was_scheduled) = try_join4(
+        let ((attempts, skips), breaks, running, in_force) = try_join4(
             Series::of(client, target, slot)?.read(),
             markers::list(client, MarkerKind::Once, &break_marker::name(client, &target.name)?),
             RunningWork::read(client, &target.full_lock(client)?),
-            was_scheduled,
+            in_force,
         )
         .await?;
         let now = client.clock().wall_micros();
         let mut others = attempts.iter().map(|it| &it.text.work).chain(running.iter().map(|it| &it.work));
+        let was_scheduled = match in_force {
+            InForce::Own => true,
+            // Its run would have a marker of another period, which this slot may not recognise.
+            InForce::Earlier => others.clone().all(|work| work.at_ms < slot.work().at_ms),
+            InForce::None => false,
+        };
         let holders_work = lock.holder().and_then(|holder| {
             let attempt = attempts.iter().find(|attempt| attempt.text.token == holder.token.get());
             let stated = RunningWork::of_holder(&running, holder).map(|run| slot.relation_to(&run.work));

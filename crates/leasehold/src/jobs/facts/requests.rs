@@ -1,21 +1,32 @@
 //! The requests that a scheduler run a firing again. They are markers under one name per namespace, `lh:requests`, so a
 //! client reads one list however many jobs it schedules. A request names a job and a slot, and never a command.
 //!
-//! This module has the requests of `forget`. The list also has those of [`triggers`](super::triggers).
+//! This module has the requests of `forget`, and the notices that schedules have ended.
+//! The list also has those of [`triggers`](super::triggers).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind, Result};
+use leasehold_core::{LockName, Marker, MarkerKind, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Leasehold;
 use crate::history::digest;
-use crate::markers::{self, PeriodSlot, Put, Relation, Remove, Work};
+use crate::markers::{self, PeriodSlot, Relation, Remove, Work};
 
 /// How often a client that has schedulers reads the list. All its schedulers use those reads.
 pub(crate) const READ_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a notice stays in the list. A scheduler that misses it stores its schedule within the hour.
+const NOTICE_LIFETIME: Duration = Duration::from_secs(60);
+const JOBS_PER_NOTICE: usize = 500;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Notice {
+    v: u8,
+    /// The hashes of the jobs' names.
+    ended: Vec<String>,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Text {
@@ -39,16 +50,24 @@ pub(super) fn name(client: &Leasehold) -> Result<LockName> {
 /// Asks the job's schedulers to run the slot, if it is that of their latest firing, even under an edited schedule.
 pub(crate) async fn add(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Result<()> {
     let text = Text { v: 1, job: job.to_string(), work: slot.clone().of_any_task().work() };
-    let marker = Marker {
-        kind: MarkerKind::Once,
-        name: name(client)?,
-        key: new_key(job.as_str()),
-        by: client.owner().id(),
-        text: serde_json::json!(text).to_string(),
-        lasting: slot.keep().min(MAX_DURATION),
-        age: Duration::ZERO,
-    };
-    client.with_ledger(Put(marker)).await.map(drop)
+    let text = serde_json::json!(text).to_string();
+    markers::add(client, name(client)?, new_key(job.as_str()), text, slot.keep()).await
+}
+
+/// Tells the schedulers of these jobs that a schedule has been ended, so that each stores its own again.
+pub(crate) async fn announce_ends(client: &Leasehold, jobs: Vec<&str>) -> Result<()> {
+    for jobs in jobs.chunks(JOBS_PER_NOTICE) {
+        let notice = Notice { v: 1, ended: jobs.iter().map(|job| digest(job)).collect() };
+        let key = format!("ended-{:016x}", fastrand::u64(..));
+        markers::add(client, name(client)?, key, serde_json::json!(notice).to_string(), NOTICE_LIFETIME)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the hashes of the jobs that a marker of the list announces, or `None` if it is no such notice.
+pub(crate) fn ended_jobs(marker: &Marker) -> Option<Vec<String>> {
+    serde_json::from_str::<Notice>(&marker.text).ok().map(|notice| notice.ended)
 }
 
 /// Returns the requests for a job and the `slot`, from the client's last regular read. It sends a read of its own only if

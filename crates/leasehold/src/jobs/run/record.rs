@@ -200,7 +200,10 @@ fn report_to_trigger(
 pub(super) fn with_attempt(spec: &RunSpec, text: RecordText, count: Count, end: AttemptEnd) -> RecordText {
     let recovery = spec.settings.recovery.filter(|_| end != AttemptEnd::Succeeded);
     let delay = recovery.and_then(|recovery| limits::delay_after(count, end, &recovery).ok());
-    let is_awaited = |delay: &Duration| spec.settings.standby().is_none_or(|standby| *delay <= standby);
+    let is_awaited = |delay: &Duration| {
+        spec.settings.standby().is_none_or(|standby| *delay <= standby)
+            && !limits::is_stopped_too_often(count, end)
+    };
     let cooldown = spec.settings.cooldown(Duration::from_millis(text.ms.unwrap_or(0)), false);
     RecordText {
         attempt: Some(count.number),

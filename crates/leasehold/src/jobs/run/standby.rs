@@ -18,6 +18,7 @@ use crate::jobs::decide::observations::{Observations, Watching};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::read::{Facts, Scope};
 use crate::jobs::facts::retry::may_pass;
+use crate::jobs::facts::schedules::OwnSchedules;
 use crate::jobs::outcome::{GiveUp, Refusal};
 use crate::jobs::policy::Role;
 use crate::lease::outer;
@@ -48,7 +49,7 @@ pub struct Standby {
     pub(crate) spec: Arc<RunSpec>,
     pub(crate) observations: Observations,
     /// The schedule to ask the store about, for a scheduler that was not up at the firing.
-    schedule: Option<String>,
+    schedule: Option<Box<OwnSchedules>>,
 }
 
 impl Standby {
@@ -148,8 +149,8 @@ impl Standby {
     }
 
     /// Has each read also find out whether this schedule was in force at the firing.
-    pub(crate) fn ask_about(&mut self, schedule: String) {
-        self.schedule = Some(schedule);
+    pub(crate) fn ask_about(&mut self, schedule: OwnSchedules) {
+        self.schedule = Some(Box::new(schedule));
     }
 
     /// Begins a standby that counts from `since`, for a lock with this `ttl`.

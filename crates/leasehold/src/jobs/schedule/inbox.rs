@@ -1,24 +1,30 @@
-//! Reads the requests of `leasehold trigger` for all schedulers of a client, and wakes only those that have one.
+//! Reads the requests of `leasehold trigger` for all schedulers of a client, and wakes only those that have one. It also
+//! registers a schedule again that another client has ended.
 //!
 //! It runs on the client's engine, so it also answers for a scheduler that is waiting for its job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 
+use futures_util::future::try_join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{LockName, Result};
+use leasehold_core::{LockName, Marker, Result};
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::register::{Reason, register};
+use super::reporter::Reporter;
 use super::siblings::slot_of_firing;
 use crate::client::Leasehold;
-use crate::history::micros;
+use crate::history::{digest, micros};
 use crate::jobs::decide::scheduler::answer::{self, Question};
 use crate::jobs::decide::scheduler::line::Line;
 use crate::jobs::facts::marker;
 use crate::jobs::facts::requests::{self, READ_INTERVAL};
 use crate::jobs::facts::triggers::{self, Answer, Listed, Order, Replies, StoredAnswer};
 use crate::markers::Relation;
+
+const RESTORED_AT_ONCE: usize = 16;
 
 /// The reader of one client. It ends when its last scheduler drops it.
 #[derive(Debug)]
@@ -32,6 +38,7 @@ pub(super) struct Inbox {
 #[derive(Debug)]
 pub(super) struct Recipient {
     line: Arc<Line>,
+    reporter: Reporter,
     /// A scheduler that is stopped takes no request.
     stop: CancellationToken,
     orders: Mutex<Vec<OpenOrder>>,
@@ -47,8 +54,8 @@ pub(super) struct OpenOrder {
 }
 
 impl Recipient {
-    pub(super) fn new(line: Arc<Line>, stop: CancellationToken) -> Self {
-        Self { line, stop, orders: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(line: Arc<Line>, reporter: Reporter, stop: CancellationToken) -> Self {
+        Self { line, reporter, stop, orders: Mutex::default(), changed: Notify::new() }
     }
 
     pub(super) fn orders(&self) -> Vec<OpenOrder> {
@@ -98,10 +105,37 @@ impl Inbox {
         self.recipients.lock().ignore_poison().values().flatten().any(|it| if_active(it).is_some())
     }
 
+    /// Registers the schedules of the jobs that new notices name. `handled` has the keys of the markers that are not new.
+    async fn restore(&self, client: &Leasehold, markers: &[Marker], handled: &mut BTreeSet<String>) {
+        let mut ended = BTreeSet::new();
+        for marker in markers {
+            if !handled.contains(&marker.key) {
+                ended.extend(requests::ended_jobs(marker).unwrap_or_default());
+            }
+        }
+        if ended.is_empty() {
+            return;
+        }
+        let mut jobs: Vec<_> = self.recipients.lock().ignore_poison().keys().cloned().collect();
+        jobs.retain(|job| ended.contains(&digest(job)));
+        // In batches, so that a line that a reload removes meanwhile stays ended.
+        for batch in jobs.chunks(RESTORED_AT_ONCE) {
+            let recipients: Vec<_> = batch.iter().flat_map(|job| self.recipients(job)).collect();
+            let mut registrations = Vec::new();
+            for recipient in &recipients {
+                registrations.push(register(client, &recipient.line, &recipient.reporter, Reason::Ended));
+            }
+            if try_join_all(registrations).await.is_err() {
+                // The next read tries again.
+                return;
+            }
+        }
+        *handled = markers.iter().map(|marker| marker.key.clone()).collect();
+    }
+
     /// Answers the new requests, and delivers the open ones. `before` has the jobs that had any at the last read, and the
     /// result has those that have any now.
-    async fn serve(&self, client: &Leasehold, before: Vec<String>) -> Vec<String> {
-        let Some(markers) = requests::read(client).await else { return before };
+    async fn serve(&self, client: &Leasehold, markers: &[Marker], before: Vec<String>) -> Vec<String> {
         let mut by_job: BTreeMap<_, Vec<_>> = before.into_iter().map(|job| (job, Vec::new())).collect();
         // Oldest first, so that every scheduler lets the same request join the other.
         for listed in markers.iter().rev().filter_map(Listed::of) {
@@ -127,9 +161,13 @@ fn if_active(recipient: &Weak<Recipient>) -> Option<Arc<Recipient>> {
 
 async fn read(client: Leasehold, inbox: Weak<Inbox>) {
     let mut jobs = Vec::new();
+    let mut handled = BTreeSet::new();
     while client.client.sleep_while_open(READ_INTERVAL).await.is_ok() {
-        if let Some(inbox) = inbox.upgrade().filter(|inbox| inbox.is_in_use()) {
-            jobs = inbox.serve(&client, jobs).await;
+        if let Some(inbox) = inbox.upgrade().filter(|inbox| inbox.is_in_use())
+            && let Some(markers) = requests::read(&client).await
+        {
+            jobs = inbox.serve(&client, &markers, jobs).await;
+            inbox.restore(&client, &markers, &mut handled).await;
         }
     }
 }

@@ -11,7 +11,7 @@ use leasehold_core::{Error, Result};
 use super::firing::Firing;
 use super::placeholder::Placeholder;
 use super::progress::Progress;
-use super::register::register;
+use super::register::{Reason, register};
 use super::reporter::Reporter;
 use super::siblings::slot_of_firing;
 use super::watcher::Watcher;
@@ -210,7 +210,8 @@ impl Lane {
 
     async fn register(&self) -> Result<()> {
         let Shared { client, line, reporter, .. } = &self.shared;
-        Box::pin(register(client, line, reporter)).await
+        let reason = if self.calendar.has_registered() { Reason::Refresh } else { Reason::Load };
+        Box::pin(register(client, line, reporter, reason)).await
     }
 
     async fn find_requests(&self, at: u64) -> Vec<RequestId> {
@@ -273,6 +274,8 @@ impl Lane {
             )),
             Warning::Missed { at } => reporter
                 .warn(format_args!("has missed its firing at {}; a longer catch-up would run it", time(at))),
+            Warning::NotInForce { at } => reporter
+                .warn(format_args!("was not scheduled at {}, so it waits for its next firing", time(at))),
             Warning::BlockerBroken { at } => reporter.warn(format_args!(
                 "has missed its firing at {}: {}; to run it, use: leasehold trigger {}",
                 time(at),

@@ -223,8 +223,12 @@ impl Job {
         lock.full_name()?;
         let once = spec.settings().once.as_ref().ok_or_else(no_period)?;
         let stop = self.stop.clone().unwrap_or_default().0;
-        let active =
-            Arc::new(ActiveSchedule { period: once.spec.period().clone(), zone: once.zone.clone(), stop });
+        let active = Arc::new(ActiveSchedule {
+            period: once.spec.period().clone(),
+            zone: once.zone.clone(),
+            schedule: firings.to_string(),
+            stop,
+        });
         self.client.client.schedulers.add(spec.name(), &active);
         warn_of_own_file(&self.client, spec.name());
         let job = ScheduledJob {
@@ -236,6 +240,7 @@ impl Job {
             task: (once.spec == *firings.as_period()).then(Vec::new),
             siblings: Arc::default(),
             overrun_advice: "",
+            line: None,
             firings: firings.clone(),
             catch_up: self.catch_up,
         };

@@ -17,6 +17,19 @@ impl Progress {
         Self(Arc::new(Mutex::new(Position::new(now))))
     }
 
+    /// Starts a line that a reload has added at this time.
+    pub(super) fn from_reload(now: u64) -> Self {
+        Self(Arc::new(Mutex::new(Position::from_reload(now))))
+    }
+
+    /// Returns the position for a line that carries on in place of this one, which then starts nothing more.
+    pub(super) fn hand_over(&self) -> Self {
+        let mut position = self.position();
+        let successor = position.clone();
+        position.finish_leaving();
+        Self(Arc::new(Mutex::new(successor)))
+    }
+
     pub(super) fn position(&self) -> MutexGuard<'_, Position> {
         self.0.lock().ignore_poison()
     }

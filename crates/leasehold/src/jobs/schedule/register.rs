@@ -5,32 +5,62 @@ use std::time::Duration;
 use leasehold_core::Result;
 
 use super::reporter::Reporter;
-use super::siblings::siblings;
+use super::siblings::{own_schedules, siblings};
 use crate::client::Leasehold;
 use crate::config::exact;
+use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::waits::{MAX_CLOCK_OFFSET, REGISTER_EVERY};
 use crate::jobs::facts::definition::{Counts, Definition};
 use crate::jobs::facts::entry::{self, Fact, Names};
+use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
-use crate::jobs::facts::schedules::{self, ClockOffset};
+use crate::jobs::facts::schedules::{self, ClockOffset, End, Schedules};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::{JobSettings, Recording};
 
+/// Why a scheduler registers its schedule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// It has just begun.
+    Load,
+    /// The store may have lost its data.
+    Refresh,
+    /// A schedule of its job was ended, by a client that could not know whether anybody still runs it.
+    Ended,
+}
+
 /// Stores the marker of the job's schedule. Also adds the job to the list, so that it is overdue even if it never runs.
-pub(super) async fn register(client: &Leasehold, line: &Line, reporter: &Reporter) -> Result<()> {
+pub(super) async fn register(
+    client: &Leasehold,
+    line: &Line,
+    reporter: &Reporter,
+    reason: Reason,
+) -> Result<()> {
     let job = &line.job;
     let settings = listed_settings(client, line);
     let _turn = client.client.schedulers.turn().await;
-    let two_periods = job.firings.as_period().period().keep();
-    schedules::register(client, &job.name, job.firings.to_string(), two_periods).await?;
-    match add_to_list(client, job, &settings, reporter).await {
+    Box::pin(store_schedule(client, line, reason)).await?;
+    match add_to_list(client, job, &settings, reporter, reason).await {
         Err(error) if may_pass(&error) => return Err(error),
         // A user with an older version's permissions. Readers of the list find the job in the history.
         Ok(()) | Err(_) => {}
     }
     if client.client.schedulers.claim_clock_check(client.clock().now(), REGISTER_EVERY) {
         check_clock(client, reporter).await;
+    }
+    Ok(())
+}
+
+/// Stores the marker of the schedule, and ends the schedules that it replaces.
+async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Result<()> {
+    let job = &line.job;
+    let stored = Schedules::read(client, &job.name).await?;
+    let own = own_schedules(client, line);
+    stored.register(&own.schedule, job.firings.as_period().period().keep()).await?;
+    let is_edit = reason == Reason::Load && edits::replaces_others(job, stored.in_force_for(&own.schedule));
+    if is_edit && stored.end(End::Replaced, |schedule| !own.contains(schedule)).await? {
+        requests::announce_ends(client, vec![job.name.as_str()]).await?;
     }
     Ok(())
 }
@@ -48,18 +78,25 @@ async fn add_to_list(
     job: &ScheduledJob,
     settings: &JobSettings,
     reporter: &Reporter,
+    reason: Reason,
 ) -> Result<()> {
     if settings.recording != Recording::List {
         return Ok(());
     }
     let known = entry::try_read(client, &job.name).await?;
+    if reason == Reason::Ended && known.definition.is_none() && !job.has_generated_name() {
+        // An operator has retired it, and may be about to stop this scheduler.
+        return Ok(());
+    }
     let firings = own_firings(job);
-    let has_other_firings =
-        |listed: &Definition| listed.firings != firings && known.counts(settings) == Counts::Fully;
-    let listed = known.definition.clone().filter(has_other_firings);
+    let origin = job.line.as_ref().map(|line| line.origin.clone());
+    let is_outdated = |listed: &Definition| {
+        (listed.firings != firings || listed.origin != origin) && known.counts(settings) == Counts::Fully
+    };
+    let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed });
     let Some(definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
-    let definition = Definition { firings, ..definition };
+    let definition = Definition { firings, origin, ..definition };
     let facts = vec![Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default())];
     let name = Names::new(client, &job.name)?;
     entry::Write { name, by: client.owner().id(), known, facts }.send(client).await?;

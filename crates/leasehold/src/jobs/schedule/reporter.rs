@@ -14,6 +14,12 @@ pub(super) struct Reporter {
     has_reported_error: Arc<AtomicBool>,
 }
 
+impl fmt::Debug for Reporter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reporter").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
 impl Reporter {
     pub(super) fn new(name: LockName, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self { name, warn: Arc::new(warn), has_reported_error: Arc::default() }

@@ -23,7 +23,7 @@ pub(super) struct Requested {
 impl Requested {
     /// Takes requests until `stop` is cancelled.
     pub(super) fn new(shared: Shared, stop: CancellationToken) -> Self {
-        let recipient = Arc::new(Recipient::new(shared.line.clone(), stop));
+        let recipient = Arc::new(Recipient::new(shared.line.clone(), shared.reporter.clone(), stop));
         let _inbox = Inbox::join(&shared.client, &recipient);
         Self { shared, recipient, lanes: Vec::new(), _inbox }
     }

@@ -52,12 +52,20 @@ impl Scheduler {
         Self { stop, ..self }
     }
 
-    /// Has the `launcher` start a process for each try, until the client is closed.
+    /// Has the `launcher` start a process for each try, until the client is closed. For a line that a reload has removed,
+    /// it takes no request, and returns once the firing that was due has had its start.
     ///
     /// # Cancel safety
     ///
     /// A firing that is due stays due, and a process runs on. Its placeholder is released in the background.
     pub async fn run(&mut self, launcher: &impl Launcher) {
+        let is_removed = self.scheduled.shared.progress.position().is_removed();
+        if is_removed {
+            while let Ok(Some(firing)) = self.scheduled.next_try().await {
+                Box::pin(launch(&mut self.scheduled, firing, launcher)).await;
+            }
+            return;
+        }
         while let Ok(firing) = self.next_firing().await {
             // Boxed, so that it does not enlarge an idle scheduler.
             Box::pin(launch(self.last_lane(), firing, launcher)).await;

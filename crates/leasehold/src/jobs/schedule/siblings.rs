@@ -3,6 +3,7 @@
 use crate::client::Leasehold;
 use crate::config::period::{Period, Zone};
 use crate::jobs::decide::scheduler::line::Line;
+use crate::jobs::facts::schedules::OwnSchedules;
 use crate::markers::PeriodSlot;
 
 /// Returns the other periods that the line's table, or its client's program, has under the same name.
@@ -11,6 +12,18 @@ pub(super) fn siblings(client: &Leasehold, line: &Line) -> Vec<(Period, Zone)> {
     let active = active.iter().map(|schedule| (schedule.period.clone(), schedule.zone.clone()));
     let all = line.job.siblings.iter().cloned().chain(active);
     all.filter(|(period, _)| period != line.once.spec.period()).collect()
+}
+
+/// Returns the line's schedule, and those that its table or its client's program has under the same name.
+pub(super) fn own_schedules(client: &Leasehold, line: &Line) -> OwnSchedules {
+    let job = &line.job;
+    let siblings = match &job.line {
+        Some(line) => line.sibling_schedules.to_vec(),
+        None => {
+            client.client.schedulers.of_job(&job.name).iter().map(|active| active.schedule.clone()).collect()
+        }
+    };
+    OwnSchedules { schedule: job.firings.to_string(), siblings }
 }
 
 /// Returns the slot of the firing at this wall-clock time, as a run of this client has it.

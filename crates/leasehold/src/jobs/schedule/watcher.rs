@@ -6,7 +6,7 @@ use leasehold_core::{Error, Result};
 
 use super::firing::Firing;
 use super::reporter::Reporter;
-use super::siblings::siblings;
+use super::siblings::{own_schedules, siblings};
 use crate::client::Leasehold;
 use crate::history::{RecordText, SkipReason};
 use crate::jobs::decide::next::Next;
@@ -36,12 +36,10 @@ impl Watcher {
             .on_retry(move |error| reporter.error(error));
         let mut standby = Standby::new(spec);
         if terms.late_start.is_some() {
-            standby.ask_about(job.firings.to_string());
+            standby.ask_about(own_schedules(client, line));
         }
         standby.begin_watching(client, job.ttl, terms.since);
-        standby.observations.late_start = terms.late_start;
-        standby.observations.is_requested = terms.is_requested;
-        standby.observations.has_failed = terms.has_failed;
+        terms.inform(&mut standby.observations);
         let firing = Firing::new(at, once, terms.standby.unwrap_or_default(), assignment);
         Self { standby, ttl: job.ttl, firing }
     }

@@ -13,6 +13,9 @@ pub(crate) struct Task {
     /// The periods that the same scheduler has under the same name, and that begin at the same instant. They are no edits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) siblings: Vec<String>,
+    /// A hash of the crontab in which no other line has the job's name. There, an edit of the command keeps the task too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) only_line_of: Option<String>,
 }
 
 impl Task {
@@ -44,7 +47,10 @@ impl PeriodSlot {
 
     /// Makes this slot the same as any scheduler's firing at its start.
     pub(crate) fn of_any_task(self) -> Self {
-        Self { task: Some(Task { id: Task::ANY.to_owned(), siblings: Vec::new() }), ..self }
+        Self {
+            task: Some(Task { id: Task::ANY.to_owned(), siblings: Vec::new(), only_line_of: None }),
+            ..self
+        }
     }
 
     /// Returns whether its period is the schedule of a scheduler, so that it has only one firing.
@@ -67,7 +73,8 @@ impl PeriodSlot {
         let Some((own, theirs)) = self.task.as_ref().zip(other.task.as_ref()) else { return false };
         let are_siblings = own.siblings.contains(&other.period().to_string())
             || theirs.siblings.contains(&self.period().to_string());
-        (own.id == theirs.id || own.id == Task::ANY || theirs.id == Task::ANY)
+        let is_same_line = own.only_line_of.is_some() && own.only_line_of == theirs.only_line_of;
+        (is_same_line || own.id == theirs.id || own.id == Task::ANY || theirs.id == Task::ANY)
             && !are_siblings
             && (self.has_local_time_of(other) || self.start() == other.start())
     }
@@ -111,7 +118,7 @@ mod tests {
         let line = |period: &str, id: Option<&str>, siblings: &[&str]| {
             let slot = slot(period, "UTC", "2027-02-01T00:00:00Z");
             let siblings = siblings.iter().map(|period| (*period).to_owned()).collect();
-            let fixed = slot.fixed(id.map(|id| Task { id: id.to_owned(), siblings }));
+            let fixed = slot.fixed(id.map(|id| Task { id: id.to_owned(), siblings, only_line_of: None }));
             slot.fixed_as(fixed)
         };
         let nightly = line("0 0 * * *", Some("a"), &[]);
@@ -127,6 +134,20 @@ mod tests {
             assert_eq!(counts_for(&other, &nightly), is_same, "{other:?}");
         }
         assert!(counts_for(&nightly, &line("0 0 * * MON-FRI", None, &[]).of_any_task()));
+    }
+
+    #[test]
+    fn a_line_keeps_its_firing_if_its_command_changes_too() {
+        let line = |period: &str, id: &str, crontab: &str| {
+            let slot = slot(period, "UTC", "2027-02-01T00:00:00Z");
+            let task =
+                Task { id: id.to_owned(), siblings: Vec::new(), only_line_of: Some(crontab.to_owned()) };
+            let fixed = slot.fixed(Some(task));
+            slot.fixed_as(fixed)
+        };
+        let nightly = line("0 0 * * *", "a", "app");
+        assert!(counts_for(&nightly, &line("0 0 * * MON-FRI", "b", "app")));
+        assert!(!counts_for(&nightly, &line("0 0 * * MON-FRI", "b", "shop")));
     }
 
     #[test]

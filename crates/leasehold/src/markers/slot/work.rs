@@ -230,7 +230,7 @@ mod tests {
     fn a_later_firing_of_an_edited_schedule_supersedes_a_shared_one() {
         let firing = |period, time, id: &str, siblings: &[&str]| {
             let siblings = siblings.iter().map(ToString::to_string).collect();
-            let task = Some(Task { id: id.to_owned(), siblings });
+            let task = Some(Task { id: id.to_owned(), siblings, only_line_of: None });
             PeriodSlot { task, ..slot(period, "UTC", &format!("2027-02-01T{time}:00Z")) }
         };
         let is_superseded = |own: &PeriodSlot, theirs: PeriodSlot| {

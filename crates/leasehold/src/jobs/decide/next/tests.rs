@@ -4,7 +4,7 @@ use leasehold_core::{ClaimId, Entry, Holder, LockMode, LockName, MarkerKind, Not
 
 use super::*;
 use crate::config::{LockSettings, Wait};
-use crate::jobs::decide::observations::{LateStart, PreviousAttempt, Watching};
+use crate::jobs::decide::observations::{PreviousAttempt, Watching};
 use crate::jobs::outcome::AttemptEnd::{Failed, Lost, Stopped, Succeeded};
 use crate::jobs::policy::Rules;
 use crate::jobs::settings::JobOptions;
@@ -38,8 +38,12 @@ fn scheduler() -> Case {
 
 /// A scheduler that starts this long after a firing of a known schedule, and may catch up six hours.
 fn starting(late: u64) -> Case {
+    late_with(Grace::Always, late, 6 * HOUR)
+}
+
+fn late_with(grace: Grace, late: u64, catch_up: u64) -> Case {
     scheduler().with(|case| {
-        case.observations.late_start = Some(LateStart { by: secs(late), catch_up: secs(6 * HOUR) });
+        case.observations.late_start = Some(LateStart { by: secs(late), catch_up: secs(catch_up), grace });
         case.facts.was_scheduled = true;
     })
 }
@@ -182,7 +186,9 @@ impl Case {
             Next::Wait(until) => format!("wait {}", until.since(*now).as_secs()),
             Next::Skip(Refusal::GaveUp(why)) => format!("{why:?}").split(' ').take(1).collect(),
             Next::Skip(refusal) => refusal.reason().to_string(),
-            Next::Pass { is_missed } => if is_missed { "missed" } else { "pass" }.to_owned(),
+            Next::Pass { why: Passed::Settled } => "pass".to_owned(),
+            Next::Pass { why: Passed::Missed } => "missed".to_owned(),
+            Next::Pass { why: Passed::NotInForce } => "not in force".to_owned(),
         }
     }
 }
@@ -376,5 +382,25 @@ fn a_marker_that_may_have_come_and_gone_stops_a_run() {
         ("reads were too far apart", waiter().after(3 * DAY).lock(LockState::Own(1)), "Unverified"),
         ("it has expired since", waiter().done().after(DAY).with(forgotten), "done"),
         ("it was removed early", waiter().done().after(1).with(forgotten), "claim 1"),
+    ]);
+}
+
+#[test]
+fn a_line_runs_no_firing_from_before_it_was_there() {
+    let is_new = |case: &mut Case| case.facts.was_scheduled = false;
+    let plain = |late| late_with(Grace::IfInForce, late, HOUR);
+    let reloaded = |catch_up| late_with(Grace::Never, 5, catch_up);
+    let removed = || scheduler().with(|case| case.observations.is_leaving = true);
+    check([
+        ("a known plain line", late_with(Grace::IfInForce, 5, 0), "claim 1"),
+        ("a new one", plain(5).with(is_new), "not in force"),
+        ("a new one within its catch-up", plain(600).with(is_new), "not in force"),
+        ("a new one long after", plain(2 * HOUR).with(is_new), "pass"),
+        ("a reload has added it", reloaded(0), "pass"),
+        ("the same with a catch-up", reloaded(HOUR).with(is_new), "pass"),
+        ("another scheduler had it then", reloaded(HOUR), "claim 1"),
+        ("its work was stopped", reloaded(0).with(is_new).attempt(1, Some(Stopped), 1), "claim 2"),
+        ("a removed line was due", removed(), "claim 1"),
+        ("its work has begun", removed().attempt(1, Some(Stopped), 1), "pass"),
     ]);
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use leasehold_core::BootTime;
 
 use super::line::ScheduledJob;
-use super::position::OpenFiring;
+use super::position::{OpenFiring, Position};
 use super::waits::{MIN_WAIT, Now};
 use crate::history::micros;
 use crate::jobs::decide::next::GRACE;
-use crate::jobs::decide::observations::LateStart;
+use crate::jobs::decide::observations::{LateStart, Observations};
 use crate::jobs::facts::triggers::Trigger;
 use crate::jobs::settings::{DEFAULT_RETRY_DELAY, JobSettings, Recovery};
 
@@ -51,12 +51,15 @@ pub(super) struct UncheckedTry {
 
 /// What a scheduler's standby begins with.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Terms {
     /// From the firing to the next, in wall-clock microseconds.
     pub(crate) window: Range<u64>,
     pub(crate) since: BootTime,
     /// For how long it stands by. `None` if the job cannot have a standby.
     pub(crate) standby: Option<Duration>,
+    ends_early: bool,
+    is_leaving: bool,
     pub(crate) late_start: Option<LateStart>,
     pub(crate) is_requested: bool,
     pub(crate) has_failed: bool,
@@ -103,12 +106,15 @@ impl Due {
         }
     }
 
-    pub(super) fn terms(&self, job: &ScheduledJob) -> Terms {
+    pub(super) fn terms(&self, job: &ScheduledJob, position: &Position) -> Terms {
+        let grace = position.grace(job);
         Terms {
             window: self.window.clone(),
             since: self.open.since,
             standby: self.standby,
-            late_start: self.open.late.map(|by| LateStart { by, catch_up: job.catch_up }),
+            ends_early: self.ends_early,
+            is_leaving: position.is_removed(),
+            late_start: self.open.late.map(|by| LateStart { by, catch_up: job.catch_up, grace }),
             is_requested: self.is_reopened() || self.open.trigger.is_some(),
             has_failed: self.open.has_failed,
             trigger: self.open.trigger.clone(),
@@ -117,6 +123,15 @@ impl Due {
 }
 
 impl Terms {
+    /// Tells a new standby what its scheduler knows.
+    pub(crate) fn inform(&self, observations: &mut Observations) {
+        observations.late_start = self.late_start;
+        observations.ends_early = self.ends_early;
+        observations.is_leaving = self.is_leaving;
+        observations.is_requested = self.is_requested;
+        observations.has_failed = self.has_failed;
+    }
+
     /// Returns the settings of the standby. It never queues for the lock, and it stands by even for a job without retries.
     pub(crate) fn settings(&self, job: &ScheduledJob) -> JobSettings {
         let no_retries = Recovery { standby: Duration::ZERO, retries: 0, retry_delay: DEFAULT_RETRY_DELAY };

@@ -9,7 +9,8 @@ use super::firings::Firings;
 use super::waits::Now;
 use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone, timestamp};
-use crate::history::micros;
+use crate::history::{digest, micros};
+use crate::jobs::facts::crontabs::StoredLine;
 use crate::jobs::facts::key::Fingerprint;
 use crate::jobs::settings::{JobSettings, OnceSettings};
 use crate::markers::{FixedSlot, Task};
@@ -38,9 +39,47 @@ pub struct ScheduledJob {
     pub siblings: Arc<[(Period, Zone)]>,
     /// Ends the warning for firings that were dropped because a run took too long. It may be empty.
     pub overrun_advice: &'static str,
+    /// Its line, unless a program schedules it.
+    pub line: Option<CrontabLine>,
+}
+
+/// What a crontab adds to a job.
+#[derive(Debug, Clone, Default)]
+pub struct CrontabLine {
+    /// What all versions of the crontab have in common: its name, or else its path.
+    pub crontab: String,
+    /// Whether that is a name.
+    pub is_crontab_named: bool,
+    /// The file and the number of the line, for alerts.
+    pub origin: String,
+    /// Whether it is an ordinary command, and not a `leasehold run`.
+    pub is_plain: bool,
+    /// Whether the job's name was generated from the crontab's name and the command.
+    pub has_generated_name: bool,
+    /// The schedules of the lines with the job's name, if there are several.
+    pub sibling_schedules: Arc<[String]>,
 }
 
 impl ScheduledJob {
+    /// Returns its firings and its period, which tell it from other lines with its name.
+    pub fn schedule_and_period(&self) -> String {
+        let period: String = self.settings.once.iter().map(|once| once.spec.period().to_string()).collect();
+        format!("{} {period}", self.firings)
+    }
+
+    /// Returns whether it retires by itself once its crontab no longer has it.
+    pub fn has_generated_name(&self) -> bool {
+        self.line.as_ref().is_some_and(|line| line.has_generated_name)
+    }
+
+    pub(crate) fn stored(&self) -> StoredLine {
+        StoredLine {
+            job: self.name.to_string(),
+            schedule: self.firings.to_string(),
+            is_generated: self.has_generated_name(),
+        }
+    }
+
     /// Returns whether another scheduler may stand by to take over a firing.
     pub fn allows_standby(&self) -> bool {
         self.settings.marks_after(OnceAfter::Success) && !self.excludes_standby
@@ -81,6 +120,10 @@ impl Line {
     pub(crate) fn slot(&self, at: u64, siblings: &[(Period, Zone)]) -> FixedSlot {
         let at_same_instant =
             siblings.iter().filter(|(period, zone)| period.start(timestamp(at), zone) == Some(timestamp(at)));
+        let only_line_of = match &self.job.line {
+            Some(line) if siblings.is_empty() => Some(digest(&line.crontab)),
+            Some(_) | None => None,
+        };
         let task = self.job.task.as_ref().map(|task| Task {
             id: if task.is_empty() {
                 String::new()
@@ -88,6 +131,7 @@ impl Line {
                 Fingerprint::new(self.job.name.as_str(), task).shortened()
             },
             siblings: at_same_instant.map(|(period, _)| period.to_string()).collect(),
+            only_line_of,
         });
         self.once.slot(at).fixed(task)
     }

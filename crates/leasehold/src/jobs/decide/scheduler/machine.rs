@@ -22,7 +22,8 @@ use super::position::{OpenFiring, Position, TakenUp};
 use super::step::{Action, Event, Report, Sight, TryResult, Warning};
 use super::waits::{self, Backoff, Now, REGISTER_EVERY};
 use crate::history::{Outcome, RecordText, SkipReason, micros};
-use crate::jobs::decide::next::{GRACE, Next};
+use crate::jobs::decide::next::{GRACE, Next, Passed};
+use crate::jobs::decide::observations::Grace;
 use crate::jobs::facts::requests::RequestId;
 use crate::jobs::facts::triggers::{Trigger, TriggerResult};
 use crate::jobs::outcome::{GiveUp, Refusal};
@@ -66,7 +67,7 @@ pub(crate) enum State {
     Concluding(Box<Due>),
     /// It stores the result of its request.
     StoringResult(Box<Due>),
-    /// Its request is finished.
+    /// Its request is finished, or its removed line has nothing more to start.
     Ended,
 }
 
@@ -85,6 +86,12 @@ pub(crate) struct Calendar {
     window: Range<u64>,
     /// When the schedule was last registered.
     registered_at: Option<u64>,
+}
+
+impl Calendar {
+    pub(crate) fn has_registered(&self) -> bool {
+        self.registered_at.is_some()
+    }
 }
 
 /// What a step uses besides the state.
@@ -209,9 +216,15 @@ fn take_up_or_poll(errors: u32, now: Now, context: &mut Context<'_>) -> Transiti
     if !window.contains(&now.wall) {
         *window = job.firings.around(now.wall);
     }
-    let registers = registered_at.is_none_or(|at| now.wall.abs_diff(at) >= micros(REGISTER_EVERY));
+    let is_removed = context.position.is_removed();
+    let registers =
+        !is_removed && registered_at.is_none_or(|at| now.wall.abs_diff(at) >= micros(REGISTER_EVERY));
     let Some(TakenUp { open, skipped_from }) = context.position.take_up(&job.firings, window.start, now)
     else {
+        if is_removed {
+            context.position.finish_leaving();
+            return (State::Ended, Action::End);
+        }
         let poll = Action::Poll { registers, window: window.clone() };
         return (State::Polling { began: now.wall, registers, errors }, poll);
     };
@@ -228,7 +241,7 @@ fn take_up_request(trigger: Trigger, window: Range<u64>, now: Now, context: &Con
 }
 
 fn begin_standby(due: Box<Due>, context: &Context<'_>) -> Transition {
-    let terms = Box::new(due.terms(&context.line.job));
+    let terms = Box::new(due.terms(&context.line.job, context.position));
     (State::Due(due), Action::BeginStandby(terms))
 }
 
@@ -269,8 +282,12 @@ fn after_watch(due: Box<Due>, sight: Sight, now: Now, context: &mut Context<'_>)
             Some(report) => report_and_leave(due, report),
             None => leave(due, context),
         },
-        Ok(Next::Pass { is_missed: false }) => leave(due, context),
-        Ok(Next::Pass { is_missed: true }) => {
+        Ok(Next::Pass { why: Passed::Settled }) => leave(due, context),
+        Ok(Next::Pass { why: Passed::NotInForce }) => {
+            let warning = Warning::NotInForce { at: due.window.start };
+            (State::Reporting(due, Sequel::Leave), warn(warning))
+        }
+        Ok(Next::Pass { why: Passed::Missed }) => {
             let at = due.window.start;
             (State::Missing(due), Action::FindRequests { at })
         }
@@ -332,7 +349,8 @@ fn after_outage(
     now: Now,
     context: &mut Context<'_>,
 ) -> Transition {
-    let is_in_grace = due.open.late.is_some_and(|late| late <= GRACE) && !due.is_reopened();
+    let has_grace = context.position.grace(&context.line.job) == Grace::Always;
+    let is_in_grace = has_grace && due.open.late.is_some_and(|late| late <= GRACE) && !due.is_reopened();
     if !due.has_standby() && is_in_grace {
         // The firing counts whatever the store says, and its try may run without the store.
         return offer(due, 0, now, context);

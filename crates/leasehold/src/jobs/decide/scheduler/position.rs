@@ -5,9 +5,11 @@ use std::time::Duration;
 use leasehold_core::BootTime;
 
 use super::firings::Firings;
+use super::line::ScheduledJob;
 use super::waits::Now;
 use crate::history::micros;
 use crate::jobs::decide::next::GRACE;
+use crate::jobs::decide::observations::Grace;
 use crate::jobs::facts::requests::RequestId;
 use crate::jobs::facts::triggers::Trigger;
 
@@ -15,9 +17,12 @@ use crate::jobs::facts::triggers::Trigger;
 const MAX_FINISHED: usize = 1024;
 
 /// How far a scheduler has got. It outlasts a reload. Times are wall-clock microseconds.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Position {
     started_at: u64,
+    /// Whether a reload has added the line, and not the start of its process.
+    is_from_reload: bool,
+    membership: Membership,
     /// The firings from this time on were seen within the grace.
     counts_from: u64,
     /// The last firing that was taken up.
@@ -28,6 +33,15 @@ pub(crate) struct Position {
     requests: Vec<RequestId>,
     /// The ids of the last requests of `leasehold trigger` that it no longer pursues, newest first.
     finished: Vec<String>,
+}
+
+/// Whether a line is still in its table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Membership {
+    Listed,
+    /// A reload has removed it at this time. It still starts a firing that was due by then.
+    Leaving(u64),
+    Left,
 }
 
 /// A firing that is due.
@@ -63,6 +77,8 @@ impl Position {
     pub(crate) fn new(started_at: u64) -> Self {
         Self {
             started_at,
+            is_from_reload: false,
+            membership: Membership::Listed,
             counts_from: started_at.saturating_sub(micros(GRACE)),
             last: None,
             open: None,
@@ -71,12 +87,52 @@ impl Position {
         }
     }
 
+    pub(crate) fn from_reload(now: u64) -> Self {
+        Self { is_from_reload: true, ..Self::new(now) }
+    }
+
+    /// Returns the grace of a firing from before the line's start.
+    pub(super) fn grace(&self, job: &ScheduledJob) -> Grace {
+        if self.is_from_reload {
+            Grace::Never
+        } else if job.line.as_ref().is_some_and(|line| line.is_plain) {
+            Grace::IfInForce
+        } else {
+            Grace::Always
+        }
+    }
+
+    /// Notes that a reload has removed the line.
+    pub(crate) fn leave(&mut self, now: u64) {
+        if self.membership == Membership::Listed {
+            self.membership = Membership::Leaving(now);
+        }
+    }
+
+    /// Notes that a removed line has nothing more to start.
+    pub(crate) fn finish_leaving(&mut self) {
+        self.membership = Membership::Left;
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        self.membership != Membership::Listed
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.membership == Membership::Left
+    }
+
     /// Takes up the latest firing, which was at the time `at`, unless that has been dealt with.
     ///
     /// A firing is late if it was before the scheduler's start, or over a minute before it woke. One that had to wait for
     /// the scheduler's own run is on time, however long that took.
     pub(super) fn take_up(&mut self, firings: &Firings, at: u64, now: Now) -> Option<TakenUp> {
         let Self { started_at, counts_from, last, .. } = *self;
+        match self.membership {
+            Membership::Listed => {}
+            Membership::Leaving(removed_at) if at < removed_at || last == Some(at) => {}
+            Membership::Leaving(_) | Membership::Left => return None,
+        }
         if last == Some(at) {
             return Some(TakenUp { open: self.open.clone()?, skipped_from: None });
         }

@@ -102,7 +102,7 @@ pub(crate) enum Action {
         id: String,
         result: TriggerResult,
     },
-    /// End the lane of that request.
+    /// End the lane of that request, or of a removed line.
     End,
 }
 
@@ -169,6 +169,8 @@ pub(crate) enum Warning {
     Delayed { from: u64, to: u64 },
     /// Only a longer catch-up would have run the firing.
     Missed { at: u64 },
+    /// The firing is from before its plain line was scheduled.
+    NotInForce { at: u64 },
     /// The lease that blocked the firing was broken.
     BlockerBroken { at: u64 },
     /// The standby has given up. As for any run, this is logged only if nothing else reports the missing work.

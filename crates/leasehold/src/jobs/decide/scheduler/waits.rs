@@ -14,6 +14,10 @@ pub(super) const MIN_WAIT: Duration = Duration::from_millis(1);
 const IDLE_INTERVAL: Duration = READ_INTERVAL.saturating_mul(6);
 /// A store that has lost its data learns the schedule again within this time.
 pub(crate) const REGISTER_EVERY: Duration = Duration::from_secs(3600);
+/// How often the scheduler of a named crontab says that it runs, and looks for versions that nobody runs any more.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// With one more interval, this is less than the minute after which a removed line would count as missed.
+pub(crate) const HEARTBEAT_LIFETIME: Duration = Duration::from_secs(30);
 /// The largest difference from the store's clock that passes without a warning.
 pub(crate) const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
 /// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_BACKOFF`].

@@ -49,6 +49,7 @@ fn standing_by_for(seconds: Option<u64>) -> ScheduledJob {
         task: None,
         siblings: Arc::default(),
         overrun_advice: "",
+        line: None,
     }
 }
 
@@ -180,6 +181,7 @@ fn describe_warning(warning: &Warning) -> String {
         Warning::MayHaveMissed { .. } => "warn may have missed".to_owned(),
         Warning::Delayed { from, to } => format!("warn skips {} to {}", seconds_of(*from), seconds_of(*to)),
         Warning::Missed { .. } => "warn missed".to_owned(),
+        Warning::NotInForce { .. } => "warn not in force".to_owned(),
         Warning::BlockerBroken { .. } => "warn broken".to_owned(),
         Warning::GaveUp(_) => "warn".to_owned(),
     }
@@ -304,11 +306,11 @@ fn a_request_of_forget_makes_the_firing_due_once_more() {
 
 #[test]
 fn a_skip_is_stored_only_if_the_attempts_do_not_show_its_reason() {
-    let missed = || starting(hourly(), 600).sees(Next::Pass { is_missed: true }, 0);
+    let missed = || starting(hourly(), 600).sees(Next::Pass { why: Passed::Missed }, 0);
     check([
         (standing_by().sees(paused(false), 0), "store Paused and record Paused, close, poll"),
         (standing_by().sees(paused(true), 0), "close, poll"),
-        (standing_by().sees(Next::Pass { is_missed: false }, 0), "close, poll"),
+        (standing_by().sees(Next::Pass { why: Passed::Settled }, 0), "close, poll"),
         (
             standing_by().gives_up(GiveUp::BlockerBroken),
             "warn broken and store GaveUp and record GaveUp, close, poll",
