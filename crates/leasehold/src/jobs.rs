@@ -34,7 +34,7 @@ mod settings;
 mod trigger;
 
 pub use self::facts::triggers::{FiringTime, TriggerResult};
-pub use self::facts::{output, pauses, replace};
+pub use self::facts::{namespaces, output, pauses, replace};
 pub use self::forget::{Forgotten, ListedPeriods, forget, listed_periods};
 pub use self::job::nested;
 pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};

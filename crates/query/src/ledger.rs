@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::{try_join_all, try_join3};
 use leasehold::history::{History, RecordText, WINDOW};
+use leasehold::jobs::namespaces::{self, ForeignPauses};
 use leasehold::jobs::pauses;
 use leasehold::markers::{PeriodSlot, is_alias};
 use leasehold::{
@@ -123,6 +124,15 @@ pub async fn read_state(
         result => result?,
     };
     state.done = slot.and_then(|slot| slot.find(&state.markers, client.clock().wall_micros())).cloned();
+    Ok(state)
+}
+
+/// Reads all that a lock's status shows. A job of another namespace gets the pause that it obeys.
+pub async fn read_status(client: &Leasehold, name: &LockName) -> Result<LedgerState> {
+    let mut state = read_state(client, name, None, true).await?;
+    if let Some(job) = namespaces::find(client, name.as_str()).await? {
+        state.paused = ForeignPauses::default().current(client, &job).await?;
+    }
     Ok(state)
 }
 

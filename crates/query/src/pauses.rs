@@ -1,18 +1,23 @@
 //! Writes and describes pause markers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold::config::Pattern;
+use leasehold::jobs::namespaces::ForeignJob;
 use leasehold::jobs::pauses::{MAX_CACHE_AGE, remember};
 pub use leasehold::jobs::pauses::{longest, name, note, paused_by, read};
 use leasehold::{Clock, Error, ErrorDetail, Leasehold, Marker, MarkerKind, MarkerOutcome, Note, Owner};
 use serde_json::json;
 
-use crate::format::{micros, sanitize, utc_minutes};
+use crate::format::{micros, quoted, sanitize, utc_minutes};
 use crate::ledger::{DeleteMarker, WriteMarker};
 
 /// How often a waiter polls a pause. It can be resumed early, and no store sends a notification for that.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most jobs that a warning names.
+const MAX_NAMED: usize = 5;
 
 /// A pause that could not be written.
 #[derive(Debug)]
@@ -74,6 +79,26 @@ async fn replace_marker(
     }
     let effect = "the earlier pause has ended, and the new one may be missing; run this again";
     client.with_ledger(WriteMarker(marker)).await.map(drop).map_err(|error| WriteFailed { error, effect })
+}
+
+/// Returns one warning for each namespace of these jobs, which a pause matches but does not reach.
+pub fn foreign_warnings(jobs: &[ForeignJob]) -> Vec<String> {
+    let mut by_namespace = BTreeMap::<&str, Vec<&str>>::new();
+    for job in jobs {
+        by_namespace.entry(&job.namespace).or_default().push(job.shown.as_str());
+    }
+    let mut warnings = Vec::new();
+    for (namespace, names) in by_namespace {
+        let mut named = names[..names.len().min(MAX_NAMED)].join(", ");
+        if names.len() > MAX_NAMED {
+            named.push_str(&format!(" and {} more", names.len() - MAX_NAMED));
+        }
+        let namespace = quoted(namespace.as_ref());
+        warnings.push(sanitize(&format!(
+            "this pause does not stop {named}; that needs a pause with --namespace {namespace}"
+        )));
+    }
+    warnings
 }
 
 /// Describes a pause: `paused until .. by alice@web-1 ("..")`.

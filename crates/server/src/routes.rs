@@ -9,6 +9,7 @@ mod inspect;
 mod jobs;
 mod lease;
 mod long_error;
+mod namespaces;
 mod openapi;
 mod output;
 mod overview;

@@ -1,6 +1,6 @@
 //! Reads the locks that `list` and `top` show: at most one scan, and then hundreds of locks per round trip.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::try_join;
@@ -8,6 +8,7 @@ use leasehold::bindings::timeout_of;
 use leasehold::config::{Config, Pattern};
 use leasehold::history::RecordText;
 use leasehold::jobs::list::newest_records;
+use leasehold::jobs::namespaces::{self, ForeignPauses};
 use leasehold::{Code, Error, Leasehold, LockName, Marker, Record, RecordId, Result, Snapshot};
 
 use super::ListedLock;
@@ -150,11 +151,30 @@ impl Listing {
                 }
             }
         }
+        correct_foreign_pauses(client, &mut listing.locks).await?;
         let snapshots: Vec<_> = listing.locks.iter().map(|lock| &lock.snapshot).collect();
         let waiting_for = reservation::waiting_for_each(client, &snapshots, hidden).await;
         listing.locks.iter_mut().zip(waiting_for).for_each(|(lock, other)| lock.waiting_for = other);
         Ok(listing)
     }
+}
+
+/// Replaces each pause that matches a job of another namespace with the one that this job obeys, if any.
+async fn correct_foreign_pauses(client: &Leasehold, locks: &mut [ListedLock]) -> Result<()> {
+    let mut paused = BTreeMap::new();
+    for lock in locks {
+        if lock.ledger_state.paused.is_some() {
+            paused.insert(view::short_name(client, lock.snapshot.name.as_str()), &mut lock.ledger_state);
+        }
+    }
+    let names: Vec<_> = paused.keys().copied().collect();
+    let mut foreign_pauses = ForeignPauses::default();
+    for job in namespaces::find_all(client, &names).await? {
+        if let Some(state) = paused.get_mut(job.shown.as_str()) {
+            state.paused = foreign_pauses.current(client, &job).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the size of a batch that takes a quarter of the timeout, if one of `size` took this long.

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, answer};
+use super::namespaces::{pause_warnings, refuse_foreign};
 use crate::access::Right;
 use crate::leases::request::{duration, parse_label, parse_note};
 use crate::options::Action;
@@ -69,6 +70,9 @@ pub(super) struct ResumeOptions {
 pub(super) struct Paused {
     paused: String,
     until: Option<Time>,
+    /// Sentences that name the matching jobs of other namespaces, which it does not stop. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// The result of ending a pause.
@@ -180,12 +184,14 @@ pub(super) async fn pause(call: Call) -> Result<Json<Paused>> {
     if length.is_zero() {
         return Err(Problem::invalid("for: a pause must be longer than 0"));
     }
+    refuse_foreign(&call, pattern.as_str()).await?;
     let until = Time::from_micros(client.clock().wall_micros().saturating_add(micros(length)));
     let written = pauses::write(client, &actor.owner, &pattern, length, &actor.note).await;
     written.map_err(|failed| Problem::from(failed.error).hint(failed.effect))?;
     call.log(&actor, &format!("paused {} for {}", pattern.as_str(), exact(length)));
     call.record_pause("paused", &pattern, &actor).await?;
-    Ok(Json(Paused { paused: pattern.as_str().to_owned(), until }))
+    let warnings = pause_warnings(&call, &pattern).await;
+    Ok(Json(Paused { paused: pattern.as_str().to_owned(), until, warnings }))
 }
 
 pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
@@ -198,6 +204,8 @@ pub(super) async fn resume(call: Call) -> Result<Json<Resumed>> {
     if was_paused {
         call.log(&actor, &format!("resumed {key}"));
         call.record_pause("resumed", &pattern, &actor).await?;
+    } else {
+        refuse_foreign(&call, &key).await?;
     }
     Ok(Json(Resumed { resumed: key, was_paused }))
 }

@@ -54,7 +54,7 @@ pub(super) async fn status(call: Call) -> Result<Response> {
     let result = async {
         call.query([])?;
         let snapshot = client.inspect(&name).await?;
-        let ledger_state = ledger::read_state(client, &name, None, true).await?;
+        let ledger_state = ledger::read_status(client, &name).await?;
         let once = OnceSettings::of(None, None, &config.lock(name.as_str())).map_err(ReadError::Setting)?;
         let is_reserved = reservation::waiting_for(client, &snapshot).await.is_some();
         Ok(Json(LockStatus::new(client, &snapshot, &ledger_state, once.as_ref(), is_reserved)))

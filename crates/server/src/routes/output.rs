@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::call::{Call, answer};
+use super::namespaces::refuse_foreign;
 use crate::access::Right;
 use crate::options::Action;
 use crate::problem::Result;
@@ -26,6 +27,9 @@ pub(super) async fn output(call: Call) -> Result<Response> {
     let result = async {
         call.check_allowed(Action::Output)?;
         let kept = output::read(&call.app.client, &name).await?;
+        if kept.is_empty() {
+            refuse_foreign(&call, name.as_str()).await?;
+        }
         let outputs = kept.into_iter().map(|output| RunOutput::new(&name, output)).collect();
         Ok(Json(Outputs { name: name.to_string(), outputs }))
     };

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, answer};
+use super::namespaces::refuse_foreign;
 use crate::access::Right;
 use crate::options::Action;
 use crate::problem::{Problem, Result};
@@ -50,6 +51,9 @@ pub(super) async fn trigger(call: Call) -> Result<Response> {
         // First, because a scheduler may take the request even if its sender has gone.
         call.app.log.notice(&format!("{}@{} asked to {verb} {name} for {firing}", owner.user, owner.host));
         let triggered = Box::pin(jobs::trigger(&call.app.client, &name, time, again)).await?;
+        if matches!(triggered, Err(NotTriggered::Unscheduled)) {
+            refuse_foreign(&call, name.as_str()).await?;
+        }
         let jobs::Triggered { at, firing: _, id } = triggered.map_err(|refusal| refused(&name, &refusal))?;
         let status = if id.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
         Ok((status, Json(Triggered { name: name.to_string(), firing: Time::from_micros(at), request: id })))

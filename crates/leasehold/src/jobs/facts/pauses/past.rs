@@ -75,6 +75,12 @@ impl PastPauses {
         Self(markers.iter().filter_map(parse).collect())
     }
 
+    /// Returns the pauses that match `name`, as pauses with the pattern `shown`.
+    pub(crate) fn renamed(&self, name: &str, shown: &Pattern) -> Self {
+        let matching = self.0.iter().filter(|(pattern, _)| pattern.matches(name));
+        Self(matching.map(|(_, span)| (shown.clone(), *span)).collect())
+    }
+
     /// Returns those that excuse a job, whose history is as of `now`. A pause does so until a later run fails for good.
     pub(crate) fn excuses(&self, name: &str, history: &History, now: u64) -> Excuses {
         let before = |age: Duration| now.saturating_sub(micros(age));
