@@ -14,7 +14,7 @@ use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
-use crate::{Result, scratch, shell};
+use crate::{Result, failed_tests, scratch, shell};
 
 /// Number of trailing output lines shown when a command fails.
 const TAIL_LINES: usize = 60;
@@ -96,6 +96,8 @@ pub(crate) struct Session<'a> {
     log_path: PathBuf,
     /// Failure messages.
     pub(crate) problems: Vec<String>,
+    /// The name and message of each failed test, for the summary.
+    pub(crate) failed_tests: Vec<String>,
     /// Messages that are not failures.
     pub(crate) notes: Vec<String>,
     /// What could not run, with the reason.
@@ -117,9 +119,10 @@ impl<'a> Session<'a> {
         let log_path = dir.join(format!("{part}.log"));
         let log = File::options().create(true).truncate(true).read(true).write(true).open(&log_path)?;
         let problems = Vec::new();
+        let failed_tests = Vec::new();
         let notes = Vec::new();
         let skipped = Vec::new();
-        Ok(Self { context, log, log_path, problems, notes, skipped, tally: Tally::default() })
+        Ok(Self { context, log, log_path, problems, failed_tests, notes, skipped, tally: Tally::default() })
     }
 
     pub(crate) fn log_path(&self) -> &Path {
@@ -146,6 +149,7 @@ impl<'a> Session<'a> {
     fn record_outcome(&mut self, command: &CommandLine, Outcome { exit, output }: &Outcome) -> bool {
         self.tally += Tally::parse(output);
         self.skipped.extend(tally::skipped(output));
+        self.failed_tests.extend(failed_tests::of_libtest(output));
         match exit {
             Exit::Success => return true,
             Exit::Failure => self.fail(command, "", output),

@@ -6,6 +6,7 @@ mod command;
 mod context;
 mod deny;
 mod extended;
+mod failed_tests;
 mod job;
 mod ledger;
 mod lint;

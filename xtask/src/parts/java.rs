@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
-use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::{Session, Tier};
 use crate::servers::on_path;
 use crate::tally::Tally;
+use crate::{Result, failed_tests};
 
 /// What the JVM prints about a misuse of JNI, and what Surefire prints about any output of the JVM itself.
 const JNI_WARNINGS: [&str; 3] = ["WARNING in native method", "WARNING: JNI", "Corrupted channel"];
@@ -101,6 +101,7 @@ fn test(session: &mut Session<'_>, project: &str, goals: &[&str]) -> Result<bool
     let outcome = session.capture(&test)?;
     let tally = tally(&outcome.output);
     session.tally += tally;
+    session.failed_tests.extend(failed_tests::of_surefire(&outcome.output));
     let is_clean = JNI_WARNINGS.iter().all(|warning| !outcome.output.contains(warning));
     let is_missing = tally.passed == 0 && !may_be_empty;
     if outcome.exit != Exit::Success || is_missing || tally.skipped > 0 || !is_clean {

@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
-use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::Session;
 use crate::package::target::Target;
 use crate::servers::{Requirement, Tools, newer_node};
 use crate::tally::Tally;
+use crate::{Result, failed_tests};
 
 const PACKAGE: &str = "bindings/node";
 const DASHBOARD: &str = "crates/server/dashboard";
@@ -110,6 +110,7 @@ fn test(session: &mut Session<'_>, node: &Path) -> Result<()> {
     let outcome = session.capture(&test)?;
     let tally = tally(&outcome.output);
     session.tally += tally;
+    session.failed_tests.extend(failed_tests::of_node(&outcome.output));
     if outcome.exit != Exit::Success || tally.passed == 0 || tally.skipped > 0 {
         session.fail(&test, "", &outcome.output);
     }

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use super::programs::{TIME_LIMIT, build_programs, text, with_stores};
-use crate::Result;
 use crate::command::{CommandLine, Exit};
 use crate::context::Session;
 use crate::servers::on_path;
 use crate::tally::Tally;
+use crate::{Result, failed_tests};
 
 const SOURCES: &str = "bindings/python/python";
 const REQUIREMENTS: &str = "bindings/python/requirements.txt";
@@ -140,6 +140,7 @@ pub(super) fn run_tests(session: &mut Session<'_>, pytest: &CommandLine) -> Resu
     let outcome = session.capture(pytest)?;
     let tally = tally(&outcome.output);
     session.tally += tally;
+    session.failed_tests.extend(failed_tests::of_pytest(&outcome.output));
     if outcome.exit != Exit::Success || tally.passed == 0 || tally.skipped > 0 {
         session.fail(pytest, "", &outcome.output);
     }

@@ -75,7 +75,7 @@ fn run_part<'a>(part: &Part, context: &'a Context) -> Result<(Session<'a>, Durat
 
 /// Prints and records a part's result, and returns whether it passed.
 fn show(part: &Part, (session, elapsed): (Session<'_>, Duration), report: &mut Report) -> bool {
-    let Session { problems, notes, skipped, tally, .. } = session;
+    let Session { problems, failed_tests, notes, skipped, tally, .. } = session;
     let verdict = match (problems.is_empty(), skipped.is_empty()) {
         (false, _) => "FAILED",
         (true, false) => "partial",
@@ -86,5 +86,6 @@ fn show(part: &Part, (session, elapsed): (Session<'_>, Duration), report: &mut R
     notes.iter().for_each(|note| println!("  {note}"));
     problems.iter().for_each(|problem| println!("  | {}", problem.replace('\n', "\n  | ")));
     report.add(part.name, !problems.is_empty(), tally, skipped);
+    report.add_failed_tests(part.name, &failed_tests);
     problems.is_empty()
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::load::Load;
 use super::plan::Test;
-use crate::Result;
 use crate::command::{Exit, interrupted};
 use crate::context::{Outcome, Session, run_captured};
 use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
+use crate::{Result, failed_tests};
 
 /// For each test of a process.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -103,6 +103,18 @@ fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&
     };
     session.tally.passed += counted.passed;
     session.tally.failed += counted.failed.max(1);
+    let failures = failed_tests::of_libtest(&outcome.output);
+    if failures.is_empty() {
+        session.failed_tests.push(format!("{} {problem}", test.id));
+    }
+    for failure in failures {
+        // Only the id of a series lacks the test's name.
+        let details = match test.names.as_slice() {
+            [name] => failure.trim_start_matches(name.as_str()).trim_start(),
+            _ => failure.as_str(),
+        };
+        session.failed_tests.push(format!("{} {details}", test.id));
+    }
     session.fail(&command, &format!("{} {problem}\n", test.id), &outcome.output);
     Ok("failed")
 }
