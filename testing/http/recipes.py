@@ -21,11 +21,12 @@ DIRECTORY = Path(__file__).resolve().parents[2] / "docs/recipes"
 CRONTAB = "scheduler/crontab"
 MAKEFILE = "ci/Makefile"
 # Like many real scripts, it exits with 0 when it is told to stop. Its file lock lasts while any of its processes lives.
+# Under make it gets SIGTERM twice, because make passes its own on.
 STAND_IN = """#!/bin/sh
 log="$HOME/${0##*/}.log"
 exec 9>>"$log"
 flock -n 9 || echo overlap >&9
-trap 'echo stopped >&9; exit 0' TERM
+trap 'trap "" TERM; echo stopped >&9; exit 0' TERM
 echo "$LEASE_HOLDER" > "$log.holder"
 echo start >&9
 while [ -e "$HOME/hold" ]; do sleep 0.1; done
@@ -176,6 +177,9 @@ class Trial(contextlib.AbstractContextManager["Trial"]):
         """Checks the exit code, and all that the work has done since the trial began."""
         run.process.wait(TIMEOUT)
         if self.line.file == MAKEFILE and code != 0:
+            if "make[1]: *** wait: No child processes" in run.output():
+                # GNU make exits with 2, not by the signal, if that arrives just as it has reaped its child.
+                code = 2
             # make prints the code, and has its own for every failure.
             assert (f"Error {code}" if code > 0 else "Killed") in run.output()
             code = 2
@@ -221,6 +225,10 @@ class Trial(contextlib.AbstractContextManager["Trial"]):
         """Returns the outcomes in the history, oldest first."""
         records = self.operator("history", lock)
         return [record["outcome"] for record in sorted(records, key=lambda record: record["token"])]
+
+    def await_outcomes(self, lock: str, *outcomes: str) -> None:
+        """Waits for exactly this history. A run's record may follow the exit of its process."""
+        until(lambda: self.outcomes(lock) == list(outcomes))
 
     def outputs(self) -> str:
         return "\n".join(f"start {index}: {run.output()}" for index, run in enumerate(self._runs))

@@ -148,7 +148,7 @@ class MaySkip(Kind):
     def _kill(self, trial: Trial, holder: Run) -> None:
         trial.signal_holders(signal.SIGKILL)
         trial.expect(holder, KILLED, "start")
-        assert until(lambda: trial.outcomes(trial.line.lock)) == ["failed"]
+        trial.await_outcomes(trial.line.lock, "failed")
 
     def _run_again(self, trial: Trial, *events: str) -> None:
         until(lambda: trial.status()["state"] == "free")
@@ -263,7 +263,7 @@ class Scheduler(Kind):
 
     def _await_outcomes(self, trial: Trial, *outcomes: str) -> None:
         for lock in self._locks():
-            until(lambda lock=lock: trial.outcomes(lock) == list(outcomes))
+            trial.await_outcomes(lock, *outcomes)
 
     def _await_skips(self, trial: Trial, reason: str) -> None:
         def reasons() -> list[str]:
@@ -387,7 +387,8 @@ def run_together(cases: dict[Line, Callable[[Trial], None]], directory: Path) ->
             results = [pool.submit(cases[trial.line], trial) for trial in trials]
         for trial, result in zip(trials, results, strict=True):
             if error := result.exception():
-                failures.append(f"{trial.line}\n{''.join(traceback.format_exception(error))}{trial.outputs()}")
+                trace = "".join(traceback.format_exception(error))
+                failures.append(f"{trial.line.file}: {error!r}\n{trial.line.text}\n{trace}{trial.outputs()}")
     if failures:
         pytest.fail("\n\n".join(failures), pytrace=False)
 
