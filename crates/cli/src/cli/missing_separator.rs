@@ -34,7 +34,7 @@ fn check_subcommand(name: &str, parser: &Command, argv: &[OsString]) -> Option<F
     }
     let Some(at_command) = flags.positional(argv, at_name + 1) else {
         let nothing_follows = match separator {
-            Some(at) => at + 1 == argv.len(),
+            Some(at) => at + 1 == argv.len() && flags.all_known(&argv[at_name + 1..at]),
             None => flags.all_known(&argv[at_name + 1..]),
         };
         // `lead` needs no command if it has an `--on-elected` hook.
@@ -71,6 +71,11 @@ fn nothing_to_run(argv: &[OsString]) -> Failure {
         .row("you mean", format!("leasehold {typed} -- COMMAND"))
 }
 
+/// Returns whether the parser would take this word as the value of the flag before it.
+fn is_value(word: &OsStr) -> bool {
+    word == "-" || !word.as_encoded_bytes().starts_with(b"-")
+}
+
 /// Knows which flags take a value, so that a value is not mistaken for a lock name.
 pub(crate) struct Flags<'a> {
     arguments: Vec<&'a Arg>,
@@ -96,7 +101,7 @@ impl<'a> Flags<'a> {
                 return Some(at);
             }
             let takes_value = self.takes_next(&text)?;
-            if takes_value && argv.get(at + 1).is_some_and(|next| next == "--") {
+            if takes_value && argv.get(at + 1).is_some_and(|next| !is_value(next)) {
                 // A missing value is a different error.
                 return None;
             }
@@ -110,7 +115,7 @@ impl<'a> Flags<'a> {
         let mut at = 0;
         while let Some(word) = argv.get(at) {
             let text = word.to_string_lossy();
-            if text == "-c" || (text.starts_with("-c") && text.len() > 2) {
+            if self.is_shell_flag(&text) {
                 return true;
             }
             match self.takes_next(&text) {
@@ -123,6 +128,16 @@ impl<'a> Flags<'a> {
         false
     }
 
+    /// Returns whether a word has the flag `-c`, perhaps after others, as in `-qc`.
+    fn is_shell_flag(&self, text: &str) -> bool {
+        let is_switch = |letter: char| {
+            self.arguments
+                .iter()
+                .any(|flag| flag.get_short() == Some(letter) && !flag.get_action().takes_values())
+        };
+        text.strip_prefix('-').is_some_and(|letters| letters.trim_start_matches(is_switch).starts_with('c'))
+    }
+
     /// Returns whether these words are all known flags and their values.
     pub(crate) fn all_known(&self, argv: &[OsString]) -> bool {
         let mut at = 0;
@@ -130,6 +145,7 @@ impl<'a> Flags<'a> {
             let text = word.to_string_lossy();
             match self.takes_next(&text) {
                 Some(_) if matches!(&*text, "-h" | "--help" | "-V" | "--version") => return false,
+                Some(true) if argv.get(at + 1).is_some_and(|next| !is_value(next)) => return false,
                 Some(takes_value) if text.starts_with('-') => at += 1 + usize::from(takes_value),
                 _ => return false,
             }
@@ -213,6 +229,9 @@ mod tests {
             "leasehold run --wait 5m a -- b",
             "leasehold run a --at-lest 3s b",
             "leasehold run a --ttl",
+            "leasehold run a --ttl --",
+            "leasehold run a --ttl -1s b",
+            "leasehold run a -qc b",
             "leasehold run a --ttl -- b",
             "leasehold run a b -- c",
             "leasehold run a --help",

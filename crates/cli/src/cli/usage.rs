@@ -345,6 +345,22 @@ mod tests {
     }
 
     #[test]
+    fn a_flag_without_its_value_is_named_whatever_follows_it() {
+        for (line, flag) in [
+            ("run j --keep-output -c a;b", "--keep-output"),
+            ("run --keep-output -c a;b j", "--keep-output"),
+            ("run j --once --ttl 5s ./a", "--once"),
+            ("run j --ttl --fair", "--ttl"),
+            ("run j -w -c a", "--wait"),
+            ("run j --ttl --", "--ttl"),
+            ("lead j --ttl -c a;b", "--ttl"),
+        ] {
+            let message = parse(&argv(line)).err().unwrap().message;
+            assert_eq!(message, format!("{flag}: its value is missing"), "{line}");
+        }
+    }
+
+    #[test]
     fn fast_parser_defers_on_errors_and_other_commands() {
         for line in [
             "run --help",
