@@ -50,7 +50,12 @@ impl Bookkeeper<'_> {
 
     /// Warns if this run was the last attempt, and did not succeed. Cron mails output, but not exit codes.
     pub(crate) fn warn_if_final(&self) {
-        if let FollowUp::Final(why) = *self.follow_up.borrow() {
+        let FollowUp::Final(why) = *self.follow_up.borrow() else { return };
+        if self.spec.is_scheduled() {
+            // The scheduler warns of the exit code and names the firing, so this says only what follows.
+            let text = format!("{}: {}", self.plan.name, self.spec.explain(why));
+            self.printer.notice("", self.with_advice(text, why));
+        } else {
             self.printer.warn(self.describe_undone(why));
         }
     }
@@ -58,6 +63,10 @@ impl Bookkeeper<'_> {
     fn describe_undone(&self, why: GiveUp) -> String {
         let slot = sanitize(self.slot().unwrap_or_default());
         let text = format!("{} is not done for {slot}: {}", self.plan.name, self.spec.explain(why));
+        self.with_advice(text, why)
+    }
+
+    fn with_advice(&self, text: String, why: GiveUp) -> String {
         match why {
             why if why.needs_forget() && self.spec.is_scheduled() => {
                 format!("{text}\n  run now  {}", self.plan.command_line("trigger", None))
