@@ -15,6 +15,7 @@ use leasehold::{BootTime, Clock};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::process::guard::daemons::{self, DaemonSearch};
 use crate::process::guard::{
     self, Deadline, Failsafes, Guard, GuardRequest, KillSwitch, OnDeath, orphans, tracking,
 };
@@ -52,6 +53,8 @@ pub(crate) enum ChildEvent {
         left: u32,
         names: String,
     },
+    /// The result of [`Child::exclude_daemons`].
+    Searched(DaemonSearch),
     /// All leftover processes have exited too.
     AllExited,
     /// The guard was killed. Holds the reach of its replacement, or the reason why there is none.
@@ -242,6 +245,10 @@ impl Child {
                     self.all_exited = left == 0;
                     return self.on_exit(ExitStatus::from_raw(status), by_guard, left, names);
                 }
+                Some(guard::GuardEvent::Searched(search)) => {
+                    daemons::exclude(&search.sessions);
+                    return ChildEvent::Searched(search);
+                }
                 Some(guard::GuardEvent::AllExited) => self.all_exited = true,
                 Some(guard::GuardEvent::CgroupChanged(path)) => {
                     self.cgroup = Some(path).filter(|path| !path.is_empty())
@@ -361,6 +368,11 @@ impl Child {
         if self.adopted {
             guard::kill_adopted(self.guard.as_ref().and_then(Guard::pid));
         }
+    }
+
+    /// Stops supervising those leftover processes that are daemons by now. The command must have exited.
+    pub(crate) fn exclude_daemons(&mut self) {
+        self.send(&GuardRequest::ExcludeDaemons);
     }
 
     /// Stops supervising the leftover processes and lets them run.

@@ -4,6 +4,7 @@
 //! expires, whatever happens to `run`. See `crates/cli/DESIGN.md`.
 
 mod cgroup;
+pub(crate) mod daemons;
 mod event_loop;
 mod frame;
 #[cfg(any(test, fuzzing))]

@@ -1,5 +1,6 @@
 //! Supervises a running command: forwards signals to it, and stops it before its lease expires.
 
+mod daemons;
 mod requests;
 mod state;
 
@@ -14,6 +15,7 @@ use leasehold_query::format::humanize;
 pub(crate) use state::State;
 use tokio::sync::SetOnce;
 
+use self::daemons::DaemonWatch;
 use crate::context::observer::ClientObserver;
 use crate::output::exit;
 use crate::output::printer::Printer;
@@ -98,6 +100,8 @@ pub(crate) struct Supervisor<'a> {
     pub(crate) on_lost: OnLost,
     pub(crate) on_interrupt: OnInterrupt,
     pub(crate) descendants: Descendants,
+    /// Whether daemons stop counting as descendants once the command has exited.
+    pub(crate) excludes_daemons: bool,
     /// Set once only the processes that the command left behind keep the lock.
     pub(crate) leftovers: &'a SetOnce<Leftovers>,
     /// Whether SIGUSR1 makes this leader step down instead of being forwarded.
@@ -137,6 +141,7 @@ impl Supervisor<'_> {
         let mut state = State::default();
         let status = loop {
             self.check_deadlines(&mut state, &mut child);
+            daemons::search_if_due(self.clock.now(), &mut state, &mut child);
             if let Some(status) = state.ended
                 && state.given_up
             {
@@ -162,6 +167,7 @@ impl Supervisor<'_> {
                         break status;
                     }
                 }
+                Next::Child(ChildEvent::Searched(search)) => self.on_searched(search, &mut state),
                 Next::Child(ChildEvent::AllExited) => {
                     if let Some(status) = state.ended {
                         break status;
@@ -237,20 +243,30 @@ impl Supervisor<'_> {
                 state.kill(child, self.clock.now());
                 true
             }
+            (Some(_), _) if self.excludes_daemons && state.stopped.is_none() => {
+                state.daemon_watch = Some(DaemonWatch::new(self.clock.now()));
+                true
+            }
             // They have exited already, and the guard is about to say so.
             (Some(_), _) if names.is_empty() => true,
             // They are being stopped with the command, which has been announced.
             (Some(_), _) if matches!(state.stopped, Some((StopReason::AtMost, _))) => true,
             (Some(_), _) => {
-                self.printer.notice(
-                    "",
-                    format_args!("{leftovers}; still holding {name}. --descendants release|kill to change"),
-                );
-                // A command exits only once.
-                drop(self.leftovers.set(leftovers));
+                self.announce_leftovers(leftovers);
                 true
             }
         }
+    }
+
+    /// Says that only these processes keep the lock now.
+    fn announce_leftovers(&self, leftovers: Leftovers) {
+        let name = self.name;
+        self.printer.notice(
+            "",
+            format_args!("{leftovers}; still holding {name}. --descendants release|kill to change"),
+        );
+        // A command exits only once.
+        drop(self.leftovers.set(leftovers));
     }
 
     /// Who gets SIGTERM when the command must stop although nobody asked for it.
@@ -389,7 +405,8 @@ impl Supervisor<'_> {
         let lease_deadline = deadlines.and_then(|deadlines| deadline(deadlines, self.on_lost)).map(
             |Deadline { term, kill }| term.filter(|_| !state.all_asked).map_or(kill, |term| term.min(kill)),
         );
-        [state.kill_at, warn, lease_deadline, self.time_limit(state)].into_iter().flatten().min()
+        let search = daemons::next_search(state);
+        [state.kill_at, warn, lease_deadline, search, self.time_limit(state)].into_iter().flatten().min()
     }
 
     /// Returns when `--at-most` stops the command. During a stop, it applies only if it would kill the command sooner.

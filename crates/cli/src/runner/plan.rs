@@ -63,6 +63,8 @@ pub(crate) struct Plan {
     pub(crate) descendants: Descendants,
     /// Whether `--descendants wait` was chosen, so that a lock which such processes keep is no surprise.
     pub(crate) expects_descendants: bool,
+    /// Whether daemons stop counting as descendants once the command has exited.
+    pub(crate) excludes_daemons: bool,
     /// The command's time limit.
     pub(crate) at_most: Option<Duration>,
     pub(crate) note: Note,
@@ -203,6 +205,8 @@ impl Plan {
             on_lost: on_lost.or(file_on_lost.map(|lost| lost.value)).unwrap_or(OnLost::Stop),
             descendants: descendants.unwrap_or(Descendants::Wait),
             expects_descendants: descendants == Some(Descendants::Wait),
+            excludes_daemons: descendants.is_none()
+                && cron_line::excludes_daemons(options.firing.is_some(), &command),
             at_most: options.job.at_most,
             options,
             ttl: ttl.value,

@@ -107,6 +107,13 @@ pub(crate) fn session() -> Option<Pid> {
     Pid::from_raw(unsafe { libc::getsid(0) }.max(0))
 }
 
+/// Returns the session of a process, even if `/proc` hides it. One from outside our pid namespace is 0.
+pub(crate) fn session_of(pid: i32) -> Option<i32> {
+    // SAFETY: the call takes and returns integers only.
+    let session = unsafe { libc::getsid(pid) };
+    if session < 0 { None } else { Some(session) }
+}
+
 /// Returns the process group of a process, or -1. Unlike rustix, it accepts a group from outside our pid namespace.
 #[cfg(target_os = "linux")]
 pub(super) fn group_of(pid: i32) -> i32 {

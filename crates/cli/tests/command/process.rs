@@ -5,6 +5,7 @@ mod killed;
 mod lead;
 mod no_terminal;
 mod output;
+mod plain_lines;
 mod races;
 #[cfg(not(leasehold_portable))]
 mod script_steps;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::process::getpid;
 
+use super::daemons;
 use super::tree::Roots;
 use crate::sys::{os, processes};
 
@@ -74,6 +75,29 @@ impl Cgroup {
         false
     }
 
+    /// Moves the excluded [`daemons`] to the parent cgroup, so that a kill spares them.
+    pub(super) fn move_daemons_out(&self) {
+        // A daemon may fork between the listing and its move.
+        for _ in 0..MOVE_ATTEMPTS {
+            if self.move_out(daemons::is_excluded) == 0 {
+                return;
+            }
+        }
+    }
+
+    /// Moves the selected processes to the parent cgroup, and returns their number.
+    fn move_out(&self, is_selected: impl Fn(i32) -> bool) -> usize {
+        let Some(parent) = self.0.parent() else { return 0 };
+        let procs = fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
+        let mut moved = 0;
+        for pid in procs.lines() {
+            if pid.parse().is_ok_and(&is_selected) && fs::write(parent.join("cgroup.procs"), pid).is_ok() {
+                moved += 1;
+            }
+        }
+        moved
+    }
+
     /// Kills every process in the cgroup.
     pub(super) fn kill(&self) {
         // The process tree walk finds anything that this misses.
@@ -91,12 +115,7 @@ impl Cgroup {
         if fs::remove_dir(&self.0).is_ok() {
             return;
         }
-        if let Some(parent) = self.0.parent() {
-            let procs = fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
-            for pid in procs.lines() {
-                let _ = fs::write(parent.join("cgroup.procs"), pid);
-            }
-        }
+        self.move_out(|_| true);
         let _ = fs::remove_dir(&self.0);
     }
 }

@@ -245,6 +245,7 @@ impl Guard {
                     }
                 }
                 GuardRequest::Track(found) => tracking::add(found),
+                GuardRequest::ExcludeDaemons => self.exclude_daemons(),
                 GuardRequest::Kill => {
                     self.kill_tree();
                     // `kill_tree` consumed the SIGCHLD notifications, so report the changes here.

@@ -4,22 +4,22 @@ use leasehold::fault;
 use rustix::process::{Pid, WaitId, WaitIdOptions, WaitOptions, getpid, waitid, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::tracking;
 use super::tree::{self, Roots};
+use super::{daemons, tracking};
 use crate::sys::{os, processes};
 
 /// Reaps this process's children except those in `except`, and returns those still running. If there are none, nothing
-/// is left below the reaped ones either.
+/// is left below the reaped ones either. Excluded [`daemons`] do not count as running.
 pub(crate) fn reap(except: &[Pid]) -> Vec<Pid> {
     loop {
         let children = processes::children(getpid().as_raw_nonzero().get()).into_iter();
         let mut children: Vec<Pid> =
             children.filter_map(Pid::from_raw).filter(|pid| !except.contains(pid)).collect();
-        if children.is_empty() {
-            return children;
-        }
+        let listed = children.len();
         children.retain(|pid| !matches!(waitpid(Some(*pid), WaitOptions::NOHANG), Ok(Some(_))));
-        if !children.is_empty() {
+        let has_reaped = children.len() < listed;
+        children.retain(|pid| !daemons::is_excluded(pid.as_raw_nonzero().get()));
+        if !children.is_empty() || !has_reaped {
             return children;
         }
         // One of them may have exited after the listing, and left children of its own.

@@ -9,6 +9,7 @@ use leasehold::BootTime;
 use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
 
+use super::daemons::DaemonSearch;
 use super::frame::{self, HEADER_LEN};
 use crate::process::terminal::Placement;
 use crate::sys::{fd_passing, os};
@@ -95,6 +96,8 @@ pub(crate) enum GuardRequest {
     Signal(i32),
     /// These processes, given with their start times, belong to the command. Sent only without a subreaper.
     Track(Vec<(i32, u64)>),
+    /// The command has exited: stop guarding the daemons that it has left so far.
+    ExcludeDaemons,
     /// Kill the process tree.
     Kill,
     /// `run` is about to be stopped by Ctrl-Z: renew the lease meanwhile.
@@ -134,6 +137,8 @@ pub(crate) enum GuardEvent {
         left: u32,
         names: String,
     },
+    /// The response to [`GuardRequest::ExcludeDaemons`].
+    Searched(DaemonSearch),
     /// All leftover processes have exited.
     AllExited,
     /// The response to [`GuardRequest::TakeLease`] and [`GuardRequest::ReturnLease`]: whether the guard had
@@ -270,6 +275,7 @@ mod tests {
             GuardRequest::Heartbeat(Deadline { term: None, kill: at(3) }),
             GuardRequest::Signal(15),
             GuardRequest::Track(vec![(7, u64::MAX)]),
+            GuardRequest::ExcludeDaemons,
             GuardRequest::Kill,
             GuardRequest::TakeLease(lease.clone()),
             GuardRequest::HoldSwitch,
@@ -298,6 +304,7 @@ mod tests {
             GuardEvent::TerminalSignal(2),
             GuardEvent::CgroupChanged("/y".to_owned()),
             GuardEvent::Exited { status: 9, by_guard: true, left: 3, names: "nginx (812)".to_owned() },
+            GuardEvent::Searched(DaemonSearch { sessions: vec![812], ..DaemonSearch::default() }),
             GuardEvent::AllExited,
             GuardEvent::HasLease(true),
         ];

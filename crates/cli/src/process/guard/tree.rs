@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitIdStatus, getpid, kill_process, kill_process_group};
 
-use super::tracking;
+use super::{daemons, tracking};
 use crate::sys::os;
 use crate::sys::processes::{self, State, children};
 
@@ -50,6 +50,19 @@ pub(super) fn have_same_name(one: Pid, other: Pid) -> bool {
     name(one).is_some_and(|first| Some(first) == name(other))
 }
 
+/// Returns the names of the first few processes, such as `nginx (812)`.
+pub(super) fn names(pids: &[i32]) -> String {
+    let names = pids.iter().take(MAX_NAMES).map(|pid| match processes::name(*pid) {
+        Some(name) => format!("{name} ({pid})"),
+        None => format!("({pid})"),
+    });
+    let mut names = names.collect::<Vec<_>>().join(", ");
+    if pids.len() > MAX_NAMES {
+        names.push_str(", ..");
+    }
+    names
+}
+
 impl Roots {
     /// Selects all descendants of this process.
     pub(super) fn own() -> Self {
@@ -82,6 +95,9 @@ impl Roots {
                 if Some(pid) == except || pid == getpid().as_raw_nonzero().get() || !seen.insert(pid) {
                     continue;
                 }
+                if daemons::is_excluded(pid) {
+                    continue;
+                }
                 queue.extend(children(pid));
                 if processes::is_alive(pid) {
                     live.push(pid);
@@ -97,19 +113,11 @@ impl Roots {
         live
     }
 
-    /// Returns the number of live processes and the first few names, such as `nginx (812)`.
+    /// Returns the number of live processes and their [`names`].
     pub(super) fn describe(self, excluded: Option<i32>) -> (u32, String) {
         let mut live = self.live_pids();
         live.retain(|pid| Some(*pid) != excluded);
-        let names = live.iter().take(MAX_NAMES).map(|pid| match processes::name(*pid) {
-            Some(name) => format!("{name} ({pid})"),
-            None => format!("({pid})"),
-        });
-        let mut names = names.collect::<Vec<_>>().join(", ");
-        if live.len() > MAX_NAMES {
-            names.push_str(", ..");
-        }
-        (u32::try_from(live.len()).unwrap_or(u32::MAX), names)
+        (u32::try_from(live.len()).unwrap_or(u32::MAX), names(&live))
     }
 
     /// Sends a signal to every process.

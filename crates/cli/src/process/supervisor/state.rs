@@ -5,6 +5,7 @@ use std::process::ExitStatus;
 use leasehold::BootTime;
 
 use super::StopReason;
+use super::daemons::DaemonWatch;
 use crate::process::child::Child;
 use crate::process::recipients::Recipients;
 use crate::sys::signals::ReceivedSignal;
@@ -29,6 +30,8 @@ pub(crate) struct State {
     pub(super) lease_lost: bool,
     /// The command's exit status, while its leftover processes are still running.
     pub(super) ended: Option<ExitStatus>,
+    /// Set if those processes are searched for daemons.
+    pub(super) daemon_watch: Option<DaemonWatch>,
 }
 
 impl State {

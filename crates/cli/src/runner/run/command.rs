@@ -86,6 +86,7 @@ impl Run<'_> {
             on_lost: plan.on_lost,
             on_interrupt: plan.options.on_interrupt,
             descendants: plan.descendants,
+            excludes_daemons: plan.excludes_daemons,
             leftovers: &leftovers,
             is_leader: plan.is_leader,
             at_most: plan.at_most.map(|max| clock.now().after(max)),

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use rustix::process::Pid;
 
 use super::{Guard, Guarded};
+use crate::process::guard::daemons::{self, DaemonSearch};
 use crate::process::guard::protocol::GuardEvent;
 use crate::process::guard::{orphans, tree};
 use crate::sys::ffi::Sender;
@@ -22,6 +23,21 @@ impl Guard {
         let (end, mut running) = orphans::poll(pid, &[pid]);
         running.extend(end.is_none().then_some(pid));
         running
+    }
+
+    /// Stops guarding the daemons that the command has left, and reports them.
+    pub(super) fn exclude_daemons(&mut self) {
+        // This guard's own signal may have made an orphan of a process that is still working.
+        let search = if self.term_sent || self.killed {
+            DaemonSearch::default()
+        } else {
+            daemons::find_and_exclude(self.roots())
+        };
+        if let Some(cgroup) = &self.cgroup {
+            cgroup.move_daemons_out();
+        }
+        let _ = self.connection.send(&GuardEvent::Searched(search));
+        self.check_children();
     }
 
     /// Reports the command's state. The guard keeps running after the command exits, so that it can free the

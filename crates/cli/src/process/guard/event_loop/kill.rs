@@ -11,10 +11,10 @@ use rustix::process::{Signal, getpid, getppid, kill_process, kill_process_group}
 use super::{Guard, Guarded};
 use crate::process::guard::cgroup::Cgroup;
 use crate::process::guard::killed_run::Progress;
-use crate::process::guard::orphans;
 use crate::process::guard::protocol::{OnDeath, Release};
 use crate::process::guard::takeover::Takeover;
 use crate::process::guard::tree::Roots;
+use crate::process::guard::{daemons, orphans};
 
 /// Delay between rounds, because a killed process takes a moment to exit.
 const ROUND_DELAY: Duration = Duration::from_millis(5);
@@ -112,6 +112,10 @@ impl Guard {
             takeover.record(&run, progress, timeout);
             // A command that never started leaves no cooldown.
             end(takeover, self.guarded.map(|_| cooldown));
+        }
+        if may_release && daemons::has_excluded_any() {
+            // A daemon may have inherited the liveness fd, and would keep an anchored lease.
+            self.unlock_liveness_fd();
         }
     }
 
