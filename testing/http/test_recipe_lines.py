@@ -20,6 +20,7 @@ from guide import blocks
 from recipes import CRONTAB, DIRECTORY, Line, Run, Trial, code_of, commands_in, files, lines_of
 from stores import url_of
 from support import TIMEOUT, Processes, until
+from webhooks import Webhook
 
 UNAVAILABLE = 69
 BUSY = 75
@@ -30,7 +31,10 @@ DAY = 24 * 3600
 # Edits for the cases that let a time limit pass, and for those in which a slow machine must not let one pass.
 SHORT_WAIT = {r"--wait \w+": "--wait 100ms"}
 SHORT_STANDBY = {r"--standby \w+": "--standby 1s"}
+SHORT_DRAIN = {r"--drain \w+": "--drain 100ms"}
 LONG_COOLDOWN = {r"--at-least \w+": "--at-least 1h"}
+FREE_PORT = {"leasehold serve": "leasehold serve --listen 127.0.0.1:0"}
+ALERT_FILES = ["kubernetes/alerts-deployment.yaml", "scheduler/compose.yaml", "systemd/alerts.service"]
 
 
 def cut_off(trial: Trial) -> None:
@@ -308,7 +312,7 @@ class Scheduler(Kind):
         self._finish_again(trial, scheduler, "start")
 
     def stopped(self, trial: Trial) -> None:
-        self._shut_down(trial, trial.start_held(), "start", "stopped")
+        self._shut_down(trial, trial.start_held(SHORT_DRAIN), "start", "stopped")
         self._finish_again(trial, trial.start(), "start", "stopped")
 
     def _finish_again(self, trial: Trial, scheduler: Run, *events: str) -> None:
@@ -362,6 +366,7 @@ CLASSES: list[tuple[str, str, Kind | Tool]] = [
     ("README.md", "init$", Tool("is ready", needs_store=True)),
     ("README.md", "init --print", Tool("CREATE SCHEMA", needs_store=False)),
     ("README.md", "serve", Tool("listening on", needs_store=False)),
+    *[(file, "serve", Tool("listening on", needs_store=False)) for file in ALERT_FILES],
     ("kubernetes/prune-cronjob.yaml", "prune", Tool("removed", needs_store=True)),
     ("systemd/scheduler.service", "--check", Tool("", needs_store=False)),
 ]
@@ -421,7 +426,46 @@ def test_a_replaced_deployment_fails(tmp_path: Path) -> None:
     run_together({line_with("ci/gitlab-ci.yml", "deploy"): replace}, tmp_path)
 
 
-def use_tool(tool: Tool, trial: Trial) -> None:
+def scheduler_lines() -> list[Line]:
+    return [line_with(file, pattern) for file, pattern, kind in CLASSES if isinstance(kind, Scheduler)]
+
+
+def test_a_stopped_scheduler_lets_its_jobs_finish(tmp_path: Path) -> None:
+    def drain(trial: Trial) -> None:
+        scheduler = trial.start_held()
+        scheduler.process.terminate()
+        until(lambda: "for the running jobs" in scheduler.output())
+        trial.let_work_finish()
+        trial.expect(scheduler, 0, "start", "done")
+
+    distinct = {line.text: line for line in scheduler_lines()}.values()
+    run_together(dict.fromkeys(distinct, drain), tmp_path)
+
+
+def test_each_scheduler_has_a_name_and_time_to_drain() -> None:
+    limit = r"(?m)(?:TimeoutStopSec=|stop_grace_period: |terminationGracePeriodSeconds: )(\d+)(m|min|)$"
+    for line in scheduler_lines():
+        [drain_minutes] = re.findall(r"--name app --drain (\d+)m ", line.text)
+        [(number, unit)] = re.findall(limit, (DIRECTORY / line.file).read_text())
+        seconds = int(number) * (60 if unit else 1)
+        assert seconds >= int(drain_minutes) * 60 + 30, line
+    # Any other mode would signal the jobs at once, or leave them behind.
+    assert "\nKillMode=mixed\n" in (DIRECTORY / "systemd/scheduler.service").read_text()
+
+
+@pytest.mark.parametrize("file", ALERT_FILES)
+def test_each_platform_posts_an_alert_for_a_failed_job(file: str, webhook: Webhook, tmp_path: Path) -> None:
+    assert "LEASEHOLD_NOTIFY_URL" in (DIRECTORY / file).read_text()
+    with Trial(line_with(file, "serve"), tmp_path / "trial") as trial:
+        failing = trial.start({"serve.*": "run backup --overdue 26h -- false"})
+        trial.expect(failing, 1)
+        trial.environment["LEASEHOLD_NOTIFY_URL"] = webhook.url
+        trial.start(FREE_PORT)
+        assert webhook.next_event() == ("backup", "failed")
+
+
+def use_tool(tool: Tool, webhook: Webhook, trial: Trial) -> None:
+    trial.environment["LEASEHOLD_NOTIFY_URL"] = webhook.url
     pause(trial, "*")
     if "--print" in trial.line.text:
         trial.environment["LEASEHOLD_STORE"] = f"{url_of('postgres').partition('?')[0]}?schema=leasehold"
@@ -432,7 +476,8 @@ def use_tool(tool: Tool, trial: Trial) -> None:
             tokens = trial.directory / "tokens.toml"
             tokens.write_text('[[token]]\nname = "ci"\nsecret = "0123456789abcdef0123"\nlock = ["*"]\n')
             tokens.chmod(0o600)
-            run = trial.start({"/etc/leasehold/tokens.toml": f"{tokens} --listen 127.0.0.1:0"})
+            own_tokens = {"/etc/leasehold/tokens.toml": str(tokens)} if "--auth-file" in trial.line.text else {}
+            run = trial.start(FREE_PORT | own_tokens)
             until(lambda run=run: tool.says in run.output() or not run.is_running())
             assert run.is_running()
             continue
@@ -445,9 +490,9 @@ def use_tool(tool: Tool, trial: Trial) -> None:
             assert tool.says in run.output()
 
 
-def test_the_other_commands_work_during_a_pause_and_report_an_outage(tmp_path: Path) -> None:
+def test_the_other_commands_work_during_a_pause_and_report_an_outage(webhook: Webhook, tmp_path: Path) -> None:
     tools = {line_with(file, pattern): tool for file, pattern, tool in CLASSES if isinstance(tool, Tool)}
-    run_together({line: functools.partial(use_tool, tool) for line, tool in tools.items()}, tmp_path)
+    run_together({line: functools.partial(use_tool, tool, webhook) for line, tool in tools.items()}, tmp_path)
 
 
 def test_a_replacement_for_flock_never_exits_with_0_without_its_command(tmp_path: Path) -> None:

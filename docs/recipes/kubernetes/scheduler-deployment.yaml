@@ -14,8 +14,8 @@ spec:
         app: scheduler
     spec:
       serviceAccountName: leasehold
-      # Longer than --stop-grace, which is the time between TERM and KILL.
-      terminationGracePeriodSeconds: 30
+      # Longer than --drain plus --stop-grace, which is the time between TERM and KILL.
+      terminationGracePeriodSeconds: 660
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -26,7 +26,7 @@ spec:
       containers:
         - name: scheduler
           image: registry.example.org/app:1
-          command: ["leasehold", "cron", "--catch-up", "6h", "/etc/crontab.app"]
+          command: ["leasehold", "cron", "--name", "app", "--drain", "10m", "--catch-up", "6h", "/etc/crontab.app"]
           env:
             - name: NAMESPACE
               valueFrom:

@@ -291,6 +291,7 @@ fn the_recipes_are_accepted_by_the_server() {
     for (file, api, kind) in [
         ("report-cronjob", "batch", "cronjobs"),
         ("indexer-deployment", "apps", "deployments"),
+        ("alerts-deployment", "apps", "deployments"),
         ("scheduler-deployment", "apps", "deployments"),
     ] {
         let path = format!("{}/../../docs/recipes/kubernetes/{file}.yaml", env!("CARGO_MANIFEST_DIR"));
