@@ -1,5 +1,7 @@
 //! Finds what is valid in a line, but probably not meant.
 
+mod programs;
+
 use std::path::Path;
 
 use leasehold::Clock;
@@ -17,7 +19,13 @@ pub(super) fn of(entry: &Entry) -> Vec<Problem> {
     let homeless = (command.is_plain && command.home().is_none()).then(|| {
         crontab::problem("HOME is not a directory, so the command starts in /", "set HOME above the line")
     });
-    missing.into_iter().chain(truncated).chain(homeless).chain(check_period(entry)).collect()
+    missing
+        .into_iter()
+        .chain(truncated)
+        .chain(homeless)
+        .chain(check_period(entry))
+        .chain(programs::check(entry))
+        .collect()
 }
 
 /// Returns a problem if a variable will not do what its author expects.
@@ -34,7 +42,9 @@ pub(super) fn of_variable(name: &str, value: &str) -> Option<Problem> {
         "SHELL" if value.starts_with('/') && !Path::new(value).exists() => {
             return Some(crontab::problem(format!("the shell {value} does not exist"), "correct its path"));
         }
-        "MAILTO" => "for alerts, use leasehold serve --notify-url or leasehold jobs --check",
+        "MAILTO" => {
+            "for alerts, use leasehold serve --notify-url or leasehold jobs --check=overdue,failed,late,empty"
+        }
         "RANDOM_DELAY" => "start the command with a sleep instead",
         _ => return None,
     };

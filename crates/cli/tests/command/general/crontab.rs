@@ -1,6 +1,7 @@
 //! The files that `leasehold cron` accepts and refuses.
 
 mod plain;
+mod programs;
 
 use serde_json::Value;
 
