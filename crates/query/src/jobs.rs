@@ -30,13 +30,17 @@ pub struct JobOutput {
     v: Version,
     /// The job's name, without its namespace.
     name: String,
+    /// Where its scheduler has read it, such as `crontab line 12`.
+    origin: Option<String>,
     state: State,
     /// Whether it has not succeeded within its limit, and is not paused.
     overdue: bool,
     /// Whether a whole period and any overdue limit have passed without a success or `missed` is true, and it is not paused.
     late: bool,
-    /// Whether a scheduler has missed its firing, or none has started it for a whole period.
+    /// Whether a scheduler has missed its firing, none has started it for a whole period, or `blocked_by` is set.
     missed: bool,
+    /// The holder that has blocked a firing for ten minutes, and has taken twice as long as the last success.
+    blocked_by: Option<Blocker>,
     /// Whether the run of `last_start` still holds the lock.
     running: bool,
     /// Whether its last run failed, and no other attempt is due or running.
@@ -51,6 +55,12 @@ pub struct JobOutput {
     period: Option<String>,
     /// The time zone of its period.
     tz: Option<String>,
+    /// Whether a scheduler has had it.
+    scheduled: bool,
+    /// When it fires, such as `0 2 * * *`. Null if it may start at any time of its period.
+    schedule: Option<String>,
+    /// The time zone of its schedule.
+    schedule_tz: Option<String>,
     /// Another zone in which the same cron expression has lately been in use. It then fires once in each.
     other_tz: Option<String>,
     /// The longest time allowed without a success.
@@ -112,6 +122,19 @@ impl From<JobState> for State {
             JobState::Ok => Self::Ok,
         }
     }
+}
+
+/// A holder that keeps a firing from starting.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "JobBlocker")]
+struct Blocker {
+    /// The first firing that it has blocked.
+    firing_at: Option<Time>,
+    /// The lock that it holds: the job's own, or one of its `also`.
+    lock: String,
+    host: String,
+    /// For how long it has held the lock.
+    held_ms: u64,
 }
 
 /// The start of the last run.
@@ -176,10 +199,17 @@ impl JobOutput {
         Self {
             v: V1,
             name: job.name.to_string(),
+            origin: job.origin.clone(),
             state: job.state().into(),
             overdue: job.is_overdue(),
             late: job.is_late(),
             missed: job.has_missed(),
+            blocked_by: job.blocked_by().map(|blocker| Blocker {
+                firing_at: Time::from_micros(blocker.firing),
+                lock: blocker.lock.to_string(),
+                host: blocker.host.clone(),
+                held_ms: millis(blocker.held),
+            }),
             running: job.running.is_some(),
             failed: job.has_failed(),
             retrying: job.is_retrying(),
@@ -187,6 +217,9 @@ impl JobOutput {
             ignores_pauses: job.ignores_pauses,
             period: job.schedule.as_ref().map(|once| once.spec.period().to_string()),
             tz: job.schedule.as_ref().map(|once| once.zone.to_string()),
+            scheduled: job.is_scheduled,
+            schedule: job.firings().map(|(schedule, _)| schedule.to_string()),
+            schedule_tz: job.firings().map(|(_, zone)| zone.to_string()),
             other_tz: job.other_zone.clone(),
             overdue_limit_ms: job.overdue_limit.map(millis),
             first_seen_at: before(job.first_seen),
@@ -312,6 +345,13 @@ pub fn describe_due(job: &JobStatus) -> Option<String> {
     Some(format!("due since {}", job.format_time(due)))
 }
 
+/// Says who has made a job miss its firing: `blocked by web-1, which has held its lock for 3h05m`.
+pub fn describe_blocker(job: &JobStatus) -> Option<String> {
+    let blocker = job.blocked_by()?;
+    let lock = if blocker.lock == job.name { "its lock" } else { blocker.lock.as_str() };
+    Some(format!("blocked by {}, which has held {lock} for {}", blocker.host, humanize(blocker.held)))
+}
+
 /// Warns of a job whose hosts seem to be in different time zones: `fires in both UTC and Europe/Berlin`.
 pub fn describe_zones(job: &JobStatus) -> Option<String> {
     Some(format!("fires in both {} and {}", job.schedule.as_ref()?.zone, job.other_zone.as_ref()?))
@@ -329,8 +369,14 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
     let sibling = job.failed_sibling.as_ref().map_or_else(String::new, |period| format!("'{period}' "));
     let ignored = if job.ignores_pauses { ", which it ignores" } else { "" };
     let has_next_start = job.next_start().is_some();
+    let running =
+        job.running.as_ref().map(|(held, host)| format!("running for {} on {host}", humanize(*held)));
+    let origin = match job.state() {
+        JobState::Overdue | JobState::Failed | JobState::Late => job.origin.as_deref().map(format::sanitize),
+        JobState::Paused | JobState::New | JobState::Ok => None,
+    };
     let notes = [
-        job.running.as_ref().map(|(held, host)| format!("running for {} on {host}", humanize(*held))),
+        describe_blocker(job).or(running),
         job.pause.as_ref().map(|pause| format!("{}{ignored}", pauses::describe(pause, clock))),
         describe_overdue(job).filter(|_| !job.is_paused()).map(|text| format!("overdue {text}")),
         failure.map(|run| {
@@ -340,6 +386,7 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
         describe_skip(job),
         job.last_attempt.as_ref().and_then(|last| format::attempt(last.number, last.is_takeover)),
         describe_zones(job),
+        origin,
     ];
     [
         job.name.to_string(),
@@ -351,7 +398,7 @@ pub fn row(job: &JobStatus, clock: &Clock) -> [String; 6] {
     ]
 }
 
-/// A job may run at any time of its period, so a start in the past says nothing while the job is healthy.
+/// A job may run at any time of its period, so a start in the past is shown only if the job has stopped running.
 fn describe_next_due(job: &JobStatus) -> Option<String> {
     if let Some(start) = job.next_start() {
         return Some(if start <= job.at { "now".to_owned() } else { job.format_time(start) });
@@ -360,6 +407,7 @@ fn describe_next_due(job: &JobStatus) -> Option<String> {
     match job.state() {
         JobState::Paused if due <= job.at => None,
         JobState::New | JobState::Ok if due <= job.at => Some("this period".to_owned()),
+        _ if due <= job.at && job.has_failed() => Some("this period".to_owned()),
         _ => Some(job.format_time(due)),
     }
 }

@@ -86,6 +86,8 @@ impl EndedRun {
     pub const AT_MOST: &str = "at-most";
     /// The reason of a run that has left no result.
     pub const VANISHED: &str = "vanished";
+    /// The reason of such a run if an operator has broken its lease.
+    pub(crate) const BROKEN: &str = "broken";
 
     /// Describes the run of a record of age `ago`.
     #[must_use]
@@ -144,6 +146,8 @@ pub struct History {
     pub ignores_pauses: bool,
     /// The age and the token of each break among the recent records.
     pub(crate) breaks: Vec<(Duration, Option<u64>)>,
+    /// The full names of the other locks that the newest record of the listed period names.
+    pub(crate) also: Vec<String>,
     of_period: PeriodRuns,
 }
 
@@ -173,6 +177,8 @@ impl History {
         let limit = texts.iter().rev().find_map(|(.., text)| text.overdue_ms);
         history.overdue_limit = limit.map(Duration::from_millis);
         history.has_slot = texts.iter().any(|(.., text)| text.slot.is_some());
+        let newest = texts.iter().rev().find(|(.., text)| text.is_for_listed_period());
+        history.also = newest.and_then(|(.., text)| text.also.clone()).unwrap_or_default();
         let mut runs = texts.iter().rev().filter(|(_, record, _)| record.kind == RecordKind::Run);
         let mut period_runs = runs.clone().filter(|(.., text)| text.is_for_listed_period());
         history.of_period.last_run_ago = period_runs.clone().next().map(|(_, record, _)| record.age);

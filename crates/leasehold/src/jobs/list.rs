@@ -3,6 +3,7 @@
 //! A job joins it at its first run or skip, if it has a period or an overdue limit, or is a ShedLock job. A reader adds
 //! the jobs that only the configuration or older versions' records show, and those versions' runs.
 
+mod blocked;
 pub(crate) mod status;
 mod vanished;
 
@@ -12,15 +13,16 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use leasehold_core::{Error, LockName, Marker, Result, StoreUrl, Token};
 
+pub use self::blocked::Blocker;
 use self::status::AGE_TOLERANCE;
 pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
 use self::vanished::Verdict;
 use super::facts::definition::{COMPARED_AT, Definition};
 use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};
 use super::facts::listing::{self, Stored};
-use super::facts::pauses;
 use super::facts::pauses::past::PastPauses;
 pub use super::facts::search::{SEARCHED_RECORDS, Search, newest_records};
+use super::facts::{pauses, schedules};
 use super::policy::Rules;
 use super::settings::{JobOptions, JobSettings};
 use crate::client::Leasehold;
@@ -182,6 +184,12 @@ impl Index {
                 is_stored = false;
             }
         }
+        blocked::find(client, &mut jobs).await?;
+        for job in &mut jobs {
+            if let Some(earlier) = self.remembered.get(&job.name) {
+                job.note_release(earlier);
+            }
+        }
         Ok(Repaired { jobs, is_stored })
     }
 }
@@ -211,7 +219,9 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
         now: client.clock().wall_micros(),
     };
     let job = found.pop().and_then(|found| found.status(&names, reader));
-    Ok(job.map(|(job, _)| job.with_pause(&pauses)))
+    let mut job = job.map(|(job, _)| job.with_pause(&pauses));
+    blocked::find(client, job.as_mut_slice()).await?;
+    Ok(job)
 }
 
 /// Returns the listed jobs that have an [other zone](JobStatus::other_zone): all of them, or the one with this name. It
@@ -233,15 +243,16 @@ pub async fn in_two_zones(client: &Leasehold, config: &Config, only: Option<&str
     Ok(jobs)
 }
 
-/// Removes a job from the list until it runs again, and returns whether it was there. Its history stays.
+/// Removes a job from the list until it runs again, and returns whether it was there. Its schedules end, and its history
+/// stays.
 pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Result<bool> {
     if read_one(client, config, name).await?.is_none() {
         return Ok(false);
     }
     let known = entry::read(client, name).await?;
-    let name = Names::new(client, name)?;
-    let facts = vec![Fact::Retired.dated(Duration::ZERO)];
-    entry::Write { name, by: client.owner().id(), known, facts }.send(client).await.map(|()| true)
+    entry::retire(client, name, known).await?;
+    schedules::end_all(client, name).await?;
+    Ok(true)
 }
 
 /// Returns those of `names` that were retired and have not returned to the list.
@@ -450,6 +461,7 @@ fn recall(job: &JobStatus, history: &mut History, now: u64) -> Definition {
     history.first_ago = history.first_ago.max(Some(job.first_seen + elapsed));
     Definition {
         is_inferred: true,
+        origin: job.origin.clone(),
         ..Definition::new(job.schedule.as_ref(), job.overdue_limit, job.ignores_pauses)
     }
 }

@@ -1,6 +1,7 @@
 //! Jobs and the list of jobs, on a clock that the tests advance. It starts on Thursday, 2026-01-01, at midnight UTC.
 
 mod alerts;
+mod blocked;
 mod bursts;
 pub(crate) mod db;
 mod idempotent;

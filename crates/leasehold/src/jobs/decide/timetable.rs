@@ -40,6 +40,11 @@ impl Timetable {
         self.is_scheduled || matches!(self.once.spec.period(), Period::Cron(_))
     }
 
+    /// Returns the schedule by which it fires.
+    pub(crate) fn schedule(&self) -> &Period {
+        self.firings.as_ref().map_or(self.once.spec.period(), |(schedule, _)| schedule)
+    }
+
     /// Returns the zone in which it fires.
     pub(crate) fn zone(&self) -> &Zone {
         self.firings.as_ref().map_or(&self.once.zone, |(_, zone)| zone)

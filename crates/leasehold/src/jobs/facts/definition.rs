@@ -41,6 +41,9 @@ pub(crate) struct Definition {
     /// The schedule and the zone of its scheduler, unless they are those of the period. Only a scheduler states them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) firings: Option<(String, String)>,
+    /// Where its scheduler has read it, such as `crontab line 12`. Never its command, which may hold a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<String>,
 }
 
 /// What a run is to the job that the list has under its name.
@@ -126,6 +129,7 @@ impl Definition {
         self.overdue_ms = self.overdue_ms.or(if keeps_period { old.overdue_ms } else { Some(0) });
         self.is_scheduled |= old.is_scheduled && keeps_period;
         self.firings = old.firings.clone().filter(|_| keeps_period);
+        self.origin = self.origin.or_else(|| old.origin.clone());
         self.other_tz = old.tz.clone().filter(|_| !old.is_inferred && self.fires_apart_from(old));
         self
     }
@@ -147,6 +151,11 @@ impl Definition {
             Some(spec.slot(COMPARED_AT, &Zone::default()))
         };
         self.period == old.period || old.period.is_none() || are_same(slot(self), slot(old))
+    }
+
+    /// Returns whether it has this period, however that is spelt.
+    pub(crate) fn has_period(&self, period: &str) -> bool {
+        self.keeps_period_of(&Self { period: Some(period.to_owned()), ..Self::default() })
     }
 
     /// Returns whether a run of one marks the other as done. The zones of a calendar period share their slots.

@@ -19,6 +19,7 @@ use super::definition::{Counts, Definition};
 use super::statement::RunningWork;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
+use crate::config::period::timestamp;
 use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
 use crate::jobs::settings::JobSettings;
 use crate::markers::Transaction;
@@ -74,6 +75,51 @@ pub(crate) struct End {
     /// The run's period, if it is a sibling of the listed one.
     #[serde(skip_serializing_if = "Option::is_none")]
     sibling: Option<String>,
+    /// Set for a failure of a job that has a period and no scheduler.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undone: Option<UndonePeriod>,
+}
+
+impl End {
+    fn of(run: EndedRun, days: Days) -> Self {
+        let EndedRun { ago: _, host, ms, reason, retry_within } = run;
+        Self {
+            host,
+            ms,
+            reason,
+            retry_within_ms: retry_within.map(millis),
+            days,
+            sibling: None,
+            undone: None,
+        }
+    }
+}
+
+/// The period whose work a failure has left undone.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct UndonePeriod {
+    period: String,
+    /// How long after the failure the period ends.
+    left_ms: u64,
+}
+
+impl UndonePeriod {
+    /// Returns `None` for a success, and for a scheduler's job, because a scheduler says which periods are still in use.
+    fn of(job: &Definition, run: &EndedRun, now: u64) -> Option<Self> {
+        if job.is_scheduled || run.reason.is_none() {
+            return None;
+        }
+        let once = job.schedule()?;
+        let started = now.saturating_sub(micros(run.started_ago())).saturating_add(micros(once.tolerance));
+        let end = once.spec.period().next_start(timestamp(started), &once.zone)?;
+        let end = u64::try_from(end.as_microsecond()).ok()?;
+        let failed_at = now.saturating_sub(micros(run.ago));
+        Some(Self { period: job.period.clone()?, left_ms: end.saturating_sub(failed_at) / 1000 })
+    }
+
+    fn has_ended(&self, failed_ago: Duration) -> bool {
+        millis(failed_ago) >= self.left_ms
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -102,6 +148,9 @@ pub(crate) struct Dated {
     /// The keys of the markers that it makes redundant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     replaces: Vec<String>,
+    /// The namespace in which the job runs, which may be empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
 }
 
 /// A fact replaces those of the same kind. Each sibling's failures are a kind of their own.
@@ -113,7 +162,7 @@ impl Fact {
     }
 
     pub(crate) fn dated(self, ago: Duration) -> Dated {
-        Dated { fact: self, ago_ms: millis(ago), replaces: Vec::new() }
+        Dated { fact: self, ago_ms: millis(ago), replaces: Vec::new(), namespace: None }
     }
 }
 
@@ -130,6 +179,8 @@ pub(crate) struct Entry {
     pub(crate) last_run: Option<RunningWork>,
     pub(crate) succeeded: Option<EndedRun>,
     pub(crate) failed: Option<EndedRun>,
+    /// The period that this failure has left undone.
+    undone: Option<UndonePeriod>,
     /// The newest failure of a sibling that has not succeeded since.
     pub(crate) sibling_failed: Option<EndedRun>,
     /// The period of that sibling.
@@ -137,6 +188,8 @@ pub(crate) struct Entry {
     pub(crate) good_days: Days,
     pub(crate) bad_days: Days,
     pub(crate) retired: Option<Duration>,
+    /// The namespace in which the job runs. `None` if its name has no colon, or only older versions have run it.
+    pub(crate) namespace: Option<String>,
     keys: Vec<(Kind, String)>,
     /// The keys of the markers that others have replaced.
     redundant: Vec<String>,
@@ -161,13 +214,23 @@ impl Entry {
     }
 
     /// Adds a fact that was written after all the others.
-    pub(crate) fn add(&mut self, key: String, Dated { fact, ago_ms, replaces }: Dated, age: Duration) {
+    pub(crate) fn add(&mut self, key: String, dated: Dated, age: Duration) {
+        let Dated { fact, ago_ms, replaces, namespace } = dated;
+        if namespace.is_some() {
+            self.namespace = namespace;
+        }
         self.redundant
             .extend(self.keys.extract_if(.., |(_, key)| replaces.contains(key)).map(|(_, key)| key));
-        self.keys.push((fact.kind(), key));
         let ago = age.saturating_add(Duration::from_millis(ago_ms));
+        if let Fact::Failed(End { sibling: Some(_), undone: Some(undone), .. }) = &fact
+            && undone.has_ended(ago)
+        {
+            self.redundant.push(key);
+            return;
+        }
+        self.keys.push((fact.kind(), key));
         let end = |last: &mut Option<EndedRun>, all: &mut Days, end: End| {
-            let End { host, ms, reason, retry_within_ms, days, sibling: _ } = end;
+            let End { host, ms, reason, retry_within_ms, days, sibling: _, undone: _ } = end;
             *all = all.union(days);
             let retry_within = retry_within_ms.map(Duration::from_millis);
             *last = newer(last.take(), Some(EndedRun { ago, host, ms, reason, retry_within }));
@@ -189,7 +252,12 @@ impl Entry {
                 }
                 end(&mut self.sibling_failed, &mut self.bad_days, run);
             }
-            Fact::Failed(run) => end(&mut self.failed, &mut self.bad_days, run),
+            Fact::Failed(run) => {
+                if self.failed.as_ref().is_none_or(|known| ago <= known.ago) {
+                    self.undone.clone_from(&run.undone);
+                }
+                end(&mut self.failed, &mut self.bad_days, run);
+            }
             Fact::Retired => {
                 let Self { keys, redundant, .. } = std::mem::take(self);
                 *self = Self { retired: Some(ago), keys, redundant, ..Self::default() };
@@ -229,6 +297,28 @@ impl Entry {
         self.sibling_period.as_deref().filter(|_| last.is_none_or(|run| run.reason.is_none()))
     }
 
+    /// Returns the last failure as that of a sibling, if a run with these settings would otherwise hide it.
+    ///
+    /// Without a scheduler, an hourly run after a failed daily one may be an edit, or a second line of the system's cron.
+    /// So the failure stays until a daily run succeeds, or the day ends.
+    fn failure_to_keep(&self, settings: &JobSettings) -> Option<Dated> {
+        let failed = self.failed.as_ref()?;
+        let undone = self.undone.as_ref()?;
+        if undone.has_ended(failed.ago) || self.succeeded.as_ref().is_some_and(|ok| ok.ago <= failed.ago) {
+            return None;
+        }
+        let own = Definition::of(settings);
+        if own.is_scheduled || own.period.is_none() || own.has_period(&undone.period) {
+            return None;
+        }
+        let end = End {
+            sibling: Some(undone.period.clone()),
+            undone: Some(undone.clone()),
+            ..End::of(failed.clone(), self.bad_days)
+        };
+        Some(Fact::Failed(end).dated(failed.ago))
+    }
+
     /// Returns the facts to write when a run starts that counts fully.
     pub(crate) fn on_start(
         &self,
@@ -237,7 +327,8 @@ impl Entry {
         run: Option<RunningWork>,
     ) -> Vec<Dated> {
         let started = Fact::Started { host: host.to_owned(), run }.dated(Duration::ZERO);
-        self.definition_change(settings, Duration::ZERO).into_iter().chain([started]).collect()
+        let change = self.definition_change(settings, Duration::ZERO);
+        change.into_iter().chain(self.failure_to_keep(settings)).chain([started]).collect()
     }
 
     /// Returns the facts to write with a history record, at the wall-clock time `now`. The next write also removes the
@@ -249,10 +340,9 @@ impl Entry {
         if is_retired || settings.policy.is_for_earlier_firing {
             return Vec::new();
         }
-        let period = Definition::of(settings).period;
+        let own = Definition::of(settings);
         let is_resolved = |sibling: &String| {
-            let is_own = period.as_ref() == Some(sibling);
-            if is_own {
+            if own.has_period(sibling) {
                 text.is_success()
             } else {
                 settings.has_scheduler() && !settings.siblings.contains(sibling)
@@ -265,26 +355,37 @@ impl Entry {
             Counts::Fully => {
                 let change = self.definition_change(settings, run.started_ago());
                 let change = change.filter(|_| !self.is_redefined_since(run.started_ago()));
-                let has_ended = text.is_success() || text.is_failure();
-                change.into_iter().chain(has_ended.then(|| self.end(run, now))).collect()
+                let mut facts = Vec::from_iter(change);
+                if text.is_success() || text.is_failure() {
+                    facts.extend(self.failure_to_keep(settings));
+                    let undone = UndonePeriod::of(&own, &run, now);
+                    facts.push(self.end_of(run, None, undone, now));
+                }
+                facts
             }
-            Counts::AsSibling if text.is_failure() => vec![self.end_of(run, period, now)],
+            Counts::AsSibling if text.is_failure() => vec![self.end_of(run, own.period, None, now)],
             Counts::AsSibling | Counts::Not => Vec::new(),
         }
     }
 
     /// Returns the fact that a run of the listed period has ended.
     pub(crate) fn end(&self, run: EndedRun, now: u64) -> Dated {
-        self.end_of(run, None, now)
+        let undone = self.definition.as_ref().and_then(|listed| UndonePeriod::of(listed, &run, now));
+        self.end_of(run, None, undone, now)
     }
 
-    fn end_of(&self, run: EndedRun, sibling: Option<String>, now: u64) -> Dated {
+    fn end_of(
+        &self,
+        run: EndedRun,
+        sibling: Option<String>,
+        undone: Option<UndonePeriod>,
+        now: u64,
+    ) -> Dated {
         let day = Days::of(now.saturating_sub(micros(run.started_ago())));
-        let EndedRun { ago, host, ms, reason, retry_within } = run;
-        let end = End { host, ms, reason, retry_within_ms: retry_within.map(millis), days: day, sibling };
-        match end.reason {
-            None => Fact::Succeeded(End { days: self.good_days.union(day), ..end }),
-            Some(_) => Fact::Failed(End { days: self.bad_days.union(day), ..end }),
+        let ago = run.ago;
+        match run.reason {
+            None => Fact::Succeeded(End::of(run, self.good_days.union(day))),
+            Some(_) => Fact::Failed(End { sibling, undone, ..End::of(run, self.bad_days.union(day)) }),
         }
         .dated(ago)
     }
@@ -299,7 +400,9 @@ impl Entry {
     pub(crate) fn complete(&self, history: &mut History) {
         if let Some(retired) = self.retired {
             history.ok.take_if(|run| run.ago > retired);
-            history.failed.take_if(|run| run.ago > retired);
+            // A deployment may retire a job and then stop its run. A rollback must not bring that back as a failure.
+            history.failed.take_if(|run| run.started_ago() > retired);
+            history.last_skip.take_if(|skip| skip.ago > retired);
             history.first_ago = None;
         }
         history.ok = newer(history.ok.take(), self.succeeded.clone());
@@ -320,6 +423,12 @@ pub(crate) async fn read(client: &Leasehold, job: &LockName) -> Result<Entry> {
 /// Like [`read`], in one request.
 pub(crate) async fn try_read(client: &Leasehold, job: &LockName) -> Result<Entry> {
     client.with_ledger(Read(job.within(client.namespace())?)).await
+}
+
+/// Removes a job from the list. Its entry was read as `known`.
+pub(crate) async fn retire(client: &Leasehold, job: &LockName, known: Entry) -> Result<()> {
+    let facts = vec![Fact::Retired.dated(Duration::ZERO)];
+    Write { name: Names::new(client, job)?, by: client.owner().id(), known, facts }.send(client).await
 }
 
 /// Reads the entry of the job with this full name.
@@ -365,11 +474,28 @@ impl Write {
         let marker = |dated: &mut Dated| {
             let replaced = entry.keys.iter().filter(|(kind, _)| is_retired || *kind == dated.fact.kind());
             dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
+            dated.namespace = self.namespace_for(&dated.fact, entry);
             let key = format!("{:016x}", fastrand::u64(..));
             let text = serde_json::to_string(dated);
             self.marker(&self.name.full, key, text.unwrap_or_default())
         };
         facts.iter_mut().map(marker).collect()
+    }
+
+    /// Returns the namespace to store with a fact. Only a start changes it, because a reader in another namespace may
+    /// write a definition too.
+    fn namespace_for(&self, fact: &Fact, entry: &Entry) -> Option<String> {
+        let full = self.name.full.as_str();
+        if !full.contains(':') {
+            return None;
+        }
+        let prefix = full.strip_suffix(self.name.short.as_str())?;
+        let own = prefix.strip_suffix(':').unwrap_or_default().to_owned();
+        if let Fact::Known(definition) = fact {
+            let is_first = entry.namespace.is_none() && !definition.is_inferred;
+            return if is_first { Some(own) } else { entry.namespace.clone() };
+        }
+        if matches!(fact, Fact::Started { .. }) { Some(own) } else { None }
     }
 
     /// Returns it as a transaction. Its facts must not add the job to the list, or retire it.

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
+use super::blocked::Blocker;
+use super::vanished::RESULT_DELAY;
 use crate::config::LockSettings;
-use crate::config::period::{format_in, timestamp};
+use crate::config::period::{Period, Zone, format_in, timestamp};
 use crate::history::{EndedRun, History, PastSkip, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::decide::next::GRACE;
@@ -75,6 +77,7 @@ pub enum Storage {
 
 /// A job in the list. Ages and times are as of [`at`](Self::at); times are wall-clock microseconds.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct JobStatus {
     /// Its name, without the namespace.
     pub name: LockName,
@@ -82,7 +85,21 @@ pub struct JobStatus {
     pub at: u64,
     /// Its period and time zone.
     pub schedule: Option<OnceSettings>,
-    timetable: Option<Timetable>,
+    pub(super) timetable: Option<Timetable>,
+    /// Whether a scheduler has had it.
+    pub is_scheduled: bool,
+    /// Where its scheduler has read it, such as `crontab line 12`.
+    pub origin: Option<String>,
+    /// Whether its runs may overlap.
+    pub(super) overlaps: bool,
+    /// The full names of its other locks.
+    pub(super) also: Vec<String>,
+    /// The first firing that its schedulers have yet to start.
+    pub(super) unstarted: Option<u64>,
+    /// The holder of one of its locks. It is looked up only if that firing should have started.
+    pub(super) blocker: Option<Blocker>,
+    /// When a reader that repeats its reads last found that a run or a blocker had gone.
+    released_at: Option<u64>,
     /// Another zone in which the same cron expression has lately been in use. It then fires once in each.
     pub other_zone: Option<String>,
     /// The longest time allowed without a success.
@@ -189,19 +206,19 @@ impl JobStatus {
         let mut job = Self {
             name,
             at,
+            is_scheduled: definition.is_scheduled,
+            origin: definition.origin.clone(),
+            overlaps: definition.overlaps,
+            also: history.also.clone(),
+            unstarted: None,
+            blocker: None,
+            released_at: None,
             other_zone: other_zone(entry, definition, at),
             overdue_limit,
             first_seen,
             started_slot: started_slot(entry, last_start.as_ref()),
             last_start,
-            last_attempt: entry.last_run.as_ref().and_then(|run| {
-                let count = run.count?;
-                Some(LastAttempt {
-                    slot: run.work.key.clone(),
-                    number: count.number,
-                    is_takeover: count.is_takeover,
-                })
-            }),
+            last_attempt: last_attempt(entry),
             running: None,
             is_running: false,
             missing_since: None,
@@ -228,11 +245,66 @@ impl JobStatus {
             job.last_failure.clone_from(&entry.sibling_failed);
             job.failed_sibling.clone_from(&entry.sibling_period);
         }
+        job.unstarted = job.first_unstarted(entry.defined, &excuses);
         job
     }
 
+    /// Returns a scheduler's first firing since the last start, unless a pause has skipped it. The schedule is known to have
+    /// been in force for the time `defined`.
+    fn first_unstarted(&self, defined: Duration, excuses: &Excuses) -> Option<u64> {
+        let timetable = self.timetable.as_ref().filter(|timetable| timetable.is_scheduled())?;
+        let mut firing = timetable.next_firing(self.time_of(defined))?;
+        if let Some((ago, _)) = &self.last_start {
+            firing = firing.max(timetable.next_start(self.time_of(*ago))?);
+        }
+        // A host whose clock is ahead seems to start a run before its firing.
+        if self.started_slot.as_deref() == Some(timetable.once.slot(firing).key()) {
+            firing = timetable.next_start(firing)?;
+        }
+        Some(excuses.extend(firing, |resumed| timetable.next_firing(resumed)))
+    }
+
+    /// Notes whether its lock was released since an earlier read. A run's result and the next start follow a release only
+    /// after a moment, in which the job must not seem to have failed or to have no scheduler.
+    pub(super) fn note_release(&mut self, earlier: &Self) {
+        let is_held = |job: &Self| job.is_running || job.is_waiting_for_lock();
+        self.released_at =
+            if is_held(earlier) && !is_held(self) { Some(self.at) } else { earlier.released_at };
+    }
+
+    fn was_released_within(&self, time: Duration) -> bool {
+        self.released_at.is_some_and(|released| self.at.abs_diff(released) < micros(time))
+    }
+
+    /// Returns whether one holder explains all the firings that have not started.
+    fn is_waiting_for_lock(&self) -> bool {
+        self.blocker.as_ref().is_some_and(|blocker| Some(blocker.firing) == self.unstarted)
+    }
+
+    /// Returns the holder that has blocked a firing for so long that the job [has missed](Self::has_missed) it.
+    #[must_use]
+    pub fn blocked_by(&self) -> Option<&Blocker> {
+        self.blocker.as_ref().filter(|blocker| blocker.is_too_slow_for(self))
+    }
+
+    /// Returns the schedule and the zone by which it fires, unless it may start at any time of its period.
+    #[must_use]
+    pub fn firings(&self) -> Option<(&Period, &Zone)> {
+        let timetable = self.timetable.as_ref().filter(|timetable| timetable.is_timed())?;
+        Some((timetable.schedule(), timetable.zone()))
+    }
+
+    /// Returns how long the run that ended last has taken. A run that has left no result does not count.
+    #[must_use]
+    pub fn last_duration(&self) -> Option<Duration> {
+        let has_result =
+            |run: &&EndedRun| !matches!(run.reason.as_deref(), Some(EndedRun::VANISHED | EndedRun::BROKEN));
+        let runs = self.last_success.iter().chain(&self.last_failure).filter(has_result);
+        runs.min_by_key(|run| run.ago).map(|run| Duration::from_millis(run.ms))
+    }
+
     /// Returns the time of something that has this age.
-    fn time_of(&self, age: Duration) -> u64 {
+    pub(super) fn time_of(&self, age: Duration) -> u64 {
         self.at.saturating_sub(micros(age))
     }
 
@@ -285,12 +357,16 @@ impl JobStatus {
         self.late_at.is_some_and(|late| late.max(self.overdue_at.unwrap_or(0)) < self.at)
     }
 
-    /// Returns whether its schedulers have left a firing's work undone without a failure: one has recorded that, or none has
-    /// started it for a whole period. A job without a scheduler may not be meant to run in every period.
+    /// Returns whether its schedulers have left a firing's work undone without a failure: one has recorded that, none has
+    /// started it for a whole period, or it is [blocked](Self::blocked_by). A job without a scheduler may not be meant to run
+    /// in every period.
     #[must_use]
     pub fn has_missed(&self) -> bool {
         let Some(timetable) = self.timetable.as_ref().filter(|it| it.is_scheduled()) else { return false };
-        let is_recorded = self.missed_at.zip(self.next_due).is_some_and(|(missed, due)| missed >= due);
+        if self.blocked_by().is_some() {
+            return true;
+        }
+        let has_excuse = self.is_waiting_for_lock() || self.was_released_within(GRACE);
         let is_abandoned = || {
             let start = timetable.next_start(self.active_at)?;
             let end = timetable.period_end(start)?.max(start.saturating_add(micros(GRACE)));
@@ -299,7 +375,13 @@ impl JobStatus {
         !self.is_paused()
             && self.running.is_none()
             && self.unresolved_failure().is_none()
-            && (is_recorded || is_abandoned() == Some(true))
+            && (self.has_recorded_miss() || (!has_excuse && is_abandoned() == Some(true)))
+    }
+
+    /// Returns whether a scheduler has recorded that nobody will do the work of a firing since the last success.
+    #[must_use]
+    pub fn has_recorded_miss(&self) -> bool {
+        self.missed_at.zip(self.next_due).is_some_and(|(missed, due)| missed >= due)
     }
 
     /// Returns when its next attempt is due, or else when its schedule or cron expression starts it next. Returns `None` for a
@@ -370,8 +452,9 @@ impl JobStatus {
     /// Returns whether its last run failed, and another attempt is due or running.
     #[must_use]
     pub fn is_retrying(&self) -> bool {
+        let is_running = self.is_running || self.was_released_within(RESULT_DELAY);
         let is_followed =
-            |failed: &EndedRun| failed.retry_within.is_some_and(|time| self.is_running || failed.ago < time);
+            |failed: &EndedRun| failed.retry_within.is_some_and(|time| is_running || failed.ago < time);
         self.unresolved_failure().is_some_and(is_followed)
     }
 
@@ -400,6 +483,12 @@ impl JobStatus {
         ];
         states.into_iter().find(|(is, _)| *is).map_or(JobState::Ok, |(_, state)| state)
     }
+}
+
+fn last_attempt(entry: &Entry) -> Option<LastAttempt> {
+    let run = entry.last_run.as_ref()?;
+    let count = run.count?;
+    Some(LastAttempt { slot: run.work.key.clone(), number: count.number, is_takeover: count.is_takeover })
 }
 
 /// Returns the key of the slot of the last start, unless only the history knows of that start.

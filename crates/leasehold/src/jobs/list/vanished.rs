@@ -11,7 +11,7 @@ use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::facts::entry::Entry;
 
 /// How long a result may take to follow its release.
-const RESULT_DELAY: Duration = Duration::from_secs(5);
+pub(super) const RESULT_DELAY: Duration = Duration::from_secs(5);
 
 /// What a read has found out about the run that started last.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) fn judge(
         Some(run) => *token == Some(run.token),
         None => *age <= ago,
     });
-    let reason = if is_broken { "broken" } else { EndedRun::VANISHED };
+    let reason = if is_broken { EndedRun::BROKEN } else { EndedRun::VANISHED };
     // Its end is unknown, so it is dated at its start.
     let run = EndedRun { ago, host, reason: Some(reason.to_owned()), ..EndedRun::default() };
     if !repeats {

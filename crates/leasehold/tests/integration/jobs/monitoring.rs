@@ -26,10 +26,14 @@ fn next_start(job: &JobStatus) -> String {
 impl Fleet {
     /// Lets a scheduler register a crontab line with `--once daily`, which does not fire meanwhile.
     async fn register_line(&self, schedule: &str, overdue: Option<Duration>) {
+        self.register_line_with(schedule, |settings| settings.overdue = overdue).await;
+    }
+
+    pub(super) async fn register_line_with(&self, schedule: &str, edit: impl FnOnce(&mut JobSettings)) {
         let zone: Zone = "Europe/Berlin".parse().unwrap();
         let once = Some("daily".parse().unwrap());
-        let options = JobOptions { once, tz: Some(zone.clone()), overdue, ..JobOptions::default() };
-        let job = ScheduledJob {
+        let options = JobOptions { once, tz: Some(zone.clone()), ..JobOptions::default() };
+        let mut job = ScheduledJob {
             name: name("report"),
             also: Vec::new(),
             settings: JobSettings::resolve(options, &World::new().config.lock("report"), Rules::Command)
@@ -41,7 +45,9 @@ impl Fleet {
             task: None,
             siblings: Default::default(),
             overrun_advice: Default::default(),
+            line: None,
         };
+        edit(&mut job.settings);
         let progress = Progress::new(self.sim.clock().wall_micros());
         let mut scheduler = Scheduler::new(self.sim.host("a"), job, progress, |_| {}).unwrap();
         let idle = async {

@@ -43,6 +43,29 @@ async fn a_run_without_the_period_clears_no_failure_and_no_overdue_state() {
 }
 
 #[tokio::test]
+async fn a_failure_outlasts_runs_of_another_period_until_it_is_repaired_or_its_period_ends() {
+    for repair in [Some("daily"), Some("@daily"), None] {
+        let world = World::new();
+        let job = |period: &str| world.client.job("a").period(period).tz("UTC");
+        world.clock.advance(20 * HOUR);
+        fail(&job("daily")).await;
+        world.clock.advance(MINUTE);
+        fail(&job("hourly")).await;
+        for _ in 0..3 {
+            world.clock.advance(HOUR);
+            assert_eq!(succeed(&job("hourly")).await, "ran");
+            let status = world.job().await;
+            assert_eq!((status.state(), status.failed_sibling.as_deref()), (JobState::Failed, Some("daily")));
+        }
+        match repair {
+            Some(period) => assert_eq!(succeed(&job(period)).await, "ran"),
+            None => world.clock.advance(HOUR),
+        }
+        assert_eq!(world.job().await.state(), JobState::Ok, "{repair:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_a_scheduler_replaces_the_period_of_a_scheduler() {
     let fleet = Fleet::new().await;
     let job = |host: &str, period: &str| fleet.sim.host(host).job("report").period(period).tz("UTC");

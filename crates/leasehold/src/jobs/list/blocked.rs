@@ -1,0 +1,82 @@
+//! Finds the holder that keeps a scheduler's firing from starting: an earlier run, or any other user of the job's locks.
+//!
+//! A reader derives this from the schedule and the locks, so it needs no record of the firings that were replaced or skipped.
+
+use std::time::Duration;
+
+use leasehold_core::{Entry, LockName, Result, Snapshot};
+
+use super::status::JobStatus;
+use crate::client::Leasehold;
+use crate::history::micros;
+use crate::jobs::decide::next::GRACE;
+use crate::jobs::facts::listing;
+
+/// How long a firing may be blocked before it is missed.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+
+/// A holder that keeps a firing from starting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocker {
+    /// The first firing that it has blocked, in wall-clock microseconds.
+    pub firing: u64,
+    /// The lock that it holds, without the namespace.
+    pub lock: LockName,
+    /// Its host.
+    pub host: String,
+    /// For how long it has held the lock.
+    pub held: Duration,
+}
+
+impl Blocker {
+    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
+    /// also have taken twice as long as the last success.
+    pub(super) fn is_too_slow_for(&self, job: &JobStatus) -> bool {
+        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
+        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
+    }
+}
+
+/// Reads the locks of the jobs whose firing should have started by now, and gives each job its oldest blocker.
+pub(super) async fn find(client: &Leasehold, jobs: &mut [JobStatus]) -> Result<()> {
+    let mut wanted = Vec::new();
+    for (index, job) in jobs.iter().enumerate() {
+        let is_waiting = job.unstarted.is_some_and(|firing| firing.saturating_add(micros(GRACE)) <= job.at);
+        if is_waiting && !job.is_paused() {
+            wanted.push((index, job.name.clone()));
+            wanted.extend(job.also.iter().filter_map(|full| Some((index, short_name(client, full)?))));
+        }
+    }
+    let names: Vec<_> = wanted.iter().map(|(_, name)| name).collect();
+    let snapshots = listing::read_locks(client, &names).await?;
+    for ((index, lock), snapshot) in wanted.into_iter().zip(snapshots) {
+        let job = &mut jobs[index];
+        let found = snapshot.ok().and_then(|snapshot| blocker(job, lock, &snapshot));
+        job.blocker = job.blocker.take().into_iter().chain(found).reduce(older);
+    }
+    Ok(())
+}
+
+/// A run takes its locks one after another, so the first blocker stays unless the second has blocked an earlier firing.
+fn older(first: Blocker, second: Blocker) -> Blocker {
+    if second.firing < first.firing { second } else { first }
+}
+
+fn short_name(client: &Leasehold, full: &str) -> Option<LockName> {
+    let short = match client.namespace() {
+        "" => full,
+        namespace => full.strip_prefix(namespace)?.strip_prefix(':')?,
+    };
+    LockName::parse(short).ok()
+}
+
+fn blocker(job: &JobStatus, lock: LockName, snapshot: &Snapshot) -> Option<Blocker> {
+    let holders = snapshot.holders.iter().filter(|holder| !holder.has_expired());
+    let age = |holder: &&Entry| holder.age;
+    // Runs that may overlap block a firing only once the last of them has started.
+    let holder = if job.overlaps { holders.min_by_key(age)? } else { holders.max_by_key(age)? };
+    // Another job with the same firing gets the lock a moment after that firing.
+    let since = job.time_of(holder.age.saturating_add(GRACE));
+    let firing = job.timetable.as_ref()?.next_firing(since)?.max(job.unstarted?);
+    Some(Blocker { firing, lock, host: holder.owner.host.clone(), held: holder.age })
+}
