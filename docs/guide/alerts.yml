@@ -36,7 +36,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has missed a whole period. Run: leasehold history {{ $labels.job }}"
+          summary: "{{ $labels.job }} has missed a firing or a whole period. Run: leasehold history {{ $labels.job }}"
 
       # For jobs with neither a period nor an `overdue` limit, such as ShedLock's.
       - alert: LeaseholdJobNoSuccess

@@ -56,6 +56,7 @@ def test_each_state_has_its_gauges(serve, cli, tmp_path):
         assert [metric(gauge, job=name) for gauge in gauges] == values, name
     assert metric("job_without_success_seconds", job="never-ran") >= 1
     assert metric("job_without_success_seconds", job="paused") == 0
+    assert metric("job_last_duration_seconds", job="healthy") >= 0
     deadlines = [metric("job_deadline_timestamp_seconds", job=name) for name in ["late", "healthy"]]
     assert deadlines[0] < metric("sample_timestamp_seconds") + 3600 < deadlines[1]
     assert metric("last_success_timestamp_seconds", job="migration") > 0
@@ -63,6 +64,11 @@ def test_each_state_has_its_gauges(serve, cli, tmp_path):
 
     [printed], served = output(cli("--json", "jobs", "failing")), jobs(server)["failing"]
     assert served.keys() == printed.keys() and served["last_failure"]["reason"] == "exit 3"
+
+
+def test_a_failed_job_is_not_next_due_in_the_past(cli):
+    assert cli("run", "backup", "--once", "365d", "--", "false").returncode == 1
+    assert "this period" in cli("jobs").stdout
 
 
 def test_a_job_is_known_without_its_history_until_it_is_retired(serve, cli, processes):

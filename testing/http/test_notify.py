@@ -15,7 +15,8 @@ from urllib.parse import unquote
 
 import pytest
 from api import SHORT, acquire, output, release
-from stores import on_stores, scheme
+from relay import Relay
+from stores import on_stores, scheme, url_of
 from support import TIMEOUT, until
 from webhooks import HANG, Webhook
 
@@ -90,7 +91,8 @@ def test_a_job_whose_schedulers_are_dead_has_missed_its_firing(processes, serve,
     scheduler.wait(TIMEOUT)
     missed = webhook.requests.get(timeout=3 * TIMEOUT)
     assert (missed["event"], missed["job"]["state"], missed["job"]["missed"]) == ("missed", "late", True)
-    assert re.match(rf"job poll has missed its firing at {TIME} \(no scheduler has started it\)", missed["text"])
+    expected = rf"job poll \(.*crontab line 1\) has missed its firing at {TIME} \(no scheduler has started it\)"
+    assert re.match(expected, missed["text"])
     assert "no start has reached the store" in cli("history", "poll").stdout
     assert [cli("jobs", flag).returncode for flag in ["--check", "--check=failed,late"]] == [0, 1]
     processes.start("cron", tmp_path / "crontab")
@@ -246,6 +248,43 @@ def test_each_service_shows_the_text_and_mentions_nobody(serve, webhook, service
     body = webhook.next()
     assert "@everyone" not in str([value for key, value in body.items() if key != "job"])
     assert re.fullmatch(f"job a has failed on web-1 at {TIME}: {re.escape(reason)}", shown(body).replace("\u200b", ""))
+
+
+@pytest.mark.full
+def test_each_server_reports_an_outage_and_no_job_has_missed_a_firing(processes, webhook, name, tmp_path):
+    formats = {"json": own_text, "slack": slack_text, "discord": discord_text, "teams": teams_text}
+
+    def start(service):
+        flags = ["--notify-url", f"{webhook.url}&as={service}", "--notify-format", service]
+        processes.serve("--namespace", name, *flags, store=relay.url)
+
+    def jobs():
+        return processes.run("jobs", "--namespace", name, "--json", store=relay.url).stdout
+
+    def each_server_says(text):
+        requests = [webhook.requests.get(timeout=5 * TIMEOUT) for _ in formats]
+        bodies = {request["path"].split("&")[1].removeprefix("as="): request for request in requests}
+        for service, shown in formats.items():
+            assert text in shown(bodies[service])
+        return bodies["json"]
+
+    (tmp_path / "crontab").write_text("*/5 * * * * * leasehold run poll -- true\n")
+    with Relay(url_of("redis")) as relay:
+        start("json")
+        scheduler = processes.start("cron", "--namespace", name, tmp_path / "crontab", store=relay.url)
+        until(lambda: '"ok"' in jobs())
+        scheduler.kill()
+        until(lambda: '"running":false' in jobs())
+        relay.cut()
+        for service in ["slack", "discord", "teams"]:
+            start(service)
+        down = each_server_says("the store is down")
+        relay.resume()
+        until(lambda: '"missed":true' in jobs())
+        processes.start("cron", "--namespace", name, tmp_path / "crontab", store=relay.url)
+        up = each_server_says("works again")
+    assert (down["event"], up["event"]) == ("store_down", "store_up")
+    assert (down["server"], down["since"]) == (up["server"], up["since"]) and down["id"] != up["id"]
 
 
 def test_a_resumed_job_has_a_chance_and_an_overdue_one_does_not_recover(serve, cli, webhook):

@@ -1,9 +1,11 @@
-//! Posts to a webhook when a job fails, misses a firing, becomes overdue or recovers, and when the store loses its data.
+//! Posts to a webhook when a job fails, misses a firing, becomes overdue or recovers, and when the store is down or
+//! loses its data.
 //!
 //! The servers of a store elect one sender. It compares each sample of the jobs with what the store says has been
 //! reported, and writes to the store only after the webhook has accepted. A sender that dies in between is followed by
 //! one that posts the same notification with the same id.
 
+mod availability;
 mod body;
 mod loss;
 mod message;
@@ -14,16 +16,18 @@ mod webhook;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::IgnorePoison as _;
 use leasehold::jobs::list::JobStatus;
 use leasehold::{Backoff, BootTime, ConfigError, Leasehold, LockName, Result};
 use reqwest::StatusCode;
 
+use self::availability::StoreState;
 use self::message::Message;
 use self::reported::Reports;
-use self::rules::Notice;
+use self::rules::{Notice, Reported};
 use self::webhook::Webhook;
 use crate::monitor::Monitor;
 use crate::options::{Log, NotifyUrl, Options};
@@ -46,6 +50,7 @@ pub(crate) struct Notifier {
     webhook: Webhook,
     /// The time between reminders.
     repeat: Option<Duration>,
+    store: Mutex<StoreState>,
     log: Arc<dyn Log>,
 }
 
@@ -69,11 +74,22 @@ impl Notifier {
         log: Arc<dyn Log>,
     ) -> Result<Self, ConfigError> {
         let webhook = Webhook::new(url, options.notify_format, client.clock().clone(), stats)?;
-        Ok(Self { client, webhook, repeat: options.notify_repeat, log })
+        Ok(Self {
+            client,
+            webhook,
+            repeat: options.notify_repeat,
+            store: Mutex::new(StoreState::Unknown),
+            log,
+        })
     }
 
     pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
-        tokio::join!(self.campaign(monitor), self.report_losses(monitor)).0
+        tokio::join!(
+            self.campaign(monitor),
+            self.report_losses(monitor),
+            Box::pin(self.report_outages(monitor))
+        )
+        .0
     }
 
     /// Campaigns forever, and sends while this server is elected.
@@ -134,13 +150,12 @@ impl Notifier {
         failures: &mut Failures,
     ) -> Result<()> {
         reports.clear_retired(jobs).await?;
-        let mut due: Vec<_> =
-            jobs.iter().filter(|job| rules::next(job, reports.of(job), self.repeat).is_some()).collect();
+        let mut due: Vec<_> = jobs.iter().filter(|job| self.next(job, reports).is_some()).collect();
         failures.jobs.retain(|name, _| due.iter().any(|job| job.name == *name));
         // A notification that the webhook always refuses must not hold up the others.
         due.sort_by_key(|job| failures.jobs.get(&job.name).map(|(_, last)| *last));
         for job in due {
-            while let Some((notice, reported)) = rules::next(job, reports.of(job), self.repeat) {
+            while let Some((notice, reported)) = self.next(job, reports) {
                 if let Some(notice) = notice
                     && !self.post(job, notice, reports, failures).await
                 {
@@ -150,6 +165,16 @@ impl Notifier {
             }
         }
         Ok(())
+    }
+
+    /// Returns the job's next change, unless an outage of the store may be all that it shows.
+    fn next(&self, job: &JobStatus, reports: &Reports) -> Option<(Option<Notice>, Reported)> {
+        let (notice, reported) = rules::next(job, reports.of(job), self.repeat)?;
+        let store = *self.store.lock().ignore_poison();
+        if store.may_explain(job) && notice.is_some_and(|notice| notice.is_for_missing_start(job)) {
+            return None;
+        }
+        Some((notice, reported))
     }
 
     /// Returns whether the notification needs no further attempt.
@@ -182,5 +207,24 @@ impl Notifier {
             failures.jobs.remove(&job.name);
         }
         gives_up
+    }
+
+    /// Posts a message that the store does not keep, until the webhook accepts it. `news` names it in the log.
+    async fn deliver(&self, message: &Message, news: &str) {
+        let mut waited = Duration::ZERO;
+        let mut failures = 0;
+        while let Err(error) = self.webhook.post(message).await {
+            if waited >= GIVE_UP_AFTER {
+                self.log.warn(&format!("gave up notifying that {news}: {error}"));
+                return;
+            }
+            if failures == 0 {
+                self.log.warn(&format!("cannot notify that {news}: {error}; retrying"));
+            }
+            let delay = BACKOFF.delay(failures);
+            tokio::time::sleep(delay).await;
+            waited += delay;
+            failures += 1;
+        }
     }
 }

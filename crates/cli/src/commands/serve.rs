@@ -66,7 +66,7 @@ pub(crate) struct ServeArgs {
     /// Close a connection that has not sent the headers of a request within this time
     #[arg(long, value_name = "DUR", default_value = "65s", value_parser = parse_header_timeout)]
     header_timeout: Duration,
-    /// Post here when a job fails, misses a firing, becomes overdue or recovers [env: LEASEHOLD_NOTIFY_URL]
+    /// Post here when a job or the store has a problem, and when it recovers [env: LEASEHOLD_NOTIFY_URL]
     // Not parsed by clap, whose errors would show it.
     #[arg(long, value_name = "URL")]
     notify_url: Option<String>,

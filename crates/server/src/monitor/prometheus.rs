@@ -31,9 +31,11 @@ const JOB_GAUGES: &[JobGauge] = &[
     (OVERDUE, "whether a job has not succeeded within its overdue limit", |job| {
         Some(job.is_overdue().into())
     }),
-    ("leasehold_job_late", "whether a whole period has passed without a success", |job| {
-        Some(job.is_late().into())
-    }),
+    (
+        "leasehold_job_late",
+        "whether a job has missed a firing, or a whole period has passed without a success",
+        |job| Some(job.is_late().into()),
+    ),
     ("leasehold_job_failed", "whether a job's last run failed, unless it is paused", |job| {
         Some((job.has_failed() && !job.is_paused()).into())
     }),
@@ -46,6 +48,9 @@ const JOB_GAUGES: &[JobGauge] = &[
             Some(if job.is_paused() { 0.0 } else { seconds(micros(since)) })
         },
     ),
+    ("leasehold_job_last_duration_seconds", "how long a job's last finished run took", |job| {
+        job.last_duration().map(|took| took.as_secs_f64())
+    }),
     ("leasehold_job_deadline_timestamp_seconds", "when a job is overdue or late unless it succeeds", |job| {
         job.overdue_at.or(job.late_at).map(seconds)
     }),

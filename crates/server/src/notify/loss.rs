@@ -4,14 +4,13 @@
 //! a loss offers to send it, and the first to store a marker does.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use leasehold::{Marker, MarkerOutcome};
 use leasehold_query::ledger::WriteMarker;
 
 use super::message::Message;
 use super::reported::{hash, marker, marker_name};
-use super::{BACKOFF, GIVE_UP_AFTER, Notifier};
+use super::{GIVE_UP_AFTER, Notifier};
 use crate::monitor::Monitor;
 
 impl Notifier {
@@ -25,7 +24,7 @@ impl Notifier {
                 reported = Some(loss.at);
                 let id = format!("{:032x}", hash(&loss.id));
                 if !self.is_sent_by_another(&id).await {
-                    self.deliver(&Message::of_loss(&self.client, id, &loss)).await;
+                    self.deliver(&Message::of_loss(&self.client, id, &loss), "the store has lost data").await;
                 }
             }
             drop(samples.changed().await);
@@ -38,23 +37,5 @@ impl Notifier {
         let claim =
             Marker { lasting: GIVE_UP_AFTER, ..marker(&self.client, name, id.to_owned(), String::new()) };
         matches!(self.client.with_ledger(WriteMarker(claim)).await, Ok(MarkerOutcome::Already(_)))
-    }
-
-    async fn deliver(&self, message: &Message) {
-        let mut waited = Duration::ZERO;
-        let mut failures = 0;
-        while let Err(error) = self.webhook.post(message).await {
-            if waited >= GIVE_UP_AFTER {
-                self.log.warn(&format!("gave up notifying that the store has lost data: {error}"));
-                return;
-            }
-            if failures == 0 {
-                self.log.warn(&format!("cannot notify that the store has lost data: {error}; retrying"));
-            }
-            let delay = BACKOFF.delay(failures);
-            tokio::time::sleep(delay).await;
-            waited += delay;
-            failures += 1;
-        }
     }
 }

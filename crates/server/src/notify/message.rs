@@ -4,12 +4,14 @@ use leasehold::Leasehold;
 use leasehold::config::exact;
 use leasehold::history::EndedRun;
 use leasehold::jobs::list::JobStatus;
-use leasehold_query::format::{micros, sanitize, utc_seconds};
-use leasehold_query::jobs::{JobOutput, describe_failure};
-use leasehold_query::json::V1;
+use leasehold_query::format::{humanize, micros, sanitize, utc_seconds};
+use leasehold_query::jobs::{JobOutput, describe_blocker, describe_failure};
+use leasehold_query::json::{Time, V1};
 use leasehold_query::skips;
 use serde_json::{Value, json};
 
+use super::availability::{Change, Outage};
+use super::reported::hash;
 use super::rules::{Event, Notice};
 use crate::monitor::loss::DataLoss;
 
@@ -28,11 +30,43 @@ impl Message {
         let prefix = if is_reminder { "reminder: " } else { "" };
         let namespace = client.namespace();
         let separator = if namespace.is_empty() { "" } else { ":" };
-        let text =
-            sanitize(&format!("{prefix}job {namespace}{separator}{} {}", job.name, describe(event, job)));
+        let origin = job.origin.as_ref().map(|origin| format!(" ({origin})")).unwrap_or_default();
+        let text = sanitize(&format!(
+            "{prefix}job {namespace}{separator}{}{origin} {}",
+            job.name,
+            describe(event, job)
+        ));
         let job = JobOutput::new(job, client.store());
         let json = json!({"v": V1, "id": id, "event": event, "reminder": is_reminder, "namespace": namespace, "job": job});
         Self { id, text, json }
+    }
+
+    pub(super) fn of_outage(client: &Leasehold, change: Change, outage: &Outage) -> Self {
+        let Outage { since, lasted, error } = outage;
+        let store = client.store();
+        let owner = client.owner();
+        let host = &owner.host;
+        let (event, text) = match change {
+            Change::Down => {
+                let since = utc_seconds(*since).unwrap_or_default();
+                ("store_down", format!("the store is down for the server on {host} since {since}: {error}"))
+            }
+            Change::Up => {
+                let lasted = humanize(*lasted);
+                (
+                    "store_up",
+                    format!("the store {store} works again for the server on {host}, after {lasted}"),
+                )
+            }
+        };
+        let namespace = client.namespace();
+        let text = if namespace.is_empty() { text } else { format!("{namespace}: {text}") };
+        let id = format!("{:032x}", hash(&format!("{} {since} {event}", owner.id())));
+        let json = json!({
+            "v": V1, "id": id, "event": event, "namespace": namespace, "store": store, "server": owner.id(),
+            "since": Time::from_micros(*since), "error": error,
+        });
+        Self { id, text: sanitize(&text), json }
     }
 
     pub(super) fn of_loss(client: &Leasehold, id: String, loss: &DataLoss) -> Self {
@@ -61,11 +95,13 @@ fn describe(event: Event, job: &JobStatus) -> String {
     match event {
         Event::Failed => format!("has failed{}", failure.unwrap_or_default()),
         Event::Missed => {
-            let due = job.due_since().and_then(utc_seconds).unwrap_or_default();
-            let why = job.last_skip.as_ref().map_or_else(
-                || "no scheduler has started it".to_owned(),
-                |skip| skips::describe(&skip.reason),
-            );
+            let due = job.blocked_by().map(|blocker| blocker.firing).or_else(|| job.due_since());
+            let due = due.and_then(utc_seconds).unwrap_or_default();
+            let why = match (describe_blocker(job), &job.last_skip) {
+                (Some(blocker), _) => blocker,
+                (None, Some(skip)) => skips::describe(&skip.reason),
+                (None, None) => "no scheduler has started it".to_owned(),
+            };
             format!("has missed its firing at {due} ({why}): {success}")
         }
         Event::Recovered => format!("has recovered: {success}"),

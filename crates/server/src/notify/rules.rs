@@ -30,6 +30,17 @@ pub(super) struct Notice {
     pub(super) is_reminder: bool,
 }
 
+impl Notice {
+    /// Returns whether it reports only that a firing or a retry has not started, which none can while the store is down.
+    pub(super) fn is_for_missing_start(self, job: &JobStatus) -> bool {
+        match self.event {
+            Event::Missed => true,
+            Event::Failed => job.last_failure.as_ref().is_some_and(|run| run.retry_within.is_some()),
+            Event::Overdue | Event::Recovered => false,
+        }
+    }
+}
+
 /// What the webhook knows of a job.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reported {
