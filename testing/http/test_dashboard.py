@@ -170,6 +170,31 @@ def test_the_jobs_page_shows_the_list_of_jobs(page, serve, cli, tmp_path):
     expect(findings.locator(".name")).to_have_text(["never-ran", "failing", "late"])
 
 
+def test_the_page_of_a_job_has_its_state_and_its_schedule(page, processes, tmp_path):
+    (tmp_path / "crontab").write_text("CRON_TZ=Asia/Tokyo\n0 2 29 2 * leasehold run report --once daily -- true\n")
+    processes.start("cron", tmp_path / "crontab")
+    assert processes.run("run", "backup", "--once", "365d", "--", "false").returncode == 1
+    server = processes.serve("--allow", "trigger,pause")
+    page.goto(f"{server.url}/#/locks/report")
+    expect(page.locator(".facts")).to_contain_text(re.compile(r"0 2 29 2 \* in Asia/Tokyo.*daily.*Next firingin \d"))
+    expect(button(page, "Run now…")).to_be_visible()
+
+    page.goto(f"{server.url}/#/locks/backup")
+    expect(page.get_by_role("heading", level=1)).to_have_text("backupfailed")
+    expect(page.locator(".facts")).to_contain_text("Next duethis period")
+    expect(button(page, "Run now…")).to_have_count(0)
+
+
+def test_a_name_that_fits_is_not_shortened(page, serve):
+    server = serve()
+    for name in ["go:heartbeat", "go:reconciliation"]:
+        acquire(server, name)
+    page.goto(server.url)
+    expect(rows(page)).to_have_count(2)
+    parts = rows(page).locator(".name > *")
+    assert parts.evaluate_all("parts => parts.every(part => part.scrollWidth <= part.clientWidth)")
+
+
 def test_dead_and_timed_out_jobs_are_counted_and_a_waiting_one_is_not(page, serve, cli):
     server = serve()
     assert cli("run", "slow", "--overdue", "1d", "--at-most", "100ms", "--", "sleep", "60").returncode == 124

@@ -79,10 +79,15 @@ interface Job {
   overdue: boolean;
   late: boolean;
   missed: boolean;
+  blocked_by: { firing_at: Time | null; lock: string; host: string; held_ms: number } | null;
   failed: boolean;
   retrying: boolean;
   period: string | null;
   tz: string | null;
+  scheduled: boolean;
+  schedule: string | null;
+  schedule_tz: string | null;
+  origin: string | null;
   overdue_limit_ms: number | null;
   last_start: Attempt | null;
   last_success: JobRun | null;

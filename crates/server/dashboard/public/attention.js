@@ -24,7 +24,9 @@ export function problemsOf(lock) {
   const { job, retired } = lock;
   const hasFailed = job ? job.failed && job.state !== "paused" : !retired && isFailure(lastRun(lock));
   const failed = hasFailed && (lastRun(lock)?.outcome === "lost" ? "lost" : "failed");
-  const found = [isOverdue(lock) ? "overdue" : job?.late && "late", lock.state, failed, lock.slow && "slow"];
+  // Being blocked already says that the holder is slow.
+  const slow = lock.slow && (isOverdue(lock) || !job?.blocked_by) && "slow";
+  const found = [isOverdue(lock) ? "overdue" : job?.late && "late", lock.state, failed, slow];
   return KINDS.filter((kind) => found.includes(kind));
 }
 
@@ -51,6 +53,11 @@ function explain(lock, kind) {
   const last = ok ? `last success ${duration(now() - parse(ok.ended_at))} ago` : "no success on record";
   if (kind === "overdue" && job) {
     return `Overdue by ${duration(overdueDistance(job))} (limit ${exact(job.overdue_limit_ms)}); ${last}.`;
+  }
+  if (kind === "late" && job?.blocked_by) {
+    const { firing_at: firing, lock: held, host, held_ms: ms } = job.blocked_by;
+    const cause = `${host} has held ${held === lock.name ? "its lock" : held} for ${duration(ms)}`;
+    return `Blocked since its firing at ${fullTime(parse(firing))}: ${cause}; ${last}.`;
   }
   if (kind === "late" && job?.missed) return `Its schedulers have missed a firing; ${last}.`;
   if (kind === "late" && job) return `A whole period (${job.period}) has passed without a success; ${last}.`;

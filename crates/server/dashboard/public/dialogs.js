@@ -143,8 +143,8 @@ export function pauseDialog(initial) {
       h(
         "p.muted",
         null,
-        "Current holders may finish. A pause stops the CLI and HTTP clients; ",
-        "programs that use a library directly ignore it.",
+        "Current holders may finish. A pause stops the CLI, HTTP clients and the jobs of libraries, ",
+        "but not a library's plain locks.",
       ),
       field("Name or pattern", { name: "pattern", value: initial, oninput }, h("small.muted", null, reach(initial))),
       field("Duration", { name: "for", value: "1h" }, h("small.muted", null, "Such as 30m, 2h or 1d.")),

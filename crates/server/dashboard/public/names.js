@@ -58,7 +58,7 @@ export function nameParts(name) {
   }
   // A part of a few letters has no room for an ellipsis.
   const kind = (/** @type {{text: string, distinct: boolean}} */ { text, distinct }) =>
-    distinct ? "distinct" : text.length > 3 && "common";
+    !distinct && text.length > 3 && "common";
   return parts.map((part) => h("span", { class: kind(part) }, part.text));
 }
 

@@ -29,7 +29,7 @@ const jobsOf = memo((/** @type {LockRow[]} */ locks) =>
 );
 
 /** @param {JobRow} row */
-function status(row) {
+export function jobStatus(row) {
   const idle = row.job.retrying ? "retrying" : row.job.state;
   return problemsOf(row)[0] ?? (isHeld(row) ? "running" : idle);
 }
@@ -37,7 +37,8 @@ function status(row) {
 /** @param {JobRow} row */
 function jobName({ name, job }) {
   const text = attempt(job.last_start);
-  return [lockLink(name), text && [" ", muted(text)]];
+  const origin = job.origin && h("span.muted.from-small", { title: job.origin }, ` · ${job.origin}`);
+  return [lockLink(name), text && [" ", muted(text)], origin];
 }
 
 /** @param {JobRow} row */
@@ -48,15 +49,15 @@ function lastFailure({ job: { failed, retrying, last_failure: run } }) {
 }
 
 /**
- * A job may run at any time of its period, so a start in the past says nothing while the job is healthy.
- * @param {JobRow} row
+ * A job may run at any time of its period, so a start in the past is shown only if the job has stopped running.
+ * @param {Job} job
  */
-function nextDue({ job: { next_start_at: start, next_due_at: due, state } }) {
+export function nextDue({ next_start_at: start, next_due_at: due, state, failed }) {
   const at = start ?? due;
   const left = parse(at) - now();
   if (start && left <= 0) return "now";
   if (!at || (left <= 0 && state === "paused")) return muted();
-  if (left <= 0 && ["ok", "new"].includes(state)) {
+  if (left <= 0 && (failed || ["ok", "new"].includes(state))) {
     return h("span", { title: `No success yet in the period since ${fullTime(parse(at))}` }, "this period");
   }
   const text = left > 0 ? `in ${duration(left)}` : `${duration(-left)} ago`;
@@ -73,12 +74,12 @@ function deadline({ job }) {
 /** @type {Column<JobRow>[]} */
 const COLUMNS = [
   { title: "Job", class: "", cell: jobName },
-  { title: "Status", class: "w-state", cell: (row) => badge(status(row)) },
+  { title: "Status", class: "w-state", cell: (row) => badge(jobStatus(row)) },
   { title: "Last 30 days", class: "w-strip from-small", cell: ({ job }) => dayStrip(job) },
   { title: "Last success", class: "w-ago right", cell: ({ last_ok: ok }) => (ok ? ago(ok.ended_at) : muted("never")) },
   { title: "Last run failed", class: "w-ago from-large", cell: lastFailure },
   { title: "Period", class: "w-ago from-wide", cell: ({ job }) => clipped(job.period) || muted() },
-  { title: "Next due", class: "w-ago right from-medium", cell: nextDue },
+  { title: "Next due", class: "w-ago right from-medium", cell: ({ job }) => nextDue(job) },
   { title: "Overdue", class: "w-ago right from-large", cell: deadline },
 ];
 
@@ -97,7 +98,7 @@ export function jobsPage(locks) {
       [h("span.count.idle", null, number(jobs.length)), filterBox("Name, host or status")],
       table({
         label: "Jobs",
-        rows: jobs.filter((job) => matches([...searchable(job), status(job), job.last_ok?.host])),
+        rows: jobs.filter((job) => matches([...searchable(job), jobStatus(job), job.last_ok?.host, job.job.origin])),
         columns: COLUMNS,
         key: (job) => job.name,
         gone: (job) => jobs.find(({ name }) => name === job.name) ?? job,

@@ -4,7 +4,7 @@ import { findingOf, urgency } from "./attention.js";
 import { allows, breakDialog, pauseDialog, resumeDialog, triggerDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { elapsed } from "./feed.js";
-import { NONE, count, duration, exact, number, partOf } from "./format.js";
+import { NONE, count, duration, exact, fullTime, number, parse, partOf } from "./format.js";
 import { icon } from "./icons.js";
 import {
   byName,
@@ -21,10 +21,12 @@ import {
 } from "./model.js";
 import { outputCard } from "./output.js";
 import { eventTable } from "./page-events.js";
+import { jobStatus, nextDue } from "./page-jobs.js";
 import { overlapNotice, runCards } from "./runs.js";
 import { table } from "./table.js";
 import {
   ago,
+  badge,
   card,
   command,
   copyButton,
@@ -48,7 +50,7 @@ function actions(lock) {
     return h("span.muted", { title: "Needs leasehold serve --allow break,pause,trigger" }, "Read-only");
   }
   const run = h("button", { key: "trigger", onclick: () => triggerDialog(lock.name) }, icon("play"), "Run now…");
-  return [allows("trigger") && lock.job && run, allows("pause") && pauseButton(lock)];
+  return [allows("trigger") && lock.job?.scheduled && run, allows("pause") && pauseButton(lock)];
 }
 
 /** @param {LockRow} lock */
@@ -107,6 +109,36 @@ function stats(lock) {
 }
 
 /**
+ * Leaves out the terms without a value.
+ * @param {[string, Child][]} facts
+ */
+function factList(facts) {
+  return h(
+    "dl.facts",
+    null,
+    facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]),
+  );
+}
+
+/** @param {Job} job */
+function scheduleCard(job) {
+  const { schedule, schedule_tz: zone, period, tz, next_start_at: start } = job;
+  if (!period && !job.origin) return null;
+  const hasOwnPeriod = period !== schedule || tz !== zone;
+  const next = job.retrying ? "Next start" : "Next firing";
+  return card(
+    "Schedule",
+    !job.scheduled && muted("not started by a Leasehold scheduler"),
+    factList([
+      ["Fires", schedule && [h("code", null, schedule), muted(` in ${zone}`)]],
+      ["Period", hasOwnPeriod && [h("code", null, period), muted(` in ${tz}`)]],
+      [start ? next : "Next due", period && [nextDue(job), start && muted(` · ${fullTime(parse(start))}`)]],
+      ["Defined in", job.origin],
+    ]),
+  );
+}
+
+/**
  * @param {string} name
  * @param {Holder} holder
  */
@@ -128,11 +160,7 @@ function holderFacts(name, holder) {
   return h(
     "div.holder",
     { key: token ?? holder.id },
-    h(
-      "dl.facts",
-      null,
-      facts.map(([term, value]) => value && [h("dt", null, term), h("dd", null, value)]),
-    ),
+    factList(facts),
     allows("break") &&
       token !== null &&
       h("button.bad.toned", { onclick: () => breakDialog(name, holder) }, icon("unlock"), "Break…"),
@@ -192,6 +220,7 @@ function queueCard(lock) {
  */
 export function lockPage(name, locks, overview) {
   const lock = byName(locks).get(name) ?? freeLock(name);
+  const { job } = lock;
   const events = overview.events.filter((event) =>
     ["paused", "resumed"].includes(event.event) ? glob(event.name, name) : event.name === name,
   );
@@ -203,12 +232,13 @@ export function lockPage(name, locks, overview) {
   const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
   return [
     pageHeader(
-      [h("span.name", null, name), stateBadge(lock)],
+      [h("span.name", null, name), job ? badge(jobStatus({ ...lock, job })) : stateBadge(lock)],
       [h("a", { href: "#/locks" }, "All locks"), kind && ` · ${kind}`],
       actions(lock),
     ),
     notices(lock),
     stats(lock),
+    job && scheduleCard(job),
     h("div.columns.even", null, holdersCard(lock), queueCard(lock)),
     outputCard(lock),
     runCards(lock),
