@@ -2,6 +2,7 @@
 
 import { onAbort } from "./abort";
 import type { Use } from "./database";
+import { describeFailure } from "./failure";
 import { Grant } from "./grant";
 import * as input from "./input";
 import type { AnyWork } from "./input";
@@ -42,12 +43,6 @@ export class JobRun extends Lease {
 /** Returns the request of `endJob`. `failure` is not set for a success. */
 function ending(failure: string | undefined, isStopped: boolean): Request {
   return new Request().text(failure).duration(undefined).flag(isStopped);
-}
-
-/** Names an error by its class. Its message may contain secrets. */
-function nameOf(error: unknown): string {
-  const { name, constructor } = Object(error) as { name?: unknown; constructor?: { name: string } };
-  return typeof name === "string" && name !== "Error" ? name : (constructor?.name ?? "Error");
 }
 
 /**
@@ -91,9 +86,9 @@ export class BegunRun {
       }
     } catch (error) {
       const isStopped = this.#signal?.aborted ?? false;
-      const name = nameOf(error);
+      const reason = describeFailure(error);
       // Work that obeys a stop has no error of its own to record.
-      const failure = isStopped && name === "AbortError" ? "stopped" : name;
+      const failure = isStopped && reason === "AbortError" ? "stopped" : reason;
       throw await this.grant.fail(error, "endJob", ending(failure, isStopped));
     }
     if (this.#parent) {

@@ -52,6 +52,21 @@ test("a failure is recorded by its class, and the job is not done", async (t) =>
   assert.equal((await job.run(() => {})).ran, true);
 });
 
+test("a generic error is recorded with its system code and its place, and nothing of its message", async (t) => {
+  const client = clientOf(t, REDIS);
+  for (const [error, recorded] of [
+    [new TypeError("secret", { cause: { code: "ECONNREFUSED" } }), /"TypeError ECONNREFUSED at jobs\.test\.mjs:\d+"/],
+    [Object.assign(new Error("\n    at /secret.js:1:1"), { code: "ESECRET" }), /"Error at jobs\.test\.mjs:\d+"/],
+    [new (class Declined extends Error {})("secret"), /"Declined"/],
+  ]) {
+    const name = uniqueName();
+    await assert.rejects(client.job(name).run(() => Promise.reject(error)));
+    const history = await command(REDIS, "history", name, "--json");
+    assert.match(history, recorded);
+    assert.doesNotMatch(history, /secret/i);
+  }
+});
+
 test("a job retries its own failure", async (t) => {
   const job = clientOf(t).job("report", { period, retries: 2, retryDelay: "10ms" });
   assert.deepEqual(await job.run((run) => (run.attempt < 3 ? fail() : run.attempt)), { ran: true, value: 3 });
