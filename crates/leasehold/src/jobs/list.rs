@@ -20,6 +20,7 @@ use self::vanished::Verdict;
 use super::facts::definition::{COMPARED_AT, Definition};
 use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};
 use super::facts::listing::{self, Stored};
+use super::facts::namespaces::ForeignPauses;
 use super::facts::pauses::past::PastPauses;
 pub use super::facts::search::{SEARCHED_RECORDS, Search, newest_records};
 use super::facts::{pauses, schedules};
@@ -152,6 +153,7 @@ impl Index {
         let mut is_stored = true;
         let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
         let (pauses, past_pauses) = read_pauses(client).await?;
+        let mut foreign_pauses = ForeignPauses::default();
         let mut jobs = Vec::new();
         for batch in names.chunks(BATCH_SIZE) {
             let found = match read_all(client, batch).await {
@@ -163,19 +165,20 @@ impl Index {
             for (name, found) in batch.iter().zip(found) {
                 let file = config.lock(name.short.as_str());
                 let known = found.entry.clone();
+                let foreign = foreign_pauses.of(client, name, &known).await?;
                 let reader = Reader {
                     file: &file,
                     is_configured: self.configured.contains(&name.short),
                     earlier: self.remembered.get(&name.short),
                     repeats: self.repeats,
-                    past_pauses: &past_pauses,
+                    past_pauses: foreign.as_ref().map_or(&past_pauses, |foreign| &foreign.past),
                     now,
                 };
                 let Some((job, facts)) = found.status(name, reader) else { continue };
                 if !facts.is_empty() || !self.indexed.contains(&name.short) {
                     writes.push(entry::Write { name: name.clone(), by: client.owner().id(), known, facts });
                 }
-                jobs.push(job.with_pause(&pauses));
+                jobs.push(job.with_pause(foreign.as_ref().map_or(&pauses, |foreign| &foreign.current)));
             }
             if !writes.is_empty()
                 && let Err(error) = listing::write_all(client, writes).await
@@ -209,6 +212,11 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
             Err(Error::Unsupported(_)) => return Ok(None),
             read => read?,
         };
+    let Some(found) = found.pop() else { return Ok(None) };
+    let (pauses, past_pauses) = match ForeignPauses::default().of(client, &names, &found.entry).await? {
+        Some(foreign) => (foreign.current, foreign.past),
+        None => (pauses, past_pauses),
+    };
     let file = config.lock(name.as_str());
     let reader = Reader {
         file: &file,
@@ -218,7 +226,7 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
         past_pauses: &past_pauses,
         now: client.clock().wall_micros(),
     };
-    let job = found.pop().and_then(|found| found.status(&names, reader));
+    let job = found.status(&names, reader);
     let mut job = job.map(|(job, _)| job.with_pause(&pauses));
     blocked::find(client, job.as_mut_slice()).await?;
     Ok(job)
