@@ -4,7 +4,6 @@ import contextlib
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -14,6 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from guide import DIRECTORY, adapt
+from proxies import reserved_port
 from stores import url_of
 from support import TIMEOUT, Processes, until
 
@@ -91,9 +91,10 @@ def simulation_block(containing: str) -> str:
     return found
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+@pytest.fixture
+def chat_port() -> Iterator[int]:
+    with reserved_port() as port:
+        yield port
 
 
 def run_as_administrator(port: int, sql: str) -> None:
@@ -103,20 +104,19 @@ def run_as_administrator(port: int, sql: str) -> None:
     subprocess.run([*psql, "postgres", "postgres"], input=sql, text=True, check=True, timeout=TIMEOUT)
 
 
-def test_three_hosts_on_one_machine(terminal: Terminal) -> None:
+def test_three_hosts_on_one_machine(terminal: Terminal, chat_port: int) -> None:
     for language, text in blocks(adapt(SIMULATION, ANY_PORT)):
         if language == "sh":
-            terminal.run(text.replace("7071", str(free_port())))
+            terminal.run(text.replace("7071", str(chat_port)))
         else:
             terminal.expect(text)
     # The first run, the host that dies, the takeover, the failure and the recovery.
     assert terminal.attempts() == ["1", "1", "2", "1", "1"]
 
 
-def test_the_real_set_up(terminal: Terminal, tmp_path: Path) -> None:
+def test_the_real_set_up(terminal: Terminal, chat_port: int, tmp_path: Path) -> None:
     """The test stands in for cron, systemd and the user `app`."""
     postgres = urlsplit(url_of("postgres"))
-    chat_port = free_port()
     changes = {
         **ANY_PORT,
         "/etc/leasehold": tmp_path,

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.leasehold.support.Child;
 import io.leasehold.support.Database;
+import io.leasehold.support.Ports;
 import io.leasehold.support.RedisServer;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -92,7 +93,7 @@ class LoginTest {
     @Test
     void aTrustStoreNamesTheServersCa() throws Exception {
         Path file = createCertificate();
-        String port = String.valueOf(RedisServer.freePort());
+        String port = String.valueOf(Ports.reserve());
         String url = "rediss://127.0.0.1:" + port;
         try (RedisServer redis = new RedisServer(directory, "--tls-port", port, "--tls-auth-clients", "no",
                 "--tls-cert-file", directory + "/cert.pem", "--tls-key-file", directory + "/key.pem")) {

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
+import io.leasehold.support.Ports;
 import io.leasehold.support.RedisServer;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -41,7 +42,7 @@ record RedissonDeployment(
     /** Starts a cluster of three primaries. Adds each to {@code nodes}, so that the caller stops it after a failure. */
     static void startCluster(Path directory, List<RedisServer> nodes) throws Exception {
         for (String slots : SLOT_RANGES) {
-            String busPort = String.valueOf(RedisServer.freePort());
+            String busPort = String.valueOf(Ports.reserve());
             RedisServer node = new RedisServer(directory, "--cluster-enabled", "yes", "--cluster-port", busPort);
             nodes.add(node);
             assertThat(send(node, "CLUSTER ADDSLOTSRANGE " + slots)).startsWith("+OK");

@@ -7,7 +7,6 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.InetAddress;
-import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -17,7 +16,7 @@ import java.util.Map;
 
 /** A Redis server of one test, on loopback. */
 public final class RedisServer implements AutoCloseable {
-    private final int port = freePort();
+    private final int port = Ports.reserve();
     private final Child child;
 
     /** Starts a server in a new directory below {@code parent}, with more arguments. */
@@ -28,12 +27,6 @@ public final class RedisServer implements AutoCloseable {
         child = new Child(Files.createTempDirectory(parent, "redis"), Map.of(), command);
         child.awaitOutput("Ready to accept connections");
         assertThat(child.process().isAlive()).isTrue();
-    }
-
-    public static int freePort() throws IOException {
-        try (ServerSocket socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            return socket.getLocalPort();
-        }
     }
 
     public int port() {

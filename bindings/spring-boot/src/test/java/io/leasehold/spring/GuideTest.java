@@ -8,7 +8,7 @@ import io.leasehold.Lease;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
 import io.leasehold.support.Environment;
-import io.leasehold.support.RedisServer;
+import io.leasehold.support.Ports;
 import java.net.URI;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -112,7 +112,7 @@ class GuideTest extends WithLedger {
                 started -> ReflectionTestUtils.invokeMethod(started.getBean(thumbnails), "resize", 7L);
         application(thumbnails).withClassLoader(loader)
                 .run(started -> assertThat(resize.apply(started)).startsWith("resized with token "));
-        URI stopped = URI.create("postgres://shop:secret@127.0.0.1:" + RedisServer.freePort() + "/shop");
+        URI stopped = URI.create("postgres://shop:secret@127.0.0.1:" + Ports.reserve() + "/shop");
         StoreTest.withDataSource(stopped).withPropertyValues("leasehold.timeout=100ms").withClassLoader(loader)
                 .withUserConfiguration(thumbnails)
                 .run(started -> assertThat(resize.apply(started)).isEqualTo("resized without the lock"));

@@ -7,6 +7,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
 import io.leasehold.support.Child;
+import io.leasehold.support.Ports;
 import io.leasehold.support.RedisServer;
 import java.io.OutputStream;
 import java.nio.file.Files;
@@ -80,7 +81,7 @@ class RedisTest extends WithContext {
 
     @Test
     void sentinelWithItsOwnPassword() throws Exception {
-        int port = RedisServer.freePort();
+        int port = Ports.reserve();
         try (RedisServer redis = new RedisServer(directory, "--requirepass", "data")) {
             Path configuration = Files.write(directory.resolve("sentinel.conf"), List.of(
                     "bind 127.0.0.1", "port " + port,
@@ -100,7 +101,7 @@ class RedisTest extends WithContext {
     @Test
     void cluster() throws Exception {
         try (RedisServer redis = new RedisServer(directory, "--cluster-enabled", "yes", "--cluster-announce-ip",
-                "127.0.0.1", "--cluster-port", String.valueOf(RedisServer.freePort()))) {
+                "127.0.0.1", "--cluster-port", String.valueOf(Ports.reserve()))) {
             withRedis("host=127.0.0.1", "port=" + redis.port()).run(context -> {
                 try (var connection = context.getBean(RedisConnectionFactory.class).getConnection()) {
                     connection.execute("CLUSTER", "ADDSLOTSRANGE".getBytes(), "0".getBytes(), "16383".getBytes());
@@ -124,7 +125,7 @@ class RedisTest extends WithContext {
                 "basicConstraints=CA:FALSE", "-out", certificate, "-keyout", key)) {
             openssl.succeed();
         }
-        int port = RedisServer.freePort();
+        int port = Ports.reserve();
         try (RedisServer redis = new RedisServer(directory, "--tls-port", String.valueOf(port), "--tls-cert-file",
                 certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate, "--tls-auth-clients",
                 "optional")) {
