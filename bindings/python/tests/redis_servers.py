@@ -1,5 +1,6 @@
 """Starts Redis servers on loopback, and has the fixtures for one that a module's tests share."""
 
+import atexit
 import contextlib
 import socket
 import subprocess
@@ -11,12 +12,16 @@ import redis
 from conftest import TIMEOUT, output, until
 
 HOST = "127.0.0.1"
+RESERVATIONS = contextlib.ExitStack()
+atexit.register(RESERVATIONS.close)
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind((HOST, 0))
-        return probe.getsockname()[1]
+    """Returns a port that the kernel gives to nobody else. A server with SO_REUSEADDR can still listen on it."""
+    placeholder = RESERVATIONS.enter_context(socket.socket())
+    placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    placeholder.bind((HOST, 0))
+    return placeholder.getsockname()[1]
 
 
 class Server(contextlib.AbstractContextManager):
