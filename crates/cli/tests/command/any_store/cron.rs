@@ -1,6 +1,7 @@
 //! `leasehold cron`: each firing succeeds once, through kills, restarts and reloads.
 #![cfg_attr(xtask, with(redlock))]
 
+mod deployments;
 mod operators;
 mod placeholders;
 mod plain;
@@ -94,6 +95,20 @@ fn daily_at(time: Timestamp) -> String {
     format!("CRON_TZ={}\n{} * * *", noon_zone(), time.in_tz(noon_zone()).unwrap().strftime("%-S %-M %-H"))
 }
 
+fn listed_names(env: &Fixture) -> Vec<String> {
+    let name =
+        |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].as_str().unwrap().to_owned();
+    let jobs = env.run(&["jobs", "--json"]).stdout;
+    jobs.lines().map(name).collect()
+}
+
+/// Has the latest firing of a new line run, which would otherwise wait for its next.
+fn trigger(env: &Fixture, name: &str) {
+    wait::until("the job is in the list", || listed_names(env).iter().any(|listed| listed == name));
+    let triggered = env.run(&["trigger", name]);
+    assert_eq!(triggered.exit_code(), 0, "{triggered:?}");
+}
+
 /// A job that is due now, and whose first attempt never ends.
 fn write_stuck_job(env: &Fixture) {
     let script = "echo $LEASE_ATTEMPT >> starts; [ $LEASE_ATTEMPT = 1 ] && exec sleep 600; echo $LEASE_PERIOD_START >> done";
@@ -144,7 +159,9 @@ fn a_reload_leaves_a_run_alone_and_a_bad_file_keeps_the_table() {
     let first = format!("{schedule} leasehold run slow -c '{waits}'\n");
     // The second line waits for its turn through the reloads.
     let table = |word: &str| {
-        format!("{first}{schedule} leasehold run next --once-after start -c 'echo {word} >> notes'\n")
+        format!(
+            "{first}@every 1s leasehold run next --once key --once-after start -c 'echo {word} >> notes'\n"
+        )
     };
     env.write("crontab", &first);
     let copy = Scheduler::start(&env, &["--max-running", "1"]);

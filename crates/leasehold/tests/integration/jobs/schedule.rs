@@ -6,10 +6,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::join_all;
 use leasehold::config::OnceAfter;
+use leasehold::jobs::list::retire;
 use leasehold::sim::Sim;
 use leasehold::{Job, JobRun, Leasehold, StopHandle};
 
-use super::{DAY, HOUR, MINUTE, World};
+use super::{DAY, HOUR, MINUTE, World, name};
 
 /// 2026-01-01, when the simulation starts.
 const START: Duration = Duration::from_secs(1_767_225_600);
@@ -83,6 +84,66 @@ async fn only_the_latest_firing_is_caught_up_and_only_within_the_limit() {
     assert_eq!(fleet.succeed(fleet.hourly("b").catch_up(DAY), MINUTE).await, []);
     let changed = fleet.hourly("a").period("10 * * * *").tz("UTC").catch_up(DAY);
     assert_eq!(fleet.succeed(changed, MINUTE).await, []);
+}
+
+#[tokio::test]
+async fn a_schedule_that_was_replaced_starts_anew_unless_a_scheduler_has_kept_it() {
+    for (is_kept, expected) in [(false, vec![]), (true, vec![(60, 1)])] {
+        let fleet = Fleet::new().await;
+        assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
+        let mut jobs = vec![fleet.hourly("b").period("10 * * * *").tz("UTC")];
+        if is_kept {
+            jobs.push(fleet.hourly("a"));
+        }
+        assert_eq!(fleet.run(&jobs, MINUTE, async |_| Ok(())).await, []);
+        fleet.sim.advance(HOUR).await;
+        assert_eq!(fleet.succeed(fleet.hourly("a").catch_up(DAY), MINUTE).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_firing_that_both_versions_of_a_schedule_have_is_caught_up() {
+    let fleet = Fleet::new().await;
+    assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
+    fleet.sim.advance(HOUR).await;
+    let edited = fleet.hourly("a").period("0 1 * * *").tz("UTC").catch_up(DAY);
+    assert_eq!(fleet.succeed(edited, MINUTE).await, [(60, 1)]);
+}
+
+#[tokio::test]
+async fn a_retired_job_is_not_caught_up() {
+    let fleet = Fleet::new().await;
+    assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
+    fleet.sim.advance(HOUR).await;
+    let operator = fleet.sim.host("operator");
+    let retired = fleet.sim.until(retire(&operator, &World::new().config, &name("report"))).await;
+    assert!(retired.unwrap());
+    assert_eq!(fleet.succeed(fleet.hourly("a").catch_up(DAY), MINUTE).await, []);
+}
+
+#[tokio::test]
+async fn a_run_that_stops_its_own_schedule_backs_off_and_fails_the_job_at_the_tenth_time() {
+    let fleet = Fleet::new().await;
+    let mut last_start = fleet.sim.clock().now().after(30 * MINUTE);
+    for (attempt, delay) in (1..).zip([0, 0, 0, 0, 0, 0, 10, 20, 40, 80, 160, 300, 300]) {
+        let stop = StopHandle::new();
+        let job = fleet.hourly("a").stopped_by(&stop).stop_grace(Duration::ZERO);
+        let work = async |run: &JobRun| {
+            assert_eq!(run.attempt(), attempt);
+            stop.stop();
+            pending::<Result<(), &str>>().await
+        };
+        fleet.sim.until(job.schedule(work)).await.unwrap();
+        let now = fleet.sim.clock().now();
+        assert!(
+            now.since(last_start).as_secs().abs_diff(delay) <= 2,
+            "attempt {attempt}: {:?}",
+            now.since(last_start)
+        );
+        last_start = now;
+        fleet.sim.advance(Duration::from_millis(100)).await;
+        assert_eq!(fleet.status().await.has_failed(), attempt >= 10, "attempt {attempt}");
+    }
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ fn forget_takes_the_listed_period_and_zone_and_the_scheduler_runs_the_firing_aga
 }
 
 #[test]
-fn an_edit_of_the_schedule_repeats_no_firing_but_another_command_runs() {
+fn an_edit_of_the_schedule_repeats_no_firing_but_another_crontabs_command_runs() {
     let env = Fixture::any_store();
     let schedule = daily_at(now());
     // It fires today too, but not on every day.
@@ -68,7 +68,7 @@ fn an_edit_of_the_schedule_repeats_no_firing_but_another_command_runs() {
     let line =
         |schedule: &str, word: &str| format!("{schedule} leasehold run report -c 'echo {word} >> notes'\n");
     // The scheduler takes up its lines together, so this one shows that it has dealt with the other.
-    let witness = |name: &str| format!("{schedule} leasehold run {name} -c 'touch {name}'\n");
+    let witness = |name: &str| format!("@every 1s leasehold run {name} -c 'touch {name}'\n");
     env.write("crontab", &line(&schedule, "first"));
     let scheduler = Scheduler::start(&env, &["--max-running", "1"]);
     wait_for_state(&env, "ok");
@@ -77,9 +77,13 @@ fn an_edit_of_the_schedule_repeats_no_firing_but_another_command_runs() {
     wait::until("the edit is listed", || job(&env)["period"].as_str().unwrap().ends_with(&today));
     wait::until("the other line has run", || env.path("reloaded").exists());
     scheduler.stop();
+    env.write("crontab", &(line(&weekly, "edited") + &witness("restarted")));
+    let scheduler = Scheduler::start(&env, &["--max-running", "1"]);
+    wait::until("the other line has run", || env.path("restarted").exists());
+    scheduler.stop();
     assert_eq!(env.read("notes"), "first\n");
     env.write("crontab", &line(&weekly, "second"));
-    let scheduler = Scheduler::start(&env, &[]);
+    let scheduler = Scheduler::start(&env, &["--name", "another"]);
     wait::until("the new command has run", || env.read("notes") == "first\nsecond\n");
     scheduler.stop();
 }

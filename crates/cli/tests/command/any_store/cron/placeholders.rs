@@ -8,7 +8,7 @@ use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::postgres::{self, Postgres};
 use leasehold_testbed::wait;
 
-use super::{Scheduler, daily_at};
+use super::{Scheduler, daily_at, trigger};
 use crate::fixture::{Fixture, Kind, STALL, binary, now, signal, sleep_until};
 
 const WORK: &str = "echo $LEASE_ATTEMPT >> starts";
@@ -130,15 +130,14 @@ fn nothing_is_claimed_for_another_executable() {
     // A file that this process has open for writing could not be executed.
     let install = || assert!(env.command("cp").arg(binary()).arg(&program).status().unwrap().success());
     install();
-    write_job(&env, now() + SignedDuration::from_hours(1), "", "", WORK);
+    write_job(&env, now() - SignedDuration::from_hours(1), HOLD_FIRST, "", WORK);
     let mut command = env.command(&program);
     command.args(["cron", "crontab"]);
     let process = Scheduler::spawn(&env, command);
     let scheduler = Scheduler { pid: process.pid(), process };
     std::fs::remove_file(&program).unwrap();
     std::os::unix::fs::symlink(binary(), &program).unwrap();
-    write_job(&env, now(), HOLD_FIRST, "", WORK);
-    scheduler.reload(&env);
+    trigger(&env, "report");
     wait::until("its process has started", || env.path("first").exists());
     assert!(env.is_free("report"));
     env.write("go", "");

@@ -24,9 +24,11 @@ fn a_plain_line_runs_once_in_its_home_under_the_shell_of_the_file() {
         "crontab",
         &format!(
             "SHELL=bash\nHOME={}\n\
-             {schedule} source settings && {{ echo $WORD $LEASE_PERIOD_DATE 5\\% '\\\\' ${{!LEASEHOLD_FIRING*}}; cat; }} | tr o 0 >> out%one%two\n\
+             CRON_TZ={}\n# leasehold: --once daily\n\
+             * * * * * ? source settings && {{ echo $WORD $LEASE_PERIOD_DATE 5\\% '\\\\' ${{!LEASEHOLD_FIRING*}}; cat; }} | tr o 0 >> out%one%two\n\
              {schedule} leasehold run failing -c 'false &>> log'\n",
-            home.display()
+            home.display(),
+            noon_zone()
         ),
     );
     let copies = [(); 3].map(|()| Scheduler::start(&env, &[]));
@@ -43,13 +45,12 @@ fn a_plain_line_runs_once_in_its_home_under_the_shell_of_the_file() {
 #[test]
 fn one_command_runs_for_each_of_two_schedules_that_coincide() {
     let env = Fixture::any_store();
-    let time = now();
-    let daily = daily_at(time);
-    let weekday = time.in_tz(noon_zone()).unwrap().strftime("%a").to_string().to_uppercase();
-    let weekly = format!("{}{weekday}", daily.strip_suffix('*').unwrap());
-    env.write("crontab", &format!("{daily} echo >> starts\n{weekly} echo >> starts\n"));
+    let command = "echo $LEASE_PERIOD_START >> starts";
+    env.write("crontab", &format!("@every 3s {command}\n@every 6s {command}\n"));
     let copy = Scheduler::start(&env, &[]);
-    wait::until("both lines have run", || env.read("starts") == "\n\n");
+    wait::until("both lines have run for one time", || {
+        firings(&env, "starts").values().any(|count| *count == 2)
+    });
     copy.stop();
 }
 
@@ -121,7 +122,7 @@ fn drain_lets_a_run_finish_but_not_beyond_its_limit() {
     for (limit, expected) in [("10m", "start\nend\n"), ("100ms", "start\n")] {
         let env = Fixture::any_store();
         let command = format!("echo start >> notes; {UNTIL_GO}; echo end >> notes");
-        env.write("crontab", &format!("{} {command}\n", daily_at(now())));
+        env.write("crontab", &format!("@every 1s {command}\n"));
         let copy = Scheduler::start(&env, &["--drain", limit]);
         wait::until("the job has started", || env.read("notes") == "start\n");
         signal(copy.pid, "TERM");
@@ -147,9 +148,10 @@ fn firings_go_on_after_an_upgrade_has_removed_the_executable() {
     let process = Scheduler::spawn(&env, command);
     let copy = Scheduler { pid: process.pid(), process };
     std::fs::remove_file(program).unwrap();
-    let schedule = daily_at(now());
-    env.write("crontab", &format!("{schedule} echo a > a\n{schedule} leasehold run b -- echo b >> b\n"));
+    env.write("crontab", "@every 1s echo a >> a\n@every 1s leasehold run b -- echo b >> b\n");
     copy.reload(&env);
-    wait::until("both jobs have run", || env.read("a") + &env.read("b") == "a\nb\n");
+    wait::until("both jobs have run", || {
+        env.read("a").starts_with("a\n") && env.read("b").lines().any(|line| line == "b")
+    });
     copy.stop();
 }

@@ -25,6 +25,27 @@ fn an_unnamed_line_has_the_name_of_its_program_and_a_digest() {
     );
 }
 
+/// The same holds for these.
+#[test]
+fn a_named_crontab_ignores_release_folders_unless_only_they_tell_lines_apart() {
+    let env = Fixture::sqlite();
+    let check = |table: &str| {
+        env.write("crontab", table);
+        let output = env.run(&["cron", "--check", "--name", "app", "crontab", "--json"]);
+        let name = |line| serde_json::from_str::<Value>(line).unwrap()["name"].as_str().unwrap().to_owned();
+        let names: Vec<_> = output.stdout.lines().map(name).collect();
+        (names, output.stderr.contains("looks like a release folder"))
+    };
+    let line = |release: &str| format!("0 2 * * * cd /app/releases/{release} && ./work\n");
+    for release in ["1", "20270102120000"] {
+        let table = format!("{}# leasehold: own\n{}", line(release), line("other"));
+        assert_eq!(check(&table), (vec!["app:work-8639b05dd8".to_owned(), "own".to_owned()], false));
+    }
+    let both = line("1") + &line("2");
+    let whole = names(&env, &both).iter().map(|name| format!("app:{name}")).collect();
+    assert_eq!(check(&both), (whole, true));
+}
+
 #[test]
 fn a_name_shows_no_argument() {
     let lines = [
