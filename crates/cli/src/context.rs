@@ -7,6 +7,7 @@ pub(crate) mod global;
 pub(crate) mod leases;
 pub(crate) mod missing_file;
 pub(crate) mod multi_store;
+pub(crate) mod namespace;
 pub(crate) mod observer;
 pub(crate) mod settings;
 pub(crate) mod store_activity;

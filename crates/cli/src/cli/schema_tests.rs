@@ -24,7 +24,7 @@ use crate::commands::cron::check::CronOutput;
 use crate::commands::doctor::DoctorOutput;
 use crate::commands::forget::ForgetOutput;
 use crate::commands::init::InitOutput;
-use crate::commands::jobs::RetireOutput;
+use crate::commands::jobs::retire::RetireOutput;
 use crate::commands::pause::PauseOutput;
 use crate::commands::prune::PruneOutput;
 use crate::commands::resume::ResumeOutput;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use leasehold::config::Config;
-use leasehold::jobs::{self, Forgotten, ListedPeriods, OnceSettings};
+use leasehold::jobs::{self, Forgotten, ListedPeriods, OnceSettings, namespaces};
 use leasehold::markers::{self, OnceSpec};
 use leasehold::{Clock, Leasehold, LockName, Marker, MarkerKind, Zone};
 use leasehold_query::format::sanitize;
@@ -102,7 +102,9 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
     };
     let now = Clock::system().wall_micros();
     let slot = once.slot(now);
-    let forgotten = jobs::forget(&client, &name, &slot).await;
+    let resolved = namespaces::resolve(&client, &name).await;
+    let (own_client, own_name) = resolved.map_err(|error| connect::failure(&error, NOTHING_DONE, true))?;
+    let forgotten = jobs::forget(&own_client, &own_name, &slot).await;
     let Forgotten { was_done: existed, had_attempts, is_requested } = forgotten.map_err(|error| {
         write_failure(&error, "the marker may or may not have been removed; run this again")
     })?;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::jobs::list::{self, JobStatus};
+use leasehold::jobs::namespaces;
 use leasehold::jobs::output::{self, KeptOutput};
 use leasehold::{Clock, Code, ConfigError, Record};
-use leasehold_query::format::{self, hms, humanize, sanitize, utc_seconds};
+use leasehold_query::format::{self, humanize, sanitize, utc_seconds};
 use leasehold_query::history_entry::HistoryEntry;
 use leasehold_query::kept_output::{self, RunOutput};
 use leasehold_query::runs::{self, Past, Run, success_durations};
@@ -17,11 +18,11 @@ use leasehold_query::{breaks, jobs, json, pauses};
 
 use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
 use crate::context::global::Global;
-use crate::context::settings;
+use crate::context::{namespace, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::output::table::columns;
+use crate::output::table::{Shrink, fitted};
 
 pub(crate) const HISTORY_HELP: &str = "\
 Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
@@ -58,7 +59,12 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
     let config = settings::config(global)?;
     let (client, source) = open_read_only(&config, Some(name.as_str()), printer).await?;
     let failure = |error| connect::failure(&error, NOTHING_SHOWN, false);
-    let kept = if args.output { output::read(&client, &name).await.map_err(failure)? } else { Vec::new() };
+    let kept = if args.output {
+        let (own_client, own_name) = namespaces::resolve(&client, &name).await.map_err(failure)?;
+        output::read(&own_client, &own_name).await.map_err(failure)?
+    } else {
+        Vec::new()
+    };
     let past = runs::read(&client, &name).await.map_err(failure)?;
     let shown = &past.runs[..past.runs.len().min(args.runs)];
     if printer.json && args.output {
@@ -72,20 +78,20 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
         }
         // The history is worth showing even if the list of jobs cannot be read.
         let job = list::read_one(&client, &config, &name).await.ok().flatten();
-        print(&job.map(|job| outlook(&job, client.clock())).unwrap_or_default());
+        print(&job.as_ref().map(|job| outlook(job, client.clock())).unwrap_or_default());
+        let is_unknown = past.runs.is_empty() && past.records.is_empty() && kept.is_empty();
+        let place = namespace::place(&format::store(&source.store), client.namespace());
+        let unknown =
+            format!("nothing is recorded for {name} in {place}; check the name, --store and --namespace");
+        if args.output {
+            print(&if is_unknown { unknown + "\n" } else { outputs(&kept) });
+        } else if is_unknown && job.is_none() {
+            // On stderr, because a script may count the rows.
+            printer.notice("", unknown);
+        }
         if past.runs.is_empty() {
             printer
                 .info(format_args!("no runs of {name} are recorded; jobs record theirs, plain locks do not"));
-        }
-        if args.output && past.records.is_empty() && kept.is_empty() {
-            let store = format::store(client.store());
-            let namespace = Some(client.namespace()).filter(|namespace| !namespace.is_empty());
-            let namespace = namespace.map(|it| format!(", namespace {it}")).unwrap_or_default();
-            print(&format!(
-                "nothing is recorded for {name} in {store}{namespace}; check the name, --store and --namespace\n"
-            ));
-        } else if args.output {
-            print(&outputs(&kept));
         }
     }
     connect::close(client, source.timeout, printer).await;
@@ -129,7 +135,7 @@ fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String 
         ]
     };
     let row = |run: &Run| {
-        let took = run.took.map_or_else(dash, format_duration);
+        let took = run.took.map_or_else(dash, humanize);
         [
             utc_seconds(run.started).unwrap_or_else(dash),
             run.host.clone(),
@@ -138,13 +144,14 @@ fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String 
                 .into_iter()
                 .fold(run.outcome_text(), |text, attempt| format!("{text} ({attempt})")),
             run.token.map_or_else(dash, |token| token.to_string()),
-            run.waited.map_or_else(dash, waited),
+            run.waited.map_or_else(dash, humanize),
             run.skipped.iter().map(skipped).collect::<Vec<_>>().join(" "),
         ]
     };
     let rows = shown.iter().flat_map(|run| run.later_skips.iter().rev().map(skip_row).chain([row(run)]));
     let early = early_skips.iter().rev().filter(|_| shown.len() == runs.len()).map(skip_row);
-    let mut text = columns(header, rows.chain(early).collect());
+    let steps = [Shrink::Below("SKIPPED BY", "skipped by "), Shrink::Hide("WAITED"), Shrink::Hide("TOKEN")];
+    let mut text = fitted(header, rows.chain(early).collect(), &steps);
     for (run, left) in shown.iter().filter_map(|run| Some((run, run.leftovers.as_ref()?))) {
         let token = run.token.map_or_else(dash, |token| token.to_string());
         text.push_str(&format!("token {token}: the {}\n", sanitize(&left.to_string())));
@@ -155,20 +162,11 @@ fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String 
         text.push_str(&format!("took {}", sparkline(&took)));
         let durations = success_durations(runs);
         if let Some(median) = durations.get(durations.len().saturating_sub(1) / 2) {
-            text.push_str(&format!("  median {}", format_duration(*median)));
+            text.push_str(&format!("  median {}", humanize(*median)));
         }
         text.push('\n');
     }
     text
-}
-
-/// Formats a duration in clock style, or in tenths below one second.
-fn format_duration(took: Duration) -> String {
-    if took < Duration::from_secs(1) { humanize(took) } else { hms(took) }
-}
-
-fn waited(waited: Duration) -> String {
-    if waited < Duration::from_secs(1) { "0s".to_owned() } else { humanize(waited) }
 }
 
 fn skipped((host, times): &(String, u64)) -> String {
@@ -205,6 +203,5 @@ mod tests {
         let took = [250, 242, 9, 3600].map(Duration::from_secs);
         assert_eq!(sparkline(&took), "▂▂▁█");
         assert_eq!(sparkline(&[Duration::ZERO]), "▁");
-        assert_eq!([0.3, 252.0].map(Duration::from_secs_f64).map(format_duration), ["0.3s", "4:12"]);
     }
 }

@@ -1,26 +1,25 @@
 //! `leasehold jobs`: prints the list of jobs, checks it, or retires a job.
 
-use std::ffi::{OsStr, OsString};
+pub(crate) mod retire;
+
+use std::ffi::OsString;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use leasehold::config::{Config, Pattern, StoreChoice};
-use leasehold::jobs::list::{self, JobStatus};
+use leasehold::jobs::list::{Index, JobStatus};
 use leasehold::{Clock, Code, ConfigError};
 use leasehold_query::jobs::{self, JobOutput};
-use leasehold_query::json::{self, V1, Version};
-use leasehold_query::{format, patterns};
-use schemars::JsonSchema;
-use serde::Serialize;
+use leasehold_query::{format, json, patterns};
 
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::context::value_parsers::invalid_choice;
-use crate::context::{missing_file, multi_store, settings};
+use crate::context::{missing_file, multi_store, namespace, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
-use crate::output::table::columns;
+use crate::output::table::{Shrink, fitted};
 
 pub(crate) const JOBS_HELP: &str = "\
 A job is a name with a period or an overdue limit, or a ShedLock job. It stays in the list until it
@@ -32,10 +31,10 @@ States: ok · new (no success yet) · LATE (a missed firing, or a whole period w
 
 Examples:
   leasehold jobs 'report:*'
-  leasehold jobs --check                 prints nothing and exits with 0 unless a job is overdue
-  leasehold jobs --check=overdue,failed,late
+  leasehold jobs --check=overdue,failed,late,empty   prints nothing and exits with 0 if all is well
   leasehold jobs --json | jq 'select(.failed).name'
-  leasehold jobs retire report:weekly";
+  leasehold jobs retire report:weekly
+  leasehold jobs retire 'report:*'";
 
 const NOTHING_SHOWN: &str = "the state of the jobs is unknown";
 
@@ -43,20 +42,22 @@ const NOTHING_SHOWN: &str = "the state of the jobs is unknown";
 pub(crate) struct JobsArgs {
     /// Names or patterns; * matches any text
     pub(crate) patterns: Vec<String>,
-    /// Print only jobs with these problems; exit with 1 if there is one, or if a given name is not a known job [default:
-    /// overdue]
-    #[arg(long, value_name = "overdue,failed,late", num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "overdue", value_parser = Problem::from_str)]
+    /// Print only jobs with these problems; exit with 1 if there is one, or if a given name is not a known job; empty also
+    /// fails if no job matches [default: overdue]
+    #[arg(long, value_name = "overdue,failed,late,empty", num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "overdue", value_parser = Problem::from_str)]
     check: Vec<Problem>,
     #[command(subcommand)]
     pub(crate) action: Option<JobsCommand>,
 }
 
 /// What `--check` looks for. A paused job has none of these.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Problem {
     Overdue,
     Failed,
     Late,
+    /// A pattern matches no job, as in a misspelt namespace.
+    Empty,
 }
 
 impl FromStr for Problem {
@@ -67,7 +68,8 @@ impl FromStr for Problem {
             "overdue" => Ok(Self::Overdue),
             "failed" => Ok(Self::Failed),
             "late" => Ok(Self::Late),
-            _ => Err(invalid_choice(text, "write overdue, failed or late, or several with commas")),
+            "empty" => Ok(Self::Empty),
+            _ => Err(invalid_choice(text, "write overdue, failed, late or empty, or several with commas")),
         }
     }
 }
@@ -78,6 +80,7 @@ impl Problem {
             Self::Overdue => job.is_overdue(),
             Self::Failed => job.has_failed() && !job.is_paused(),
             Self::Late => job.is_late(),
+            Self::Empty => false,
         }
     }
 }
@@ -86,19 +89,18 @@ impl Problem {
 pub(crate) enum JobsCommand {
     /// Remove a job from the list until it runs again; its history stays
     Retire {
-        /// The job
+        /// The job, or a quoted pattern; * matches any text
         name: OsString,
     },
 }
 
-/// The result of retiring a job.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct RetireOutput<'a> {
-    v: Version,
-    /// The job's name, without its namespace.
-    name: &'a str,
-    /// Whether it was in the list.
-    was_listed: bool,
+/// The jobs of one store.
+struct Found {
+    /// The store's URL, without secrets.
+    store: String,
+    matching: Vec<JobStatus>,
+    /// False if the namespace is known to have no job at all.
+    has_any: bool,
 }
 
 /// Lists the matching jobs. A store that cannot be read fails the command, but does not hide the other stores' jobs.
@@ -107,7 +109,7 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     let check = !problems.is_empty();
     match action {
         Some(_) if check => return Err(Failure::usage(Code::FLAG, "--check cannot be used with retire")),
-        Some(JobsCommand::Retire { name }) => return retire(&name, global, printer).await,
+        Some(JobsCommand::Retire { name }) => return Box::pin(retire::retire(&name, global, printer)).await,
         None => {}
     }
     let texts = if patterns.is_empty() { vec!["*".to_owned()] } else { patterns };
@@ -115,15 +117,22 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     let config = settings::config(global)?;
     let mut jobs = Vec::new();
     let mut failures = Vec::new();
+    let mut empty_stores = Vec::new();
     for store in stores(&config, &patterns) {
         match read(&config, store, &patterns, check, printer).await {
-            Ok(found) => jobs.extend(found),
+            Ok(Found { store, matching, has_any }) => {
+                if !has_any {
+                    empty_stores.push(format::store(&store));
+                }
+                jobs.extend(matching.into_iter().map(|job| (job, store.clone())));
+            }
             Err(failure) => failures.push(failure),
         }
     }
     jobs.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
     let is_unmatched = |pattern: &&Pattern| !jobs.iter().any(|(job, _)| pattern.matches(job.name.as_str()));
     let unmatched: Vec<_> = patterns.iter().filter(is_unmatched).collect();
+    let is_nothing_listed = jobs.is_empty() && !empty_stores.is_empty();
     jobs.retain(|(job, _)| !check || problems.iter().any(|problem| problem.affects(job)));
     if printer.json {
         print(&jobs.iter().map(|(job, store)| json::line(&JobOutput::new(job, store))).collect::<String>());
@@ -142,7 +151,13 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
             printer.info(format_args!("{text}; a job is known once it has run with --once or --overdue"));
         }
     }
-    let has_failed = check && (!jobs.is_empty() || unmatched.into_iter().any(patterns::is_name));
+    if is_nothing_listed && !printer.json {
+        let place = namespace::place(&empty_stores.join(" or "), &config.namespace().value);
+        // On stderr, because a script may count the rows.
+        printer.notice("", format_args!("no jobs are listed in {place}; check --store and --namespace"));
+    }
+    let must_match = |pattern: &Pattern| patterns::is_name(pattern) || problems.contains(&Problem::Empty);
+    let has_failed = check && (!jobs.is_empty() || unmatched.into_iter().any(must_match));
     Ok(if has_failed { exit::CHECK_FAILED } else { exit::OK })
 }
 
@@ -157,14 +172,14 @@ fn stores(config: &Config, patterns: &[Pattern]) -> Vec<Result<StoreChoice, Conf
     stores
 }
 
-/// Returns the matching jobs of one store, each with that store's URL.
+/// Returns the matching jobs of one store.
 async fn read(
     config: &Config,
     store: Result<StoreChoice, ConfigError>,
     patterns: &[Pattern],
     must_exist: bool,
     printer: Printer,
-) -> Result<Vec<(JobStatus, String)>, Failure> {
+) -> Result<Found, Failure> {
     let store = store?;
     if let Some(path) = missing_file::path(&store).filter(|_| must_exist) {
         let message = format!("cannot check the jobs: {} does not exist", path.display());
@@ -174,8 +189,16 @@ async fn read(
     let failure = |error| connect::failure(&error, NOTHING_SHOWN, false);
     let (client, source) = connect::read_only(config, &store, printer).await.map_err(failure)?;
     let jobs = jobs::read(&client, config, &store.url, patterns).await;
+    let mut has_any = true;
+    // Only for a hint, so a failure does not matter.
+    if jobs.as_ref().is_ok_and(Vec::is_empty)
+        && !printer.json
+        && let Ok(index) = Index::read(&client, config, Some(&store.url)).await
+    {
+        has_any = index.names().next().is_some();
+    }
     connect::close(client, source.timeout, printer).await;
-    Ok(jobs.map_err(failure)?.into_iter().map(|job| (job, source.store.clone())).collect())
+    Ok(Found { store: source.store, matching: jobs.map_err(failure)?, has_any })
 }
 
 fn table(jobs: &[(JobStatus, String)]) -> String {
@@ -189,26 +212,10 @@ fn table(jobs: &[(JobStatus, String)]) -> String {
         }
         row
     };
-    columns(["NAME", "STATE", "PERIOD", "LAST OK", "NEXT DUE", "NOTE"], jobs.iter().map(row).collect())
-}
-
-async fn retire(name: &OsStr, global: &Global, printer: Printer) -> Result<u8, Failure> {
-    let name = settings::name(name, global.raw_name)?;
-    let config = settings::config(global)?;
-    let (client, store) =
-        connect::connect(&config, Some(name.as_str()), connect::NOTHING_DONE, printer).await?;
-    let was_listed = list::retire(&client, &config, &name).await.map_err(|error| {
-        connect::write_failure(&error, "the job may or may not have been retired; run this again")
-    })?;
-    if printer.json {
-        print(&json::line(&RetireOutput { v: V1, name: name.as_str(), was_listed }));
-    } else if printer.level >= 0 {
-        print(&if was_listed {
-            format!("retired {name}; it joins the list again if it runs\n")
-        } else {
-            format!("{name} is not in the list of jobs; there was nothing to retire\n")
-        });
-    }
-    connect::close(client, store.timeout.value, printer).await;
-    Ok(exit::OK)
+    let steps = [
+        Shrink::Below("NOTE", ""),
+        Shrink::Below("PERIOD", "period: "),
+        Shrink::Below("NEXT DUE", "next due: "),
+    ];
+    fitted(["NAME", "STATE", "PERIOD", "LAST OK", "NEXT DUE", "NOTE"], jobs.iter().map(row).collect(), &steps)
 }

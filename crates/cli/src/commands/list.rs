@@ -16,10 +16,12 @@ use crate::context::settings;
 use crate::context::value_parsers::invalid_choice;
 use crate::output::error::Failure;
 use crate::output::printer::{Printer, print};
-use crate::output::table::columns;
+use crate::output::table::{Shrink, fitted};
 use crate::output::{exit, progress};
 
 pub(crate) const LIST_HELP: &str = "\
+A narrow terminal gets fewer columns. A pipe gets them all.
+
 Examples:
   leasehold list                        all locks that have a holder or a waiter
   leasehold list 'order:*' stock        only the matching locks
@@ -117,7 +119,13 @@ pub(crate) async fn list(args: ListArgs, global: &Global, printer: Printer) -> R
 
 fn table(client: &Leasehold, locks: &[ListedLock]) -> String {
     let header = ["NAME", "STATE", "HOLDER", "HELD", "LEFT", "WAIT", "TOKEN", "LAST OK", "NOTE"];
-    columns(header, locks.iter().map(|lock| row(client, lock)).collect())
+    let steps = [
+        Shrink::Below("NOTE", ""),
+        Shrink::Hide("LAST OK"),
+        Shrink::Hide("TOKEN"),
+        Shrink::Below("HOLDER", "by "),
+    ];
+    fitted(header, locks.iter().map(|lock| row(client, lock)).collect(), &steps)
 }
 
 pub(crate) fn is_selected(lock: &ListedLock, args: &ListArgs, me: &Owner) -> bool {

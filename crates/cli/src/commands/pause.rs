@@ -4,24 +4,27 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::{Config, Pattern, StoreChoice, parse_duration};
+use leasehold::jobs::namespaces::{self, ForeignJob};
 use leasehold::markers::eviction_warning;
 use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Note};
 use leasehold_query::format::{hms, micros, sanitize};
 use leasehold_query::json::{self, Time, V1, Version};
 use leasehold_query::pauses::{self, until};
-use leasehold_query::{jobs, listing, view};
+use leasehold_query::{jobs, listing, patterns, view};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
+use crate::context::namespace;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
 
 pub(crate) const PAUSE_HELP: &str = "\
 While a lock is paused, run skips its command and exits with 0. A current holder may finish.
+A pause stops only the jobs that have the same --namespace.
 
 The libraries' older APIs once, once_per and only_one, which job and idempotent replace, ignore
 pauses unless they have the setting respect_pauses. So do ShedLock's jobs. pause warns of those
@@ -69,13 +72,49 @@ struct Paused {
     names: Vec<String>,
     /// `None` if the jobs could not be read.
     jobs: Option<jobs::Affected>,
+    /// The matching jobs of other namespaces.
+    foreign: Vec<ForeignJob>,
 }
 
 impl Paused {
+    /// Finds out what a pause matches. The pause is in effect whatever fails here.
+    async fn read(
+        client: &Leasehold,
+        config: &Config,
+        store: &StoreChoice,
+        pattern: &Pattern,
+        printer: Printer,
+    ) -> Self {
+        let shown = pattern.as_str();
+        let held = match held_locks(client, pattern).await {
+            Ok(held) => held,
+            Err(error) => {
+                printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
+                return Self { held: None, names: Vec::new(), jobs: None, foreign: Vec::new() };
+            }
+        };
+        let mut names = if printer.json { Vec::new() } else { known_names(client, pattern).await };
+        let warn = |error: &leasehold::Error| {
+            printer.warn(format_args!("{shown} is paused, but may match jobs that ignore pauses: {error}"));
+        };
+        let jobs = jobs::affected_by_pause(client, config, &store.url, pattern).await.inspect_err(warn).ok();
+        let mut foreign = Vec::new();
+        if jobs.is_some() && !patterns::is_name(pattern) {
+            let seen: Vec<_> = held.iter().map(|(name, _)| name).chain(&names).map(String::as_str).collect();
+            foreign =
+                namespaces::matching(client, pattern, &seen).await.inspect_err(warn).unwrap_or_default();
+        }
+        names.retain(|name| foreign.iter().all(|job| job.shown.as_str() != name));
+        Self { held: Some(held), names, jobs, foreign }
+    }
+
     /// Returns whether it is certain that the pattern matches nothing that the store knows.
     fn matches_nothing(&self) -> bool {
         let is_unheld = self.held.as_ref().is_some_and(Vec::is_empty);
-        is_unheld && self.names.is_empty() && self.jobs.as_ref().is_some_and(|jobs| !jobs.is_any)
+        is_unheld
+            && self.names.is_empty()
+            && self.foreign.is_empty()
+            && self.jobs.as_ref().is_some_and(|jobs| !jobs.is_any)
     }
 }
 
@@ -90,36 +129,33 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
     let ends = clock.now().after(duration);
     let pause_in =
         async |client: &Leasehold, config: &Config, store: &StoreChoice| -> Result<Paused, Failure> {
+            if patterns::is_name(&pattern) {
+                namespace::refuse_foreign(client, shown).await?;
+            }
             let written = pauses::write(client, client.owner(), &pattern, duration, &note).await;
             written.map_err(|failed| connect::failure(&failed.error, failed.effect, false))?;
             if let Some(warning) = eviction_warning(client, "pause").await {
                 printer.warn(format_args!("{shown} may run while paused: {}", sanitize(&warning)));
             }
-            let held = held_locks(client, &pattern).await.inspect_err(|error| {
-                printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
-            });
-            let names =
-                if held.is_ok() && !printer.json { known_names(client, &pattern).await } else { Vec::new() };
-            // The pause is in effect even if this fails.
-            let mut jobs = None;
-            if held.is_ok() {
-                match jobs::affected_by_pause(client, config, &store.url, &pattern).await {
-                    Ok(affected) => jobs = Some(affected),
-                    Err(error) => printer.warn(format_args!(
-                        "{shown} is paused, but may match jobs that ignore pauses: {error}"
-                    )),
-                }
-            }
-            Ok(Paused { held: held.ok(), names, jobs })
+            Ok(Box::pin(Paused::read(client, config, store, &pattern, printer)).await)
         };
     let (stores, paused) = multi_store::for_each_store(&pattern, "paused", global, printer, pause_in).await?;
     let held: Vec<_> = paused.iter().flat_map(|paused| paused.held.iter().flatten()).collect();
     let affected = paused.iter().filter_map(|paused| paused.jobs.as_ref());
-    let ignored_by: Vec<_> = affected.flat_map(|jobs| &jobs.ignoring).map(LockName::as_str).collect();
+    let mut ignored_by: Vec<_> = affected.flat_map(|jobs| &jobs.ignoring).map(LockName::as_str).collect();
     if !ignored_by.is_empty() {
         let verb = if ignored_by.len() == 1 { "ignores" } else { "ignore" };
         let names = sanitize(&ignored_by.join(", "));
         printer.warn(format_args!("{names} {verb} pauses and will still run; {}", jobs::RESPECT_PAUSES));
+    }
+    let foreign: Vec<_> = paused.iter().flat_map(|paused| paused.foreign.clone()).collect();
+    for warning in pauses::foreign_warnings(&foreign) {
+        printer.warn(warning);
+    }
+    for job in &foreign {
+        if !ignored_by.contains(&job.shown.as_str()) {
+            ignored_by.push(job.shown.as_str());
+        }
     }
     let left = ends.since(clock.now());
     if printer.json {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use crate::context::connect::write_failure;
 use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
+use crate::context::namespace;
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -46,6 +47,9 @@ pub(crate) async fn resume(args: ResumeArgs, global: &Global, printer: Printer) 
         let existed = pauses::resume(client, &pattern)
             .await
             .map_err(|error| write_failure(&error, "the pause may or may not have ended; run this again"))?;
+        if !existed {
+            namespace::refuse_foreign(client, shown).await?;
+        }
         let rest = client.read_ledger(ListMarkers { kind, name }).await.unwrap_or_else(|error| {
             printer
                 .warn(format_args!("other pauses may still cover {shown}; they could not be read: {error}"));

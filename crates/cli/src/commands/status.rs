@@ -48,7 +48,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
     let snapshot =
         client.inspect(&name).await.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let took = clock.now().since(requested);
-    let ledger_state = ledger::read_state(&client, &name, None, true)
+    let ledger_state = ledger::read_status(&client, &name)
         .await
         .map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let rules = config.lock(name.as_str());

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_DONE, write_failure};
 use crate::context::global::Global;
-use crate::context::settings;
+use crate::context::{namespace, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -81,8 +81,11 @@ async fn request(
 ) -> Result<u8, Failure> {
     let triggered = jobs::trigger(client, name, args.time, args.again)
         .await
-        .map_err(|error| write_failure(&error, "a scheduler may still take the request within a minute"))?
-        .map_err(|refusal| refused(client, name, &refusal, global))?;
+        .map_err(|error| write_failure(&error, "a scheduler may still take the request within a minute"))?;
+    if matches!(triggered, Err(NotTriggered::Unscheduled)) {
+        namespace::refuse_foreign(client, name.as_str()).await?;
+    }
+    let triggered = triggered.map_err(|refusal| refused(client, name, &refusal, global))?;
     let say = |text: String| {
         if !printer.json && printer.level >= 0 {
             print(&format!("{}\n", sanitize(&text)));
@@ -168,12 +171,8 @@ fn refused(client: &Leasehold, name: &LockName, refusal: &NotTriggered, global: 
             (exit::TEMPFAIL, "start a scheduler that has this job; older versions ignore requests".to_owned())
         }
     };
-    let place = match client.namespace() {
-        "" => format!("{}, without a namespace", client.store()),
-        namespace => format!("{}, in the namespace {namespace}", client.store()),
-    };
     Failure::new(refusal.code(), code, sanitize(&format!("{name} {refusal}")))
-        .row("store", place)
+        .row("store", namespace::place(client.store(), client.namespace()))
         .row("effect", "nothing will run")
         .hint(hint)
 }

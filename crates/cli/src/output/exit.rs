@@ -37,7 +37,7 @@ macro_rules! exits {
 
 exits! {
     OK = 0, Ok, "The command succeeded, or was skipped: the lock is held or in cooldown, the period is done, the lock is paused, or the store is down under --store-down skip.";
-    FREE = 1, Free, "status: the lock is not held. doctor, torture: a check failed. jobs --check: a job is overdue or unknown. trigger --wait: the run failed without an exit code.";
+    FREE = 1, Free, "status: the lock is not held. doctor, torture: a check failed. jobs --check: a job has a problem or is unknown. trigger --wait: the run failed without an exit code.";
     PAUSED = 2, Paused, "status: the lock is paused and not held.";
     USAGE = 64, Usage, "A flag, name or duration is invalid, or -- is missing; the command was not run.";
     UNAVAILABLE = 69, Unavailable, "The store cannot be reached; the command was not run.";

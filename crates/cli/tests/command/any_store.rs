@@ -41,6 +41,7 @@ mod lead;
 pub(crate) mod lease_loss;
 pub(crate) mod lease_socket;
 mod lock_modes;
+mod namespaces;
 mod nested;
 mod once;
 mod output;

@@ -7,6 +7,7 @@ mod crontab;
 mod guides;
 mod init;
 mod log;
+mod narrow_terminal;
 mod own_file;
 #[cfg(feature = "otel")]
 mod traces;

@@ -32,6 +32,8 @@ static PLACEHOLDERS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
             r"\b[0-9]+h[0-9]{2}m\b|\b[0-9]+m[0-9]{2}s\b|\b[0-9]+\.[0-9]s\b|\b[0-9]+(:[0-9]{2}){1,2}\b",
             "[DURATION]",
         ),
+        // A cell of `history`, or its median, from 10 s on.
+        (r"(^|  median )[0-9]{2}s(…?)$", "${1}[DURATION]${2}"),
         (r"\b[0-9]+(\.[0-9]+)? ms\b", "[MS] ms"),
         (r"(ahead of|behind) the store", "behind the store"),
         (r"\b(Redis|Valkey) [0-9.]+", "$1 [VERSION]"),

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::table::Entry;
 use crate::output::printer::{Printer, print};
-use crate::output::table::columns;
+use crate::output::table::{Shrink, fitted};
 
 const FIRINGS_SHOWN: usize = 3;
 
@@ -59,6 +59,13 @@ pub(super) fn print_table(entries: &[Entry], printer: Printer) {
         }
     }
     if printer.level >= 0 {
-        print(&columns(["NAME", "LINE", "SCHEDULE", "ZONE", "ONCE", "NEXT", "IN WORDS"], rows));
+        let steps = [
+            Shrink::Below("IN WORDS", ""),
+            Shrink::Below("NEXT", "next: "),
+            Shrink::Below("ONCE", "once: "),
+            Shrink::Below("ZONE", "zone: "),
+            Shrink::Below("SCHEDULE", "schedule: "),
+        ];
+        print(&fitted(["NAME", "LINE", "SCHEDULE", "ZONE", "ONCE", "NEXT", "IN WORDS"], rows, &steps));
     }
 }

@@ -78,6 +78,31 @@ fn overdue_job_fails_the_check_unless_paused_or_retired() {
 }
 
 #[test]
+fn only_a_check_for_empty_fails_if_no_job_matches() {
+    let env = Fixture::any_store();
+    run(&env, "run report --once daily -- true");
+    assert_eq!(run(&env, "jobs --check=overdue,failed,late,empty"), (0, String::new()));
+    for selection in ["--namespace other", "backup*", "rep* backup*"] {
+        assert_eq!(run(&env, &format!("jobs --check {selection}")).0, 0, "{selection}");
+        assert_eq!(run(&env, &format!("jobs --check=empty {selection}")).0, 1, "{selection}");
+    }
+}
+
+#[test]
+fn a_pattern_retires_every_matching_job() {
+    let env = Fixture::any_store();
+    for name in ["old:a", "old:b", "report"] {
+        run(&env, &format!("run {name} --once daily -- true"));
+    }
+    assert!(run(&env, "jobs retire old:* --raw-name").1.contains("nothing to retire"));
+    let retired = parse(&run(&env, "jobs retire old:* --json").1);
+    assert_eq!(retired, ["old:a", "old:b"].map(|name| json!({"v": 1, "name": name, "was_listed": true})));
+    assert_eq!(jobs(&env, "*").len(), 1);
+    let (code, text) = run(&env, "jobs retire old:*");
+    assert!(code == 0 && text.contains("nothing to retire"), "{code}: {text}");
+}
+
+#[test]
 fn job_that_never_ran_or_hangs_becomes_overdue() {
     let env = Fixture::any_store();
     let _hung = env.hold(&["--overdue", "10ms"], "sleep 600");
