@@ -153,8 +153,9 @@ export function pauseDialog(initial) {
     {
       label: "Pause",
       run: async ({ pattern, ...body }) => {
-        await request("PUT", "v1/pauses/{name}", { name: pattern, body });
-        return `Paused ${pattern} for ${body.for}.`;
+        const { warnings = [] } = await request("PUT", "v1/pauses/{name}", { name: pattern, body });
+        const caveat = warnings.length > 0 ? ` But ${warnings.join(". And ")}.` : "";
+        return `Paused ${pattern} for ${body.for}.${caveat}`;
       },
     },
   );
