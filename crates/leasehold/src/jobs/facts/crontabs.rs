@@ -52,6 +52,8 @@ pub(crate) struct Load {
 pub(crate) struct Heartbeat {
     pub(crate) key: String,
     pub(crate) version: String,
+    /// Whether a line with a generated name, which a reload has removed, may still start its last firing.
+    pub(crate) has_leaving_lines: bool,
 }
 
 /// What the store has about a crontab.
@@ -67,6 +69,7 @@ pub(crate) struct Versions {
 struct Text {
     load: Option<Load>,
     runs: Option<String>,
+    leaving: bool,
     lines: Lines,
 }
 
@@ -100,7 +103,7 @@ impl<'a> StoredCrontab<'a> {
                 loads.push((millis(marker.age).saturating_add(load.ago_ms), load));
             }
             if let Some(version) = text.runs {
-                heartbeats.push(Heartbeat { key: marker.key, version });
+                heartbeats.push(Heartbeat { key: marker.key, version, has_leaving_lines: text.leaving });
             }
         }
         loads.sort_by_key(|(age, _)| *age);
@@ -108,7 +111,7 @@ impl<'a> StoredCrontab<'a> {
     }
 
     pub(crate) async fn add_heartbeat(&self, heartbeat: &Heartbeat, lasting: Duration) -> Result<()> {
-        let text = json!({"v": 1, "runs": heartbeat.version});
+        let text = json!({"v": 1, "runs": heartbeat.version, "leaving": heartbeat.has_leaving_lines});
         self.put(self.name.clone(), &heartbeat.key, &text, lasting).await
     }
 

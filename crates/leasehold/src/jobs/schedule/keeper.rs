@@ -3,6 +3,7 @@
 //! Without a name, a scheduler knows only its own reloads. With one, it also compares its lines with the versions that the
 //! crontab's other schedulers have loaded, and so learns what a restart has removed.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use super::progress::Progress;
 use crate::client::Leasehold;
 use crate::jobs::decide::scheduler::edits::{self, Departure};
 use crate::jobs::decide::scheduler::waits::{HEARTBEAT_INTERVAL, HEARTBEAT_LIFETIME};
-use crate::jobs::facts::crontabs::{self, Heartbeat, Lines, StoredCrontab, StoredLine, Versions};
+use crate::jobs::facts::crontabs::{self, Heartbeat, Lines, Load, StoredCrontab, StoredLine, Versions};
 use crate::jobs::facts::entry;
 use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
@@ -43,6 +44,10 @@ struct State {
     removed: Lines,
     /// Removed lines whose last run may yet list their job again. Each is ended once more after it has left.
     leaving: Vec<(StoredLine, Progress)>,
+    /// The ids of the replaced loads whose lines the last round has ended, while no scheduler had a leaving line.
+    ended_loads: Vec<String>,
+    /// The jobs whose schedules it may have ended without a notice, because a round was cancelled or has failed.
+    unannounced: BTreeSet<String>,
     /// The keys of its heartbeats that the store may have, oldest first.
     heartbeats: Vec<String>,
     /// When it last found that its own heartbeat had expired. After an outage, so have those of running schedulers.
@@ -61,6 +66,7 @@ impl Keeper {
         state.is_file_empty = is_file_empty;
         state.load_id = crontabs::new_key();
         state.announced_at = None;
+        state.ended_loads.clear();
     }
 
     pub(super) fn remove(&self, line: StoredLine, progress: Progress) {
@@ -97,6 +103,7 @@ impl Keeper {
 
     /// Tells the crontab's other schedulers that this one no longer runs. Otherwise they learn it within a minute.
     pub async fn stop(&self, client: &Leasehold) {
+        drop(self.announce_ends(client).await);
         let Some(Ok(stored)) = self.name.as_ref().map(|name| StoredCrontab::new(client, name)) else {
             return;
         };
@@ -106,7 +113,8 @@ impl Keeper {
 
     fn is_finished(&self, failures: u32) -> bool {
         let state = self.state();
-        let has_work = !state.removed.is_empty() || !state.leaving.is_empty();
+        let has_work =
+            !state.removed.is_empty() || !state.leaving.is_empty() || !state.ended_loads.is_empty();
         if state.lines.is_empty() {
             return !has_work || failures >= MAX_FAILURES_WITHOUT_LINES;
         }
@@ -126,28 +134,69 @@ impl Keeper {
             if self.has_lapsed_lately(client) {
                 return Ok(());
             }
+            let has_leaving_lines = versions.heartbeats.iter().any(|it| it.has_leaving_lines);
             let loads = edits::judge(versions, &self.state().version);
             former.extend(stored.lines_of(&loads.replaced).await?);
             if !former.is_empty() {
                 let mut current = stored.lines_of(&loads.current).await?;
                 current.extend(own.iter().cloned());
-                end_lines(client, &former, &current, true, log).await?;
+                self.end_lines(client, &former, &current, true, log).await?;
             }
-            for load in loads.repeated.iter().chain(&loads.replaced) {
+            let finished = self.note_ended(loads.replaced, has_leaving_lines);
+            for load in loads.repeated.iter().chain(&finished) {
                 stored.remove_load(load).await?;
             }
         } else if !former.is_empty() {
-            end_lines(client, &former, &own, false, log).await?;
+            self.end_lines(client, &former, &own, false, log).await?;
         }
+        self.announce_ends(client).await?;
         let mut state = self.state();
         let left = state.leaving.extract_if(.., |(_, progress)| progress.position().has_left());
         state.removed = left.map(|(line, _)| line).collect();
         Ok(())
     }
 
+    /// Ends the `former` lines that are not `current`, and asks any scheduler that still has one to store it again.
+    async fn end_lines(
+        &self,
+        client: &Leasehold,
+        former: &Lines,
+        current: &Lines,
+        may_retire: bool,
+        log: &impl Fn(&str),
+    ) -> Result<()> {
+        let departures = edits::departures(former, current, may_retire);
+        self.state().unannounced.extend(departures.keys().cloned());
+        try_join_all(departures.iter().map(|(job, departure)| depart(client, job, departure, log))).await?;
+        self.announce_ends(client).await
+    }
+
+    async fn announce_ends(&self, client: &Leasehold) -> Result<()> {
+        let jobs = self.state().unannounced.clone();
+        requests::announce_ends(client, jobs.iter().map(String::as_str).collect()).await?;
+        self.state().unannounced.clear();
+        Ok(())
+    }
+
+    /// Notes that the lines of the `replaced` loads were ended, and returns the loads that the store no longer needs.
+    ///
+    /// A run that starts lists its job again, and its scheduler may be gone a moment later. So a load stays until its lines
+    /// were ended in two rounds in which no scheduler could start one.
+    fn note_ended(&self, mut replaced: Vec<Load>, has_leaving_lines: bool) -> Vec<Load> {
+        if has_leaving_lines {
+            replaced.clear();
+        }
+        let ids = replaced.iter().map(|load| load.id.clone()).collect();
+        let ended_before = std::mem::replace(&mut self.state().ended_loads, ids);
+        replaced.retain(|load| ended_before.contains(&load.id));
+        replaced
+    }
+
     /// Replaces its heartbeat, and returns what the store then has.
     async fn beat(&self, client: &Leasehold, stored: &StoredCrontab<'_>) -> Result<Versions> {
-        let heartbeat = Heartbeat { key: crontabs::new_key(), version: self.state().version.clone() };
+        let has_leaving_lines = self.state().leaving.iter().any(|(line, _)| line.is_generated);
+        let version = self.state().version.clone();
+        let heartbeat = Heartbeat { key: crontabs::new_key(), version, has_leaving_lines };
         let earlier = self.state().heartbeats.clone();
         self.note_heartbeat(&heartbeat);
         stored.add_heartbeat(&heartbeat, HEARTBEAT_LIFETIME).await?;
@@ -156,8 +205,8 @@ impl Keeper {
         if own.is_empty() && !earlier.is_empty() {
             self.state().lapsed_at = Some(client.clock().now());
         }
-        for Heartbeat { key, version: _ } in &own {
-            stored.remove_heartbeat(key).await?;
+        for earlier in &own {
+            stored.remove_heartbeat(&earlier.key).await?;
         }
         self.state().heartbeats = vec![heartbeat.key];
         Ok(versions)
@@ -208,19 +257,6 @@ impl Keeper {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().ignore_poison()
     }
-}
-
-/// Ends the `former` lines that are not `current`, and asks any scheduler that still has one to store it again.
-async fn end_lines(
-    client: &Leasehold,
-    former: &Lines,
-    current: &Lines,
-    may_retire: bool,
-    log: &impl Fn(&str),
-) -> Result<()> {
-    let departures = edits::departures(former, current, may_retire);
-    try_join_all(departures.iter().map(|(job, departure)| depart(client, job, departure, log))).await?;
-    requests::announce_ends(client, departures.keys().map(String::as_str).collect()).await
 }
 
 async fn depart(client: &Leasehold, job: &str, departure: &Departure, log: &impl Fn(&str)) -> Result<()> {

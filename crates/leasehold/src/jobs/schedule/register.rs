@@ -90,8 +90,11 @@ async fn add_to_list(
     }
     let firings = own_firings(job);
     let origin = job.line.as_ref().map(|line| line.origin.clone());
+    // Retiring ends with a removal from the index, which may have come after this scheduler had listed the job again.
+    let may_lack_index = reason == Reason::Ended && known.retired.is_some();
     let is_outdated = |listed: &Definition| {
-        (listed.firings != firings || listed.origin != origin) && known.counts(settings) == Counts::Fully
+        (listed.firings != firings || listed.origin != origin || may_lack_index)
+            && known.counts(settings) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::line::ScheduledJob;
 use crate::jobs::facts::crontabs::{Lines, Load, Versions};
 use crate::jobs::facts::schedules::End;
+use crate::markers::{PeriodSlot, Relation, Work};
 
 /// The longest that a rolling restart is expected to take.
 const ROLLOUT: Duration = Duration::from_secs(86_400);
@@ -30,6 +31,14 @@ pub(crate) fn carries_on(old: &ScheduledJob, new: &ScheduledJob, now: u64) -> bo
 pub(crate) fn replaces_others(job: &ScheduledJob, in_force_for: Duration) -> bool {
     let is_in_named_crontab = job.line.as_ref().is_some_and(|line| line.is_crontab_named);
     !is_in_named_crontab && in_force_for < ROLLOUT
+}
+
+/// Returns whether a job's last run was for the firing of this `slot`, under another version of its schedule.
+///
+/// Markers and attempts last for a few periods of the schedule that wrote them. If `0 * * * *` ran at 02:00 and was rolled
+/// back to `0 2 * * *`, a scheduler that starts at 06:00 finds neither.
+pub(crate) fn has_run_under_other_schedule(slot: &PeriodSlot, last_run: &Work) -> bool {
+    last_run.period != slot.work().period && slot.relation_to(last_run) == Relation::Same
 }
 
 /// The loads of a crontab, as a scheduler with one of its versions judges them.
@@ -104,7 +113,11 @@ mod tests {
             ("the store has lost the scheduler's load", "1", "2", ""),
         ] {
             let load = |version: char| Load { version: version.into(), ..Load::default() };
-            let heartbeat = |version: char| Heartbeat { key: String::new(), version: version.into() };
+            let heartbeat = |version: char| Heartbeat {
+                key: String::new(),
+                version: version.into(),
+                has_leaving_lines: false,
+            };
             let versions = Versions {
                 loads: loads.chars().map(load).collect(),
                 heartbeats: running.chars().map(heartbeat).collect(),
