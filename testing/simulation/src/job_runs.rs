@@ -9,7 +9,7 @@ use std::rc::Rc;
 use leasehold_simulation::jobs::check::{self, Event, Tally, Verdict};
 use leasehold_simulation::jobs::log::Log;
 use leasehold_simulation::jobs::plan::Plan;
-use leasehold_simulation::jobs::{fleet, operators};
+use leasehold_simulation::jobs::{deployments, fleet, operators};
 use serde::{Deserialize, Serialize};
 
 /// Every event must occur within this many scenarios, which is one of each category.
@@ -53,7 +53,7 @@ pub(crate) enum Kind {
     Cron,
     /// The library's scheduling loop, or that of `leasehold cron`.
     Schedulers,
-    /// Either of them, with operators and work that misbehaves.
+    /// Either of them, with operators and work that misbehaves. Then the deployments of a crontab.
     Operators,
 }
 
@@ -94,10 +94,7 @@ pub(crate) fn run(
         Kind::Schedulers => {
             play(Plan::of_schedulers(seed, periods.unwrap_or(SCHEDULER_PERIODS))?, check::schedulers::verify)?
         }
-        Kind::Operators => {
-            let plan = Rc::new(operators::Plan::of(seed, periods.unwrap_or(OPERATOR_PERIODS)));
-            (plan.to_string(), operators::run(&plan)?)
-        }
+        Kind::Operators => (String::new(), run_operators(seed, periods.unwrap_or(OPERATOR_PERIODS))?),
     };
     let mut hasher = DefaultHasher::new();
     hasher.write(events.as_bytes());
@@ -108,6 +105,25 @@ pub(crate) fn run(
         println!("{plan}{events}{summary:#?}");
     }
     Ok(if summary.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Plays the deployments of a crontab, and for some seeds first the incidents of one job. Returns the plans with their
+/// events, and one verdict.
+fn run_operators(seed: u64, periods: u32) -> Result<(String, Verdict), Box<dyn Error>> {
+    let mut text = String::new();
+    let mut verdict = Verdict::default();
+    // Incidents take twice as long. Their plans vary by the seed modulo 4, 5 and 6, so 7 leaves no kind out.
+    if seed % 7 < 3 {
+        let plan = Rc::new(operators::Plan::of(seed, periods));
+        let (events, of_incidents) = operators::run(&plan)?;
+        text = format!("{plan}{events}");
+        verdict = of_incidents;
+    }
+    let plan = Rc::new(deployments::Plan::of(seed));
+    let (events, Verdict { violations, tally }) = deployments::run(&plan)?;
+    verdict.violations.extend(violations);
+    verdict.tally.merge(tally);
+    Ok((format!("{text}{plan}{events}"), verdict))
 }
 
 /// Prints the failures and the totals. `flags` repeat a scenario, together with its seed.

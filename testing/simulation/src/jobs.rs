@@ -4,14 +4,17 @@
 //! link to the store injects the faults. The [checker](check) then reads only the plan and the [`log`], and
 //! takes its periods from a calendar that shares no code with the library.
 //!
-//! The scenarios of [`operators`] share the store, its links and the model of `leasehold cron`, and have their own plan and checks.
+//! The scenarios of [`operators`] and of [`deployments`] share the store, its links and the model of `leasehold cron`, and
+//! have their own plans and checks.
 
 mod calendar;
 pub mod check;
 mod cron;
+pub mod deployments;
 pub mod fleet;
 mod link;
 pub mod log;
 pub mod operators;
+mod pause;
 pub mod plan;
 mod process;

@@ -53,7 +53,7 @@ struct Args {
     /// Lets the library's scheduler start the jobs, through restarts and downtimes.
     #[arg(long, requires = "jobs")]
     schedulers: bool,
-    /// Lets operators pause, forget, trigger, break and edit a job whose work misbehaves.
+    /// Lets operators pause, forget, trigger, break and edit a job whose work misbehaves, and deploy versions of a crontab.
     #[arg(long, requires = "jobs", conflicts_with = "schedulers")]
     operators: bool,
 }

@@ -7,6 +7,7 @@ mod progress;
 mod repeats;
 pub mod schedulers;
 mod starts;
+pub(super) mod stops;
 mod tally;
 #[cfg(test)]
 mod tests;

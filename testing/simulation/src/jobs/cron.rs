@@ -74,12 +74,16 @@ pub(super) struct Line<C> {
 }
 
 /// Starts the children of a line, one at a time.
-struct Children<C> {
+pub(super) struct Children<C> {
     line: Rc<Line<C>>,
     /// A child has this for as long as it runs.
     turn: Arc<Mutex<()>>,
-    last_pid: Cell<u32>,
+    pids: Pids,
 }
+
+/// Numbers the children of one scheduler. Clones share their state.
+#[derive(Clone, Default)]
+pub(super) struct Pids(Rc<Cell<u32>>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exit {
@@ -90,6 +94,24 @@ enum Exit {
 impl<'a> Started<'a> {
     pub(super) fn of(run: &'a JobRun) -> Self {
         Self { lease: run.lease(), attempt: run.attempt(), period_start: run.period_start() }
+    }
+}
+
+impl Pids {
+    fn take(&self) -> u32 {
+        self.0.set(self.0.get() + 1);
+        FIRST_PID + self.0.get()
+    }
+}
+
+impl<C> Children<C> {
+    pub(super) fn new(line: Rc<Line<C>>, pids: Pids) -> Self {
+        Self { line, turn: Arc::default(), pids }
+    }
+
+    /// Waits until no child runs.
+    pub(super) async fn wait(&self) {
+        drop(self.turn.lock().await);
     }
 }
 
@@ -109,8 +131,7 @@ impl<C: Command> Launcher for Children<C> {
     }
 
     fn start(&self, firing: &Firing, turn: Self::Turn) -> impl Future<Output = TryResult> {
-        let pid = self.last_pid.get() + 1;
-        self.last_pid.set(pid);
+        let pid = self.pids.take();
         let firing = serde_json::json!(firing).to_string();
         let child = spawn_local(self.line.clone().run_child(firing, pid, turn));
         async move {
@@ -132,12 +153,12 @@ impl<C: Command> Line<C> {
     ) -> Result<(), Box<dyn Error>> {
         let progress = Progress::new(client.clock().wall_micros());
         let mut scheduler = Scheduler::new(client.clone(), self.job()?, progress, |_| {})?;
-        let children = Children { line: Rc::new(self), turn: Arc::default(), last_pid: Cell::new(FIRST_PID) };
+        let children = Children::new(Rc::new(self), Pids::default());
         if retired.run_until_cancelled(Box::pin(scheduler.run(&children))).await.is_some() {
             return Err("the scheduler's client was closed".into());
         }
         drop(scheduler);
-        drop(children.turn.lock().await);
+        children.wait().await;
         Ok(())
     }
 
@@ -154,7 +175,7 @@ impl<C: Command> Line<C> {
         Ok(JobSettings::resolve(self.options.clone(), &LockSettings::default(), Rules::Command)?)
     }
 
-    fn job(&self) -> Result<ScheduledJob, Box<dyn Error>> {
+    pub(super) fn job(&self) -> Result<ScheduledJob, Box<dyn Error>> {
         let settings = self.settings()?;
         let once = settings.once.as_ref().ok_or("the line has no period")?;
         Ok(ScheduledJob {
@@ -168,6 +189,7 @@ impl<C: Command> Line<C> {
             task: Some(b"make report".to_vec()),
             siblings: Arc::default(),
             overrun_advice: "",
+            line: None,
         })
     }
 

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::{Call, Event, MAX_TAKEOVERS, PROMPT, Verdict, Work};
+use super::{Call, Event, MAX_TAKEOVERS, PROMPT, Verdict, Work, stops};
 use crate::jobs::log::{Ending, Log, Run};
 use crate::jobs::plan::{Caller, Fault};
 
@@ -85,7 +85,11 @@ fn next_attempt_due(work: &Work<'_>, time: i64) -> Option<i64> {
         let outages = work.log.outages.iter().filter(|outage| outage.from <= time);
         outages.map(|outage| outage.to).fold(last.to, i64::max) + work.retry_delay(failures)
     });
-    (!is_over).then_some(due)
+    // A stop may have ended an attempt before its work.
+    let stopped = work.calls.iter().filter_map(|call| call.process.time_of(Fault::Stop));
+    let stopped: Vec<_> = stopped.filter(|at| *at <= time).collect();
+    let resumed = stopped.iter().max().map_or(0, |last| last + stops::delay_after(stopped.len()));
+    (!is_over).then_some(due.max(resumed))
 }
 
 /// Counts the faults up to `time` that may have left an attempt without its ending.

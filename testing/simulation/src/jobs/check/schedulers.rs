@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::repeats::Success;
-use super::{Event, MAX_TAKEOVERS, PROMPT, Verdict, check_overlaps, progress};
+use super::{Event, MAX_TAKEOVERS, PROMPT, Verdict, check_overlaps, progress, stops};
 use crate::jobs::calendar::{MINUTE, timestamp};
 use crate::jobs::log::{Ending, Log, Outcome, Process, Run};
 use crate::jobs::plan::{Line, Plan};
@@ -78,6 +78,13 @@ impl Firing<'_> {
             let failures =
                 earlier.iter().filter(|(_, it)| it.ending == Ending::Failed && is_undisturbed(it)).count();
             let deaths = earlier.iter().filter(|(_, it)| it.ending == Ending::Killed).count();
+            let stopped = earlier.iter().filter(|(_, it)| it.ending == Ending::Stopped).count();
+            // After an outage, the store may have taken a stop for a death.
+            let has_outage =
+                self.log.outages.iter().any(|it| it.from <= run.from && self.time.start <= it.to);
+            let is_in_backoff = earlier.last().is_some_and(|(_, last)| {
+                last.ending == Ending::Stopped && run.from < last.to + stops::delay_after(stopped)
+            });
             // A fault may have ended an attempt before its work.
             let may_be_attempted =
                 index > 0 || self.faults_in(self.time.start, run.from) > 0 && run.attempt > 1;
@@ -89,6 +96,8 @@ impl Firing<'_> {
                 return Err("it has started again after its success");
             } else if failures > self.line.retries as usize {
                 return Err("it has started again with no retry left");
+            } else if is_in_backoff && !has_outage {
+                return Err("it was resumed before the delay for its stops was over");
             } else if deaths > MAX_TAKEOVERS {
                 return Err("it was taken over after a third death");
             } else if self.lateness(process) > limit && !may_be_attempted {

@@ -3,13 +3,12 @@
 use std::error::Error;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::try_join;
-use leasehold::config::{Config, Pattern};
+use leasehold::config::Config;
 use leasehold::history::RecordText;
-use leasehold::jobs::{self, list, pauses};
-use leasehold::{JobRun, Leasehold, Ledger as _, LockName, Marker, MarkerKind, RecordId, Token};
+use leasehold::jobs::{self, list};
+use leasehold::{JobRun, Leasehold, Ledger as _, LockName, RecordId, Token};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +20,7 @@ use crate::jobs::calendar::timestamp;
 use crate::jobs::fleet::{duration, millis};
 use crate::jobs::link::Link;
 use crate::jobs::log::Outage;
+use crate::jobs::pause;
 
 /// When a pause or a plain lock begins that comes before the firing on every host. Like the next four, it counts from
 /// the firing.
@@ -147,25 +147,11 @@ impl Director {
 
     /// Does what `leasehold pause` does, then `meanwhile`, and at the time `until` what `leasehold resume` does.
     async fn pause(&self, until: i64, meanwhile: impl Future<Output = Acted>) -> Acted {
-        let store = &self.stage.world.store;
-        let pattern = Pattern::parse(NAME)?;
-        let marker = Marker {
-            kind: MarkerKind::Pause,
-            name: pauses::name(&self.client)?,
-            key: NAME.to_owned(),
-            by: self.client.owner().id(),
-            text: r#"{"v":1}"#.to_owned(),
-            lasting: duration(PERIOD),
-            age: Duration::ZERO,
-        };
-        store.mark(&marker).await?;
         self.stage.journal.borrow_mut().pauses.push(self.stage.now()..until);
-        pauses::remember(&self.client, &pattern, marker.lasting).await;
+        pause::begin(&self.stage.world, &self.client, NAME).await?;
         meanwhile.await?;
         self.stage.sleep_until(until).await;
-        pauses::remember(&self.client, &pattern, Duration::ZERO).await;
-        store.unmark(marker.kind, &marker.name, &marker.key).await?;
-        Ok(())
+        pause::end(&self.stage.world, &self.client, NAME).await
     }
 
     /// Forgets the period. Without schedulers, the hosts then call the job again.

@@ -2,7 +2,7 @@
 
 use super::{Round, failures, has_succeeded, is_failure};
 use crate::jobs::calendar::MINUTE;
-use crate::jobs::check::PROMPT;
+use crate::jobs::check::{PROMPT, stops};
 use crate::jobs::operators::journal::{Ending, Process, Run};
 use crate::jobs::operators::plan::{Incident, MAX_SKEW, PERIOD, SECOND};
 
@@ -56,7 +56,12 @@ fn next(round: &Round<'_>, earlier: &[&Run], run: Option<&Run>) -> Next {
             let due = round.end_of(last) + (plan.retry_delay << (failures - 1));
             Next::Due(due, due)
         }
-        Ending::Killed | Ending::Stopped | Ending::Lost => Next::Due(last.to, last.to),
+        Ending::Stopped => {
+            let stopped = earlier.iter().filter(|run| run.ending == Ending::Stopped).count();
+            let due = last.to + stops::delay_after(stopped);
+            Next::Due(due, due)
+        }
+        Ending::Killed | Ending::Lost => Next::Due(last.to, last.to),
     }
 }
 

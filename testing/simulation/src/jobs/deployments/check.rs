@@ -1,0 +1,46 @@
+//! Judges the journal of a crontab's deployments. It knows nothing of markers, or of how versions are stored.
+//!
+//! 1. A firing that all versions of a job have completes exactly once, and any other at most once: [`firings`].
+//! 2. No line runs a firing from before it was there, or one that a pause has skipped: [`firings`].
+//! 3. Five stops of a firing are resumed at once, and later ones after their delay: [`firings`].
+//! 4. A job that a running scheduler has is listed, and a deployment raises no alert for it: [`listings`].
+//! 5. A generated name that was removed leaves the list, and never counts as missed or failed: [`listings`].
+
+mod coverage;
+mod firings;
+mod job;
+mod listings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use self::firings::Firing;
+use self::job::Job;
+use super::journal::Journal;
+use super::plan::Plan;
+use crate::jobs::calendar::timestamp;
+use crate::jobs::check::Verdict;
+
+pub(super) fn verify(plan: &Plan, journal: &Journal) -> Verdict {
+    let mut verdict = Verdict::default();
+    verdict.violations.extend(journal.errors.iter().cloned());
+    let names: BTreeSet<_> = plan.versions.iter().flatten().map(|line| line.job(plan.is_named)).collect();
+    for name in &names {
+        let job = Job::new(plan, journal, name);
+        for firing in Firing::all(&job) {
+            if let Err(rule) = firing.check() {
+                verdict.violations.push(format!("{name}, the firing at {}: {rule}", timestamp(firing.at)));
+            }
+            coverage::count_firing(&firing, &mut verdict.tally);
+        }
+        for listing in &journal.listings {
+            if let Err(rule) = listings::check(&job, listing) {
+                verdict.violations.push(format!("{name}, the list at {}: {rule}", timestamp(listing.at)));
+            }
+        }
+        coverage::count_job(&job, &mut verdict.tally);
+    }
+    coverage::count_rollouts(plan, journal, &mut verdict.tally);
+    verdict
+}

@@ -1,0 +1,80 @@
+//! What a journal says about one job: who had its line at which time, and from when on that was gone.
+
+use std::ops::Range;
+
+use crate::jobs::deployments::crontab::Line;
+use crate::jobs::deployments::journal::{Journal, Load, LoadEnd, Run};
+use crate::jobs::deployments::plan::{Plan, SECOND};
+
+/// The time in which a scheduler tells the store about a load, or starts a run.
+pub(super) const MOMENT: i64 = SECOND / 2;
+/// How often the scheduler of a named crontab looks for versions that nobody runs.
+pub(super) const HEARTBEAT: i64 = 10 * SECOND;
+/// For how long a scheduler that was killed still counts as running.
+const SILENCE: i64 = 30 * SECOND;
+
+pub(super) struct Job<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) journal: &'a Journal,
+    pub(super) name: &'a str,
+    pub(super) runs: Vec<&'a Run>,
+    /// The loads that have the job, each with its line.
+    pub(super) loads: Vec<(&'a Load, &'a Line)>,
+    pub(super) pause: Option<Range<i64>>,
+}
+
+impl<'a> Job<'a> {
+    pub(super) fn new(plan: &'a Plan, journal: &'a Journal, name: &'a str) -> Self {
+        let runs = journal.runs.iter().filter(|run| run.job == name).collect();
+        let loads =
+            journal.loads.iter().filter_map(|load| Some((load, plan.line(load.version, name)?))).collect();
+        let pause = plan.pause.as_ref().filter(|pause| pause.job == name).map(|pause| pause.time.clone());
+        Self { plan, journal, name, runs, loads, pause }
+    }
+
+    pub(super) fn line(&self, version: usize) -> Option<&'a Line> {
+        self.plan.line(version, self.name)
+    }
+
+    pub(super) fn is_scheduled_at(&self, time: i64) -> bool {
+        self.loads.iter().any(|(load, _)| load.covers(time, time))
+    }
+
+    /// Returns whether the selected lines were certainly not there at `time`: nobody had loaded one yet, or a load had
+    /// replaced or removed them. Stopping a scheduler removes nothing.
+    pub(super) fn is_absent_at(&self, time: i64, is_selected: impl Fn(&Line) -> bool) -> bool {
+        let selected = self.loads.iter().filter(|(load, line)| load.from <= time && is_selected(line));
+        selected.into_iter().all(|(load, line)| self.is_replaced_by(time, load, line))
+    }
+
+    /// Returns whether the line of the `old` load has ended, and some scheduler must have noticed that by `time`.
+    fn is_replaced_by(&self, time: i64, old: &Load, old_line: &Line) -> bool {
+        let loads = &self.journal.loads;
+        let mut later = loads.iter().filter(|load| load.from > old.from);
+        if self.plan.is_named {
+            let gone_at = self.signed_off_at(old);
+            return later.any(|load| {
+                let looks_at =
+                    if load.from > gone_at + MOMENT { load.from } else { gone_at + HEARTBEAT + MOMENT };
+                looks_at + MOMENT < load.to.min(time)
+            });
+        }
+        // Without a name, a scheduler knows only its own reloads, and the schedules of the jobs that it has.
+        later.any(|load| {
+            let schedule = self.line(load.version).map(|line| line.schedule);
+            let has_had_line = self.loads.iter().any(|(own, line)| {
+                own.process == load.process && own.to == load.from && line.schedule == old_line.schedule
+            });
+            let ends_it = schedule != Some(old_line.schedule) && (has_had_line || schedule.is_some());
+            ends_it && load.from >= old.to && load.from + MOMENT < load.to.min(time)
+        })
+    }
+
+    /// Returns from when on the other schedulers can know that a load has ended.
+    fn signed_off_at(&self, load: &Load) -> i64 {
+        let is_killed_with_it = |other: &Load| {
+            other.process == load.process && other.end == Some(LoadEnd::Killed) && other.to < load.to + MOMENT
+        };
+        if self.journal.loads.iter().any(is_killed_with_it) { load.to + SILENCE } else { load.to }
+    }
+}

@@ -1,0 +1,103 @@
+//! Checks which jobs the list has, and its alerts.
+
+use super::firings::GRACE;
+use super::job::{HEARTBEAT, Job, MOMENT};
+use crate::jobs::check::stops::ALERTING_STOP;
+use crate::jobs::deployments::crontab::is_generated;
+use crate::jobs::deployments::journal::{Ending, Health, Listing, Run};
+use crate::jobs::deployments::plan::SECOND;
+
+/// How long a scheduler may take to list a job that another has retired just as it was loaded.
+const RELISTING: i64 = 6 * SECOND;
+
+pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str> {
+    let at = listing.at;
+    let Some(health) = listing.jobs.get(job.name).copied() else {
+        return if must_be_listed(job, at) {
+            Err("it is missing, although it was not retired")
+        } else {
+            Ok(())
+        };
+    };
+    if must_be_retired(job, at) {
+        return Err("it is still listed, although its line was removed");
+    }
+    let undone = undone_runs(job, at);
+    if let Some(alerting) = undone.iter().filter(|run| run.ending == Ending::Stopped).nth(ALERTING_STOP - 1) {
+        let is_waiting = alerting.to + MOMENT < at
+            && !job.runs.iter().any(|run| (run.from - MOMENT..run.to + MOMENT).contains(&at));
+        return if is_waiting && health != Health::Failed { Err("it hides the tenth stop") } else { Ok(()) };
+    }
+    // A single read takes a run whose host has died for a failure. Only `serve` waits for a takeover.
+    let has_vanished = !job.plan.reader_remembers
+        && health == Health::Failed
+        && undone.last().is_some_and(|run| run.ending == Ending::Killed);
+    if health == Health::Fine || has_vanished || was_unattended(job, at) {
+        return Ok(());
+    }
+    if job.is_scheduled_at(at) {
+        // The checks of the firings decide whether such work had to be resumed.
+        let is_true = health == Health::Failed && undone.last().is_some_and(|run| run.to + GRACE < at);
+        return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
+    }
+    // Stopping the schedulers removes nothing. Only a load without the line does.
+    let newest = job.journal.loads.iter().rfind(|load| load.from <= at);
+    let is_removed = newest.is_some_and(|load| job.line(load.version).is_none());
+    if is_generated(job.name) && is_removed {
+        Err("it counts as missed or failed after its removal")
+    } else {
+        Ok(())
+    }
+}
+
+fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
+    if !is_generated(job.name) {
+        return job.loads.iter().any(|(load, _)| load.from + MOMENT < load.to.min(at));
+    }
+    job.loads.iter().any(|(first, _)| {
+        let mut since = job
+            .journal
+            .loads
+            .iter()
+            .filter(|it| it.process == first.process && it.from >= first.from && it.from <= at);
+        first.from + RELISTING < at
+            && at <= job.journal.up_until(first.process)
+            && since.all(|load| job.line(load.version).is_some())
+    })
+}
+
+pub(super) fn must_be_retired(job: &Job<'_>, at: i64) -> bool {
+    // A removed line still starts a firing that was due, which lists its job until a scheduler looks again.
+    let last_start = job.runs.iter().rfind(|run| run.from < at + MOMENT).map_or(0, |run| run.from);
+    let has_looked = job
+        .journal
+        .loads
+        .iter()
+        .any(|load| load.from.max(last_start) + HEARTBEAT + 2 * MOMENT < load.to.min(at));
+    is_generated(job.name) && job.is_absent_at(at, |_| true) && has_looked
+}
+
+fn last_success<'a>(job: &Job<'a>, at: i64) -> Option<&'a Run> {
+    job.runs.iter().copied().rfind(|run| run.ending == Ending::Completed && run.to + MOMENT < at)
+}
+
+/// Returns the runs that were interrupted since the last success.
+fn undone_runs<'a>(job: &Job<'a>, at: i64) -> Vec<&'a Run> {
+    let since = last_success(job, at).map_or(0, |run| run.to);
+    job.runs
+        .iter()
+        .copied()
+        .filter(|run| run.ending != Ending::Completed && (since..=at).contains(&run.to))
+        .collect()
+}
+
+/// Returns whether, since its last success, nobody has scheduled or retired the job for longer than the grace.
+fn was_unattended(job: &Job<'_>, at: i64) -> bool {
+    let since = last_success(job, at).map_or(0, |run| run.from);
+    let mut attending: Vec<_> = job.journal.loads.iter().collect();
+    attending.retain(|load| is_generated(job.name) || job.line(load.version).is_some());
+    attending.iter().any(|last| {
+        let until = last.to + GRACE - MOMENT;
+        (since..at).contains(&until) && !attending.iter().any(|load| load.overlaps(last.to + 1, until))
+    })
+}

@@ -1,0 +1,225 @@
+//! Shows the checker written journals that break its rules. Times are seconds after a whole hour.
+
+use super::verify;
+use crate::jobs::calendar::HOUR;
+use crate::jobs::deployments::crontab::{Form, Line, Schedule};
+use crate::jobs::deployments::journal::Ending::{self, Completed, Lost, Stopped};
+use crate::jobs::deployments::journal::{Health, Journal, Listing, Load, LoadEnd, Run};
+use crate::jobs::deployments::plan::{Pause, Plan, SECOND};
+
+const START: i64 = -200;
+const END: i64 = 500;
+/// Its only firing in a case is at 0.
+const OLD: Line = Line {
+    program: 0,
+    form: Form::Unnamed,
+    schedule: Schedule::every(30),
+    release: 0,
+    argument: 0,
+    work: SECOND,
+};
+/// It has that firing too.
+const EDITED: Line = Line { schedule: Schedule::every(20), release: 1, ..OLD };
+/// It has no firing in a case.
+const MOVED: Line = Line { schedule: Schedule { first: 15, step: 30 }, ..OLD };
+
+fn at(seconds: i64) -> i64 {
+    1_800_000_000_000 + seconds * SECOND
+}
+
+/// One host with a named crontab.
+struct Case {
+    plan: Plan,
+    journal: Journal,
+    job: String,
+}
+
+impl Case {
+    fn of(lines: &[Line]) -> Self {
+        let plan = Plan {
+            seed: 0,
+            is_named: true,
+            hosts: 1,
+            catch_up: 0,
+            start: at(START),
+            versions: Vec::new(),
+            rollouts: Vec::new(),
+            pause: None,
+            self_restarts: 0,
+            reader_remembers: false,
+        };
+        let journal = Journal { end: at(END), ..Journal::default() };
+        Self { plan, journal, job: String::new() }.load(0, START, lines)
+    }
+
+    fn load(mut self, process: usize, time: i64, lines: &[Line]) -> Self {
+        let is_reload = self.journal.loads.iter().any(|load| load.process == process);
+        let version = self.plan.versions.len();
+        self.plan.versions.push(lines.to_vec());
+        self.journal.loads.push(Load { process, version, is_reload, from: at(time), to: at(END), end: None });
+        if let Some(line) = lines.first() {
+            self.job = line.job(true);
+        }
+        self
+    }
+
+    fn reload(mut self, time: i64, lines: &[Line]) -> Self {
+        let process = self.journal.loads.last().unwrap().process;
+        self.journal.end_load(process, LoadEnd::Reloaded, at(time));
+        self.load(process, time, lines)
+    }
+
+    fn restart(mut self, stop: i64, start: i64, lines: &[Line]) -> Self {
+        let process = self.journal.loads.last().unwrap().process;
+        self.journal.end_load(process, LoadEnd::Stopped, at(stop));
+        self.load(process + 1, start, lines)
+    }
+
+    /// Adds a run of one second for the firing at 0, under the last load.
+    fn run(mut self, time: i64, ending: Ending) -> Self {
+        let Load { process, version, .. } = *self.journal.loads.last().unwrap();
+        let job = self.job.clone();
+        self.journal.runs.push(Run {
+            process,
+            version,
+            job,
+            firing: at(0),
+            from: at(time),
+            to: at(time + 1),
+            ending,
+        });
+        self
+    }
+
+    fn catching_up(mut self) -> Self {
+        self.plan.catch_up = HOUR;
+        self
+    }
+
+    fn paused(mut self, from: i64, to: i64) -> Self {
+        self.plan.pause = Some(Pause { job: self.job.clone(), time: at(from)..at(to) });
+        self
+    }
+
+    fn listed(mut self, time: i64, health: Option<Health>) -> Self {
+        let jobs = health.into_iter().map(|health| (self.job.clone(), health)).collect();
+        self.journal.listings.push(Listing { at: at(time), jobs });
+        self
+    }
+
+    #[track_caller]
+    fn assert_passes(&self) {
+        assert_eq!(verify(&self.plan, &self.journal).violations, [""; 0]);
+    }
+
+    #[track_caller]
+    fn assert_breaks(&self, rule: &str) {
+        let found = verify(&self.plan, &self.journal).violations.join("\n");
+        assert!(found.contains(rule), "expected {rule:?}, found {found:?}");
+    }
+}
+
+#[test]
+fn a_firing_of_both_versions_must_complete() {
+    let stopped = || Case::of(&[OLD]).run(0, Stopped).restart(1, 100, &[EDITED]);
+    stopped().run(100, Completed).assert_passes();
+    stopped().assert_breaks("never completed");
+    stopped().run(200, Completed).assert_breaks("long after it was due");
+    Case::of(&[OLD]).reload(0, &[EDITED]).assert_breaks("never completed");
+    Case::of(&[OLD]).restart(-5, 5, &[EDITED]).assert_breaks("never completed");
+    Case::of(&[OLD]).run(0, Lost).run(2, Completed).assert_breaks("lost its lease");
+}
+
+#[test]
+fn a_firing_of_one_version_need_not_complete() {
+    Case::of(&[OLD]).run(0, Stopped).restart(1, 2, &[MOVED]).assert_passes();
+    Case::of(&[MOVED]).restart(-5, 5, &[OLD]).assert_passes();
+}
+
+#[test]
+fn no_firing_completes_twice() {
+    let done = || Case::of(&[OLD]).run(0, Completed);
+    done().reload(5, &[EDITED]).run(5, Completed).assert_breaks("again after it had completed");
+    done().reload(5, &[]).reload(9, &[OLD]).run(9, Completed).assert_breaks("again after it had completed");
+}
+
+#[test]
+fn a_long_downtime_is_caught_up_only_on_request() {
+    let late = || Case::of(&[OLD]).restart(-5, 100, &[EDITED]);
+    late().assert_passes();
+    late().run(100, Completed).assert_breaks("too late");
+    late().catching_up().assert_breaks("never completed");
+    late().catching_up().run(100, Completed).assert_passes();
+}
+
+#[test]
+fn a_firing_from_before_its_line_must_not_run() {
+    let with_run = Line { form: Form::Run, ..OLD };
+    for case in [
+        Case::of(&[]).reload(5, &[OLD]),
+        Case::of(&[]).reload(5, &[with_run]),
+        Case::of(&[MOVED]).restart(4, 5, &[OLD]),
+        Case::of(&[OLD]).restart(-50, -49, &[]).restart(4, 5, &[OLD]),
+    ] {
+        case.catching_up().run(5, Completed).assert_breaks("was not there");
+    }
+    Case::of(&[]).restart(4, 5, &[with_run]).run(5, Completed).assert_passes();
+    Case::of(&[OLD]).reload(1, &[MOVED]).run(1, Completed).assert_breaks("does not have it");
+}
+
+#[test]
+fn without_a_name_only_a_reload_removes_a_line() {
+    let named = Line { form: Form::Named, ..OLD };
+    let rolled_back = |mut case: Case| {
+        case.plan.is_named = false;
+        case.restart(4, 5, &[named]).run(5, Completed)
+    };
+    rolled_back(Case::of(&[named]).restart(-50, -49, &[])).assert_passes();
+    rolled_back(Case::of(&[named]).reload(-50, &[])).assert_breaks("was not there");
+}
+
+#[test]
+fn a_pause_outlasts_a_deployment() {
+    let skipped = || Case::of(&[OLD]).paused(-9, 9).restart(20, 21, &[EDITED]);
+    skipped().assert_passes();
+    skipped().run(21, Completed).assert_breaks("a pause had skipped it");
+    Case::of(&[OLD])
+        .paused(-9, 9)
+        .restart(-5, 5, &[EDITED])
+        .run(5, Completed)
+        .assert_breaks("during a pause");
+}
+
+#[test]
+fn stops_must_back_off_and_raise_an_alert() {
+    let stopped = |count: usize| {
+        let mut case = Case::of(&[OLD]);
+        for time in [0, 2, 4, 6, 8, 10, 21, 42, 83, 164].into_iter().take(count) {
+            case = case.run(time, Stopped).restart(time + 1, time + 2, &[OLD]);
+        }
+        case
+    };
+    stopped(5).run(19, Completed).assert_breaks("long after it was due");
+    stopped(6).run(12, Completed).assert_breaks("before it was due");
+    stopped(10).assert_breaks("never completed");
+    stopped(10).run(325, Completed).listed(200, Some(Health::Failed)).assert_passes();
+    stopped(10).run(325, Completed).listed(200, Some(Health::Fine)).assert_breaks("hides the tenth stop");
+}
+
+#[test]
+fn a_removed_name_must_leave_the_list_quietly() {
+    let removed = || Case::of(&[OLD]).run(0, Stopped).restart(1, 1, &[]);
+    removed().listed(2, Some(Health::Fine)).listed(30, None).assert_passes();
+    removed().listed(30, Some(Health::Fine)).assert_breaks("still listed");
+    removed().listed(2, Some(Health::Missed)).assert_breaks("after its removal");
+    removed().listed(2, Some(Health::Failed)).assert_breaks("after its removal");
+}
+
+#[test]
+fn a_scheduled_job_must_stay_listed_without_an_alert() {
+    let done = || Case::of(&[OLD]).run(0, Completed);
+    done().load(1, 10, &[]).listed(30, Some(Health::Fine)).assert_passes();
+    done().load(1, 10, &[]).listed(30, None).assert_breaks("is missing");
+    done().reload(10, &[EDITED]).listed(11, None).assert_breaks("is missing");
+    done().reload(10, &[EDITED]).listed(30, Some(Health::Missed)).assert_breaks("no work is missing");
+}

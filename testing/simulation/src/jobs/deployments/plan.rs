@@ -1,0 +1,230 @@
+//! What a seed decides: the versions of the crontab, their rollouts, and a pause. Times are in milliseconds.
+
+mod rare;
+
+use std::fmt;
+use std::ops::Range;
+
+use fastrand::Rng;
+
+use super::crontab::{Form, Line, Schedule};
+use crate::jobs::calendar::{DAY, HOUR, MINUTE, timestamp};
+use crate::jobs::plan::{EARLIEST_START, pick};
+
+pub(super) const SECOND: i64 = 1000;
+pub(super) const TTL: i64 = 15 * SECOND;
+/// Two of these may share all the firings of one, some firings, or none.
+const SCHEDULES: [Schedule; 5] = [
+    Schedule::every(1),
+    Schedule::every(2),
+    Schedule { first: 1, step: 2 },
+    Schedule::every(3),
+    Schedule::every(6),
+];
+const ROLLOUTS: usize = 3;
+/// One in this many seeds has each of the [`rare`] plans.
+const RARE_EVERY: u64 = 25;
+
+/// A scenario.
+#[derive(Debug)]
+pub struct Plan {
+    pub(super) seed: u64,
+    /// Whether the schedulers have `--name`.
+    pub(super) is_named: bool,
+    pub(super) hosts: usize,
+    pub(super) catch_up: i64,
+    /// When the hosts start with the first version.
+    pub(super) start: i64,
+    pub(super) versions: Vec<Vec<Line>>,
+    pub(super) rollouts: Vec<Rollout>,
+    pub(super) pause: Option<Pause>,
+    /// This many of the first runs restart their own scheduler.
+    pub(super) self_restarts: usize,
+    /// Whether the reader of the list remembers its last read, as `serve` does.
+    pub(super) reader_remembers: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rollout {
+    /// When it begins, unless the one before it is still under way.
+    pub(super) at: i64,
+    pub(super) version: usize,
+    /// The number of hosts that it reaches.
+    pub(super) hosts: usize,
+    pub(super) method: Method,
+    /// The time between two of its steps.
+    pub(super) gap: i64,
+    pub(super) stop: Stop,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Method {
+    Reload,
+    StopThenStart,
+    NewBeforeOld,
+    /// All old schedulers stop, and the new ones start after a downtime.
+    Recreate {
+        downtime: i64,
+    },
+}
+
+/// How a scheduler is ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// It stops the runs that have not ended after this time.
+    Drain(i64),
+    Kill,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Pause {
+    pub(super) job: String,
+    pub(super) time: Range<i64>,
+}
+
+impl Plan {
+    /// Generates the scenario of a seed.
+    #[must_use]
+    pub fn of(seed: u64) -> Self {
+        let rng = &mut Rng::with_seed(seed).fork();
+        let hour = EARLIEST_START + rng.i64(0..365) * DAY + rng.i64(0..24) * HOUR;
+        let lines = vec![draw_line(0, rng), draw_line(1, rng)];
+        let mut plan = Self {
+            seed,
+            is_named: rng.u8(..3) > 0,
+            hosts: pick(rng, &[1, 1, 2, 2, 3]),
+            catch_up: pick(rng, &[0, HOUR]),
+            start: hour - rng.i64(15 * SECOND..30 * SECOND),
+            versions: vec![lines],
+            rollouts: Vec::new(),
+            pause: None,
+            self_restarts: 0,
+            reader_remembers: rng.bool(),
+        };
+        match seed % RARE_EVERY {
+            1 => return rare::restart_loop(plan, rng),
+            2 => return rare::brief_edit(plan, hour, rng),
+            3 => return rare::late_last_run(plan, hour, rng),
+            4 => return rare::removal_at_firing(plan, hour, rng),
+            5 => return rare::hasty_rollbacks(plan, hour, rng),
+            _ => {}
+        }
+        plan.draw_rollouts(hour, rng);
+        if rng.u8(..3) == 0 {
+            let job = pick(rng, &plan.versions[0]).job(plan.is_named);
+            let from = plan.start + rng.i64(0..2) * MINUTE + SECOND;
+            plan.pause = Some(Pause { job, time: from..from + rng.i64(40 * SECOND..3 * MINUTE) });
+        }
+        plan
+    }
+
+    /// Returns the line that a version has for a job.
+    pub(super) fn line(&self, version: usize, job: &str) -> Option<&Line> {
+        self.versions[version].iter().find(|line| line.job(self.is_named) == job)
+    }
+
+    fn draw_rollouts(&mut self, mut minute: i64, rng: &mut Rng) {
+        let mut previous = 0;
+        let mut current = 0;
+        for index in 0..ROLLOUTS {
+            let is_rollback = index > 0 && rng.u8(..5) < 2;
+            let version = if is_rollback { previous } else { self.add_version(current, rng) };
+            previous = current;
+            current = version;
+            let downtime = rng.i64(SECOND..100 * SECOND);
+            let restart =
+                pick(rng, &[Method::StopThenStart, Method::NewBeforeOld, Method::Recreate { downtime }]);
+            // A firing is given up after its third death.
+            let may_kill = self.hosts < 3 && self.rollouts.iter().all(|rollout| rollout.stop != Stop::Kill);
+            let drain = Stop::Drain(pick(rng, &[0, 0, 20 * SECOND]));
+            let is_partial = index + 1 < ROLLOUTS && rng.u8(..4) == 0;
+            let longest_gap = pick(rng, &[100, 5 * SECOND, 20 * SECOND]);
+            self.rollouts.push(Rollout {
+                at: minute + draw_offset(rng),
+                version,
+                hosts: if is_partial { 1 } else { self.hosts },
+                method: if rng.u8(..5) < 2 { Method::Reload } else { restart },
+                gap: rng.i64(1..longest_gap),
+                stop: if may_kill && rng.u8(..6) == 0 { Stop::Kill } else { drain },
+            });
+            minute += pick(rng, &[0, 1, 1, 2, 2]) * MINUTE;
+        }
+    }
+
+    /// Adds an edited copy of a version, and returns its index.
+    fn add_version(&mut self, base: usize, rng: &mut Rng) -> usize {
+        let version = self.versions.len();
+        let mut lines = self.versions[base].clone();
+        let has_new_folder = rng.bool();
+        for line in &mut lines {
+            if has_new_folder {
+                line.release = version;
+            }
+            if rng.u8(..4) == 0 {
+                line.argument = version;
+            }
+            if rng.bool() {
+                line.schedule = pick(rng, &SCHEDULES);
+            }
+        }
+        if lines.len() > 1 && rng.u8(..3) == 0 {
+            lines.remove(rng.usize(..lines.len()));
+        }
+        if lines.len() < 3 && rng.u8(..4) == 0 {
+            lines.push(draw_line(self.versions[0].len() + version, rng));
+        }
+        self.versions.push(lines);
+        version
+    }
+}
+
+fn draw_line(program: usize, rng: &mut Rng) -> Line {
+    let longest_work = pick(rng, &[SECOND, 10 * SECOND, 20 * SECOND, 90 * SECOND]);
+    Line {
+        program,
+        form: pick(rng, &[Form::Unnamed, Form::Unnamed, Form::Named, Form::Run]),
+        schedule: pick(rng, &SCHEDULES),
+        release: 0,
+        argument: 0,
+        work: rng.i64(longest_work / 3..longest_work),
+    }
+}
+
+/// Returns how long after a whole minute a rollout begins: just before a firing, while its run starts, during that, or later.
+fn draw_offset(rng: &mut Rng) -> i64 {
+    match rng.u8(..4) {
+        0 => rng.i64(-5 * SECOND..0),
+        1 => rng.i64(-20..100),
+        2 => rng.i64(0..8 * SECOND),
+        _ => rng.i64(0..MINUTE),
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { is_named, hosts, catch_up, self_restarts, .. } = self;
+        writeln!(
+            f,
+            "deployments: {hosts} hosts, named: {is_named}, catch_up {catch_up}, {self_restarts} self-restarts"
+        )?;
+        for (version, lines) in self.versions.iter().enumerate() {
+            for line in lines {
+                let job = line.job(*is_named);
+                writeln!(
+                    f,
+                    "version {version}: {} {} ({:?}, {job})",
+                    line.schedule,
+                    line.command(),
+                    line.form
+                )?;
+            }
+        }
+        for Rollout { at, version, hosts, method, gap: _, stop } in &self.rollouts {
+            writeln!(f, "{:.3}: version {version} to {hosts} hosts, {method:?}, {stop:?}", timestamp(*at))?;
+        }
+        if let Some(Pause { job, time }) = &self.pause {
+            writeln!(f, "{job} is paused from {} to {}", timestamp(time.start), timestamp(time.end))?;
+        }
+        Ok(())
+    }
+}
