@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use leasehold::jobs::idempotent::Fingerprint;
+use leasehold::{Code, ConfigError};
 
 use super::line::Parts;
 use crate::context::crontab::shell_words::{Script, Word};
@@ -19,15 +20,16 @@ const RELEASE_DIGITS: usize = 8;
 const PATH_ENDS: &str = "\"'`;&|<>()=";
 
 /// Parses the value of `--name`.
-pub(super) fn parse_crontab_name(text: &str) -> Result<String, String> {
+pub(super) fn parse_crontab_name(text: &str) -> Result<String, ConfigError> {
     let name = text.trim();
     if !is_safe(name) || name.len() > MAX_CRONTAB_NAME_BYTES {
-        return Err(format!(
-            "write up to {MAX_CRONTAB_NAME_BYTES} letters, digits, dots, - and _, and start with a letter or digit"
-        ));
+        let help = format!(
+            "write up to {MAX_CRONTAB_NAME_BYTES} ASCII letters, digits, dots, - and _, and start with a letter or digit"
+        );
+        return Err(ConfigError::new("a crontab cannot have this name").code(Code::VALUE).help(help));
     }
     if name == "lh" {
-        return Err("that name is reserved; choose another".to_owned());
+        return Err(ConfigError::new("this name is reserved").code(Code::VALUE).help("choose another"));
     }
     Ok(name.to_owned())
 }

@@ -47,6 +47,12 @@ fn a_named_crontab_ignores_release_folders_unless_only_they_tell_lines_apart() {
 }
 
 #[test]
+fn a_bad_name_for_a_crontab_says_what_is_valid() {
+    let output = Fixture::sqlite().run(&["cron", "--name", "my app", "crontab"]);
+    assert!(output.exit_code() == 64 && output.stderr.contains("letters, digits"), "{output:?}");
+}
+
+#[test]
 fn a_name_shows_no_argument() {
     let lines = [
         ("mongodump --password secret", "mongodump"),
