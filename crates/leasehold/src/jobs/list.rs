@@ -13,9 +13,8 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use leasehold_core::{Error, LockName, Marker, Result, StoreUrl, Token};
 
-pub use self::blocked::Blocker;
 use self::status::AGE_TOLERANCE;
-pub use self::status::{DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
+pub use self::status::{Blocker, DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
 use self::vanished::Verdict;
 use super::facts::definition::{COMPARED_AT, Definition};
 use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};

@@ -18,7 +18,7 @@ const ALERTING_STOP: u32 = 10;
 
 /// Returns how many attempts were stopped, including the one with this count. Older versions write attempts too, so no
 /// field can have that number.
-fn stops(count: Count) -> u32 {
+pub(crate) fn stops(count: Count) -> u32 {
     count.number.saturating_sub(count.failures).saturating_sub(count.losses)
 }
 

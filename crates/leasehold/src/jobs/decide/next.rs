@@ -200,6 +200,12 @@ impl<'a> Situation<'a> {
 
     /// The rules for a firing that the scheduler was not up for, and that nobody has begun.
     fn if_too_late(&self, late: LateStart) -> Option<Next> {
+        // Markers and attempts last for a few periods of the schedule that wrote them. If `0 * * * *` ran at 02:00 and was
+        // rolled back to `0 2 * * *`, a scheduler that starts at 06:00 finds neither.
+        if self.facts.has_started_before_edit {
+            // That run may have begun during the first look. The second then finds its attempt.
+            return Some(if self.observations.looks > 1 { PASS } else { Next::Wait(self.now) });
+        }
         let has_grace = match late.grace {
             Grace::Always => true,
             Grace::IfInForce => self.facts.was_scheduled,

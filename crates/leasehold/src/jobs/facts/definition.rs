@@ -44,6 +44,9 @@ pub(crate) struct Definition {
     /// Where its scheduler has read it, such as `crontab line 12`. Never its command, which may hold a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<String>,
+    /// When a scheduler changed the period, by its wall clock, if no work was due then. No earlier firing is expected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) edited_at_ms: Option<u64>,
 }
 
 /// What a run is to the job that the list has under its name.
@@ -92,6 +95,12 @@ impl Definition {
         })
     }
 
+    /// Returns the wall-clock time after which its next period is due, given the time of its last success.
+    pub(crate) fn due_after(&self, succeeded_at: u64) -> u64 {
+        let covered = succeeded_at.saturating_add(self.tolerance_ms.saturating_mul(1000));
+        covered.max(self.edited_at_ms.unwrap_or(0).saturating_mul(1000))
+    }
+
     /// Returns whether only runs with its period count for it.
     pub(crate) fn ignores_other_runs(&self) -> bool {
         self.records_slots && self.period.is_some()
@@ -129,6 +138,9 @@ impl Definition {
         self.overdue_ms = self.overdue_ms.or(if keeps_period { old.overdue_ms } else { Some(0) });
         self.is_scheduled |= old.is_scheduled && keeps_period;
         self.firings = old.firings.clone().filter(|_| keeps_period);
+        if keeps_period {
+            self.edited_at_ms = old.edited_at_ms;
+        }
         self.origin = self.origin.or_else(|| old.origin.clone());
         self.other_tz = old.tz.clone().filter(|_| !old.is_inferred && self.fires_apart_from(old));
         self

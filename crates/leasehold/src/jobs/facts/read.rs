@@ -42,6 +42,8 @@ pub(crate) struct Facts {
     pub(crate) newest_run: u64,
     /// Whether the firing that was asked about was on the job's schedule when it came.
     pub(crate) was_scheduled: bool,
+    /// Whether the job's last start was for that firing, under another version of its schedule.
+    pub(crate) has_started_before_edit: bool,
 }
 
 /// What to read besides the marker.
@@ -123,6 +125,9 @@ impl Facts {
             InForce::Earlier => others.clone().all(|work| work.at_ms < slot.work().at_ms),
             InForce::None => false,
         };
+        let is_edited_firing = |run: &RunningWork| {
+            run.work.period != slot.work().period && slot.relation_to(&run.work) == Relation::Same
+        };
         let holders_work = lock.holder().and_then(|holder| {
             let attempt = attempts.iter().find(|attempt| attempt.text.token == holder.token.get());
             let stated = RunningWork::of_holder(&running, holder).map(|run| slot.relation_to(&run.work));
@@ -136,6 +141,7 @@ impl Facts {
             attempts,
             skips,
             was_scheduled,
+            has_started_before_edit: scope.firing.is_some() && running.iter().any(is_edited_firing),
             ..Self::default()
         })
     }

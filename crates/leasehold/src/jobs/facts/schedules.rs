@@ -113,6 +113,11 @@ impl<'a> Schedules<'a> {
         found
     }
 
+    /// Returns whether the job has a schedule in force that this scheduler lacks.
+    pub(crate) fn has_other_than(&self, own: &OwnSchedules) -> bool {
+        self.unended().iter().any(|start| !own.contains(&start.text))
+    }
+
     /// Returns for how long a schedule has been in force. That is zero if it is not.
     pub(crate) fn in_force_for(&self, schedule: &str) -> Duration {
         let own = self.unended().into_iter().filter(|start| start.text == schedule);

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
-use super::blocked::Blocker;
-use super::vanished::RESULT_DELAY;
 use crate::config::LockSettings;
 use crate::config::period::{Period, Zone, format_in, timestamp};
 use crate::history::{EndedRun, History, PastSkip, micros};
@@ -26,6 +24,32 @@ pub const DAYS: u64 = 30;
 pub(super) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 /// Schedulers store their zone every hour, so one that has not done so for this long is gone.
 const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
+/// How long a result may take to follow its release.
+pub(super) const RESULT_DELAY: Duration = Duration::from_secs(5);
+/// How long a firing may be blocked before it is missed.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+
+/// A holder that keeps a firing from starting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocker {
+    /// The first firing that it has blocked, in wall-clock microseconds.
+    pub firing: u64,
+    /// The lock that it holds, without the namespace.
+    pub lock: LockName,
+    /// Its host.
+    pub host: String,
+    /// For how long it has held the lock.
+    pub held: Duration,
+}
+
+impl Blocker {
+    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
+    /// also have taken twice as long as the last success.
+    fn is_too_slow_for(&self, job: &JobStatus) -> bool {
+        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
+        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
+    }
+}
 
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,7 +202,7 @@ impl JobStatus {
         // The periods that pass during an overlapping run have runs of their own.
         let covered_until = |run: &EndedRun| if definition.overlaps { run.ago } else { run.started_ago() };
         let counted_from = before(history.ok.as_ref().map_or(first_seen, covered_until));
-        let next_due = next_start(counted_from.saturating_add(definition.tolerance_ms.saturating_mul(1000)));
+        let next_due = next_start(definition.due_after(counted_from));
         let excuses = if definition.ignores_pauses {
             Excuses::default()
         } else {

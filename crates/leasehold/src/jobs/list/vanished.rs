@@ -5,13 +5,10 @@
 
 use std::time::Duration;
 
-use super::status::{AGE_TOLERANCE, JobStatus};
+use super::status::{AGE_TOLERANCE, JobStatus, RESULT_DELAY};
 use crate::history::{EndedRun, History, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::facts::entry::Entry;
-
-/// How long a result may take to follow its release.
-pub(super) const RESULT_DELAY: Duration = Duration::from_secs(5);
 
 /// What a read has found out about the run that started last.
 #[derive(Debug)]

@@ -197,12 +197,20 @@ fn report_to_trigger(
 }
 
 /// Adds an attempt's details to its record.
-pub(super) fn with_attempt(spec: &RunSpec, text: RecordText, count: Count, end: AttemptEnd) -> RecordText {
+pub(super) fn with_attempt(
+    spec: &RunSpec,
+    mut text: RecordText,
+    count: Count,
+    end: AttemptEnd,
+) -> RecordText {
+    let is_stopped_too_often = limits::is_stopped_too_often(count, end);
+    if is_stopped_too_often {
+        text.error = Some(format!("stopped {} times", limits::stops(count)));
+    }
     let recovery = spec.settings.recovery.filter(|_| end != AttemptEnd::Succeeded);
     let delay = recovery.and_then(|recovery| limits::delay_after(count, end, &recovery).ok());
     let is_awaited = |delay: &Duration| {
-        spec.settings.standby().is_none_or(|standby| *delay <= standby)
-            && !limits::is_stopped_too_often(count, end)
+        spec.settings.standby().is_none_or(|standby| *delay <= standby) && !is_stopped_too_often
     };
     let cooldown = spec.settings.cooldown(Duration::from_millis(text.ms.unwrap_or(0)), false);
     RecordText {

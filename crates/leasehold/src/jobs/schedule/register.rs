@@ -40,7 +40,11 @@ pub(super) async fn register(
     let job = &line.job;
     let settings = listed_settings(client, line);
     let _turn = client.client.schedulers.turn().await;
-    Box::pin(store_schedule(client, line, reason)).await?;
+    let has_other_schedule = Box::pin(store_schedule(client, line, reason)).await?;
+    if reason == Reason::Ended && has_other_schedule {
+        // This may be the old version in a rolling deployment, which must not list its period over the new one's.
+        return Ok(());
+    }
     match add_to_list(client, job, &settings, reporter, reason).await {
         Err(error) if may_pass(&error) => return Err(error),
         // A user with an older version's permissions. Readers of the list find the job in the history.
@@ -52,8 +56,8 @@ pub(super) async fn register(
     Ok(())
 }
 
-/// Stores the marker of the schedule, and ends the schedules that it replaces.
-async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Result<()> {
+/// Stores the marker of the schedule, and ends the schedules that it replaces. Returns whether the job had another one.
+async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Result<bool> {
     let job = &line.job;
     let stored = Schedules::read(client, &job.name).await?;
     let own = own_schedules(client, line);
@@ -62,7 +66,7 @@ async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Resu
     if is_edit && stored.end(End::Replaced, |schedule| !own.contains(schedule)).await? {
         requests::announce_ends(client, vec![job.name.as_str()]).await?;
     }
-    Ok(())
+    Ok(stored.has_other_than(&own))
 }
 
 /// Returns the settings with which a scheduler puts its job into the list.
@@ -93,13 +97,18 @@ async fn add_to_list(
     // Retiring ends with a removal from the index, which may have come after this scheduler had listed the job again.
     let may_lack_index = reason == Reason::Ended && known.retired.is_some();
     let is_outdated = |listed: &Definition| {
-        (listed.firings != firings || listed.origin != origin || may_lack_index)
-            && known.counts(settings) == Counts::Fully
+        // Hosts may keep their file in different places, and must not take turns at stating that.
+        let has_moved = reason == Reason::Load && listed.origin != origin;
+        (listed.firings != firings || has_moved || may_lack_index) && known.counts(settings) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed });
     let Some(definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
-    let definition = Definition { firings, origin, ..definition };
+    let mut definition = Definition { firings, origin, ..definition };
+    let now = client.clock().wall_micros();
+    if reason != Reason::Refresh && edits::counts_from_now(&known, &definition, now) {
+        definition.edited_at_ms = Some(now / 1000);
+    }
     let facts = vec![Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default())];
     let name = Names::new(client, &job.name)?;
     entry::Write { name, by: client.owner().id(), known, facts }.send(client).await?;

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, Result};
+use leasehold_core::{Error, Result};
 
 use super::firing::Firing;
 use super::reporter::Reporter;
 use super::siblings::{own_schedules, siblings};
 use crate::client::Leasehold;
 use crate::history::{RecordText, SkipReason};
-use crate::jobs::decide::next::{Next, Passed};
+use crate::jobs::decide::next::Next;
 use crate::jobs::decide::scheduler::due::Terms;
-use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::Line;
 use crate::jobs::decide::scheduler::step::Sight;
-use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::GiveUp;
 use crate::jobs::policy::Role;
 use crate::jobs::run::spec::{Assignment, RunSpec};
@@ -22,8 +20,6 @@ use crate::jobs::run::standby::Standby;
 
 pub(super) struct Watcher {
     standby: Standby,
-    /// The job's name, without the namespace.
-    name: LockName,
     /// The TTL of the job's lock.
     ttl: Duration,
     /// What each try for the firing is made from.
@@ -45,39 +41,13 @@ impl Watcher {
         standby.begin_watching(client, job.ttl, terms.since);
         terms.inform(&mut standby.observations);
         let firing = Firing::new(at, once, terms.standby.unwrap_or_default(), assignment);
-        Self { standby, name: job.name.clone(), ttl: job.ttl, firing }
+        Self { standby, ttl: job.ttl, firing }
     }
 
     /// Looks until the decision is no longer to wait.
     pub(super) async fn watch(&mut self, client: &Leasehold) -> Box<Sight> {
-        let next = match Box::pin(self.standby.watch(client, self.ttl)).await {
-            Ok(next) => Box::pin(self.unless_run_before_edit(client, next)).await,
-            Err(error) => Err(error),
-        };
+        let next = Box::pin(self.standby.watch(client, self.ttl)).await;
         self.sight(next)
-    }
-
-    /// Passes over a firing that would be caught up or reported as missed, if another schedule of the job has run it.
-    async fn unless_run_before_edit(&mut self, client: &Leasehold, next: Next) -> Result<Next> {
-        let observations = &self.standby.observations;
-        let is_catch_up = observations.late_start.is_some() && !observations.is_requested;
-        let seems_undone = observations.newest_token == 0
-            && matches!(next, Next::Claim(_) | Next::Pass { why: Passed::Missed });
-        if is_catch_up
-            && seems_undone
-            && let Some(slot) = self.standby.spec.slot()
-        {
-            let runs = RunningWork::read(client, &self.name.within(client.namespace())?).await?;
-            if runs.iter().any(|run| edits::has_run_under_other_schedule(slot, &run.work)) {
-                // That run may have begun since the last look. It then has an attempt, and needs a standby.
-                self.standby.look(client, self.ttl).await?;
-                if self.standby.observations.newest_token == 0 {
-                    return Ok(Next::Pass { why: Passed::Settled });
-                }
-                return self.standby.watch(client, self.ttl).await;
-            }
-        }
-        Ok(next)
     }
 
     pub(super) async fn look(&mut self, client: &Leasehold) -> Box<Sight> {

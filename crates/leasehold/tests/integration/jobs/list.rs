@@ -88,7 +88,7 @@ async fn a_first_run_that_hangs_is_overdue() {
         assert_eq!(world.job().await.last_start.unwrap().0, MINUTE * 3 / 2);
         Ok::<(), ()>(())
     });
-    assert!(matches!(hangs.await.unwrap(), leasehold::JobOutcome::Ran(_)));
+    assert!(matches!(Box::pin(hangs).await.unwrap(), leasehold::JobOutcome::Ran(_)));
 }
 
 #[tokio::test]
@@ -156,7 +156,7 @@ async fn a_retired_job_stays_out_until_it_runs_again() {
         world.clock.advance(MINUTE);
         Ok::<(), ()>(())
     });
-    assert!(matches!(again.await.unwrap(), leasehold::JobOutcome::Ran(_)));
+    assert!(matches!(Box::pin(again).await.unwrap(), leasehold::JobOutcome::Ran(_)));
     assert!(world.jobs().await.is_empty(), "the end of a run does not undo a retirement");
     world.old_run("a", "ok", Some(HOUR)).await;
     assert_eq!(world.state_after(MINUTE).await, JobState::Ok);

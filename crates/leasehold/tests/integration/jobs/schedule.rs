@@ -111,6 +111,17 @@ async fn a_firing_that_both_versions_of_a_schedule_have_is_caught_up() {
 }
 
 #[tokio::test]
+async fn a_job_whose_time_is_moved_back_is_due_only_if_it_was_before() {
+    for (downtime, is_due) in [(Duration::ZERO, false), (HOUR, true)] {
+        let fleet = Fleet::new().await;
+        assert_eq!(fleet.succeed(fleet.hourly("a"), 45 * MINUTE).await, [(60, 1)]);
+        fleet.sim.advance(downtime).await;
+        assert_eq!(fleet.succeed(fleet.hourly("a").period("10 * * * *").tz("UTC"), MINUTE).await, []);
+        assert_eq!(fleet.status().await.due_since().is_some(), is_due);
+    }
+}
+
+#[tokio::test]
 async fn a_retired_job_is_not_caught_up() {
     let fleet = Fleet::new().await;
     assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
@@ -144,6 +155,7 @@ async fn a_run_that_stops_its_own_schedule_backs_off_and_fails_the_job_at_the_te
         fleet.sim.advance(Duration::from_millis(100)).await;
         assert_eq!(fleet.status().await.has_failed(), attempt >= 10, "attempt {attempt}");
     }
+    assert_eq!(fleet.status().await.last_failure.unwrap().reason.unwrap(), "stopped 13 times");
 }
 
 #[tokio::test]

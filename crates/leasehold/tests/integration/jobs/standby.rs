@@ -241,7 +241,7 @@ async fn a_failure_alerts_only_when_no_retry_is_left() {
         while state().await.last_attempt.is_none_or(|last| last.number < 2) {}
         Err::<(), _>(state().await.has_failed())
     });
-    assert!(matches!(retry.await.unwrap(), leasehold::JobOutcome::Ran(Err(false))));
+    assert!(matches!(Box::pin(retry).await.unwrap(), leasehold::JobOutcome::Ran(Err(false))));
     assert_eq!(state().await.state(), JobState::Failed);
     let records = world.records("report").await;
     assert_eq!(records.iter().map(|record| record.attempt).collect::<Vec<_>>(), [Some(1), Some(2)]);

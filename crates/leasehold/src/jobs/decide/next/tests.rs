@@ -390,6 +390,12 @@ fn a_line_runs_no_firing_from_before_it_was_there() {
     let is_new = |case: &mut Case| case.facts.was_scheduled = false;
     let plain = |late| late_with(Grace::IfInForce, late, HOUR);
     let reloaded = |catch_up| late_with(Grace::Never, 5, catch_up);
+    let started_before_edit = |looks| {
+        starting(4 * HOUR).with(|case| {
+            case.facts.has_started_before_edit = true;
+            case.observations.looks = looks;
+        })
+    };
     let removed = || scheduler().with(|case| case.observations.is_leaving = true);
     check([
         ("a known plain line", late_with(Grace::IfInForce, 5, 0), "claim 1"),
@@ -400,6 +406,8 @@ fn a_line_runs_no_firing_from_before_it_was_there() {
         ("the same with a catch-up", reloaded(HOUR).with(is_new), "pass"),
         ("another scheduler had it then", reloaded(HOUR), "claim 1"),
         ("its work was stopped", reloaded(0).with(is_new).attempt(1, Some(Stopped), 1), "claim 2"),
+        ("an earlier schedule may have just started it", started_before_edit(0), "wait 0"),
+        ("that run's markers have expired", started_before_edit(1), "pass"),
         ("a removed line was due", removed(), "claim 1"),
         ("its work has begun", removed().attempt(1, Some(Stopped), 1), "pass"),
     ]);

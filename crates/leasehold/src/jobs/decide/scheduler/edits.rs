@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::line::ScheduledJob;
+use crate::history::{EndedRun, micros};
+use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::facts::crontabs::{Lines, Load, Versions};
+use crate::jobs::facts::definition::Definition;
+use crate::jobs::facts::entry::Entry;
 use crate::jobs::facts::schedules::End;
-use crate::markers::{PeriodSlot, Relation, Work};
 
 /// The longest that a rolling restart is expected to take.
 const ROLLOUT: Duration = Duration::from_secs(86_400);
@@ -33,12 +36,17 @@ pub(crate) fn replaces_others(job: &ScheduledJob, in_force_for: Duration) -> boo
     !is_in_named_crontab && in_force_for < ROLLOUT
 }
 
-/// Returns whether a job's last run was for the firing of this `slot`, under another version of its schedule.
-///
-/// Markers and attempts last for a few periods of the schedule that wrote them. If `0 * * * *` ran at 02:00 and was rolled
-/// back to `0 2 * * *`, a scheduler that starts at 06:00 finds neither.
-pub(crate) fn has_run_under_other_schedule(slot: &PeriodSlot, last_run: &Work) -> bool {
-    last_run.period != slot.work().period && slot.relation_to(last_run) == Relation::Same
+/// Returns whether the list of jobs expects none of the `new` definition's firings until now. A job that ran at 02:00 is not
+/// due because its time is moved to 03:00 at noon. One that has left work undone stays due.
+pub(crate) fn counts_from_now(known: &Entry, new: &Definition, now: u64) -> bool {
+    let Some(old) = &known.definition else { return false };
+    let Some(once) = old.schedule() else { return false };
+    if new.keeps_period_of(old) && new.tz == old.tz {
+        return false;
+    }
+    let ago = known.succeeded.as_ref().map(EndedRun::started_ago).or(known.first_seen).unwrap_or_default();
+    let due = Timetable::new(once, Some(old)).next_period(old.due_after(now.saturating_sub(micros(ago))));
+    due.is_some_and(|due| due > now)
 }
 
 /// The loads of a crontab, as a scheduler with one of its versions judges them.
