@@ -157,7 +157,8 @@ test("the other kinds of lock", async (t) => {
 
 test("nested functions share one lease, and two requests do not", async (t) => {
   const tokens = [];
-  const save = async () => tokens.push((await client.inspect("customer:7")).holders[0].token);
+  // After a handoff within the process, `inspect` would still show the first request's token.
+  const save = () => client.scope().lock("customer:7", { maxHold: "1m" }).run((lease) => tokens.push(lease.token));
   const client = provide(t, { saveAddress: save, saveTaxRegion: save });
   const { relocate } = await runSample("withCustomer");
   await Promise.all([relocate("7"), relocate("7")]);
