@@ -422,8 +422,6 @@ async def test_sessions_that_would_not_commit_with_the_work_are_refused(way, cli
             pay(session)
         with session.begin(), refused("another engine"):
             pay(session)
-    with way.engine.begin() as connection, orm.Session(connection) as session, refused("bind the session"):
-        pay(session)
     with refused("`bind`"):
         pay(orm.Session())
     async with way.transaction():

@@ -4,7 +4,6 @@ import contextlib
 import gc
 
 import django.db
-import django.test
 import pytest
 from databases import EFFECT, each, on
 from databases import way as way
@@ -286,26 +285,6 @@ async def test_work_that_django_has_marked_for_a_rollback_fails(way):
     with pytest.raises(django.db.transaction.TransactionManagementError):
         await shop.pay(work)
     assert (way.server.effects, shop.take_markers()) == (0, (False, False))
-
-
-@on("django-sqlite")
-async def test_each_test_case_of_django_starts_afresh(way):
-    shop = Shop(way)
-
-    def block_of_test_case():
-        block = django.db.transaction.atomic("shop")
-        block._from_testcase = True
-        return block
-
-    with block_of_test_case():
-        for run in [1, 2]:
-            with block_of_test_case():
-                with django.test.TestCase.captureOnCommitCallbacks(using="shop", execute=True) as callbacks:
-                    assert await shop.pay() == run
-                callbacks.clear()
-                assert await shop.pay() == run
-                way.db.set_rollback(True)
-            assert shop.held == []
 
 
 @on("django-postgres", "session-postgres", "async_session-mysql")

@@ -29,6 +29,7 @@ def watch_sessions() -> None:
     if (session := getattr(sys.modules.get("sqlalchemy.orm"), "Session", None)) is not None:
         _listen(session, "after_transaction_create", _on_begin)
         _listen(session, "after_begin", writes.on_begin)
+        _listen(session, "after_transaction_end", writes.on_end)
         # The transaction may have begun before this function's first call.
         _listen(session, "after_attach", _on_attach)
 
@@ -53,6 +54,7 @@ def _on_statement(
     writes.on_statement(connection, statement)
     if not getattr(context, "is_crud", False) and not writes.is_write(statement):
         return
+    writes.note_write(connection)
     owners.check_write(getattr(connection.connection, "dbapi_connection", None))
     # In autocommit mode, SQLAlchemy's transaction is only an object.
     if not getattr(connection, "_is_autocommit_isolation", bool)():

@@ -25,7 +25,7 @@ class _Hook:
         self.outer = outer
 
     def __call__(self) -> None:
-        # A test case can run callbacks without a commit.
+        # `captureOnCommitCallbacks` can run callbacks without a commit.
         if not self._connection.in_atomic_block:
             self.outer.end(True)
 
@@ -35,6 +35,10 @@ class _Hook:
 
 def _joined_before(connection: Any) -> Outer | None:
     return next((entry[1].outer for entry in connection.run_on_commit if isinstance(entry[1], _Hook)), None)
+
+
+def _is_in_test_case(connection: Any) -> bool:
+    return any(getattr(block, "_from_testcase", False) for block in getattr(connection, "atomic_blocks", ()))
 
 
 class Django(Link):
@@ -58,6 +62,7 @@ class Django(Link):
         if connection.in_atomic_block:
             self.is_joined = True
             self.outer = self.outer or _joined_before(connection)
+            self.is_enclosed = self.outer is None and _is_in_test_case(connection)
             self._require_autocommit(connection.commit_on_exit)
 
     @staticmethod
@@ -70,15 +75,15 @@ class Django(Link):
 
     def _join(self) -> Outer:
         connection = self._connection
-        outer = Outer(self._give_back)
+        outer = Outer(self._give_back, is_enclosed=self.is_enclosed)
         self._watch(outer)
+        if self.is_enclosed:
+            return outer
         connection.on_commit(_Hook(connection, outer))
-        # Only the outermost transaction may drop it. In a test case, that is the savepoint of the test.
-        of_tests = sum(getattr(block, "_from_testcase", False) for block in getattr(connection, "atomic_blocks", ()))
-        connection.run_on_commit[-1][0].intersection_update(connection.savepoint_ids[: max(of_tests - 1, 0)])
-        if not of_tests:
-            # An earlier callback could raise, or wait for one of our locks.
-            connection.run_on_commit.insert(0, connection.run_on_commit.pop())
+        # Only the outermost transaction may drop it.
+        connection.run_on_commit[-1][0].clear()
+        # An earlier callback could raise, or wait for one of our locks.
+        connection.run_on_commit.insert(0, connection.run_on_commit.pop())
         return outer
 
     def _watch(self, outer: Outer) -> None:

@@ -66,8 +66,14 @@ def is_silent_exit(module: str) -> bool:
 class Outer:
     """The outermost transaction of a connection. It keeps the leases of the work in it until it has ended."""
 
-    def __init__(self, give_back: Callable[[bool], None]) -> None:
+    def __init__(self, give_back: Callable[[bool], None], *, is_enclosed: bool = False) -> None:
         self._give_back = give_back
+        self.is_enclosed = is_enclosed
+        """Whether it stands for one call inside a transaction whose end is not followed, such as that of a test.
+
+        It then ends with the call, and never as committed, so no marker is written. The row and the fence exclude
+        others until the real end.
+        """
         self._is_committed: bool | None = None
         self._users = 0
         self._savepoints: dict[str, int] = {}
@@ -118,7 +124,7 @@ class Outer:
     def end(self, is_committed: bool) -> None:
         """Records the end of the transaction. Only an interrupt is raised, and only after all leases have ended."""
         if self._is_committed is None:
-            self._is_committed = is_committed
+            self._is_committed = is_committed and not self.is_enclosed
             self._finish()
 
     def _finish(self) -> None:
@@ -160,6 +166,8 @@ class Link(ABC):
         """Whether the work runs under a savepoint, in a transaction that was open before."""
         self.is_automatic = False
         """Whether a session has begun a transaction by itself, which must be committed before the call returns."""
+        self.is_enclosed = False
+        """Whether it is the outermost work of an enclosed `Outer`."""
         self.after_commit: Callable[[], None] | None = None
         """What a framework's link calls as soon as it has committed, before the user's callbacks."""
 
@@ -177,6 +185,14 @@ class Link(ABC):
             self._borrow(outer)
             self.outer = outer
         return self.outer
+
+    @property
+    def ends_outer(self) -> bool:
+        """Whether the record of the transaction ends with this work."""
+        return not self.is_joined or self.is_automatic or self.is_enclosed
+
+    def detach(self) -> None:  # noqa: B027
+        """Ends what `attach` has begun for this work alone."""
 
     def wait(self, call: _native.Call[_T]) -> _T:
         """Returns the result of a call."""

@@ -12,7 +12,7 @@ from leasehold._base import Duration
 from leasehold._db.dbapi import DbApi, driver_of
 from leasehold._db.django import Django
 from leasehold._db.link import Link, refusal
-from leasehold._db.session import Orm
+from leasehold._db.session import link_of_session
 from leasehold._db.sqlalchemy import Alchemy, Core
 from leasehold._fence import is_instance
 from leasehold._names import adapt
@@ -28,9 +28,9 @@ def _is_function(db: object) -> bool:
 
 def _blocking(db: Any) -> Callable[[], Link] | None:
     if is_instance(db, "sqlalchemy.orm", "scoped_session"):
-        return lambda: Orm(db(), None)
+        return lambda: link_of_session(db(), None)
     if is_instance(db, "sqlalchemy.orm", "Session"):
-        return lambda: Orm(db, None)
+        return lambda: link_of_session(db, None)
     if is_instance(db, "sqlalchemy.engine", "Connection"):
         return lambda: Core(db, None)
     if is_instance(db, "django.utils.connection", "ConnectionProxy") or is_instance(
@@ -44,9 +44,9 @@ def _blocking(db: Any) -> Callable[[], Link] | None:
 
 def _awaiting(db: Any) -> Callable[[], Alchemy] | None:
     if is_instance(db, _ASYNC, "async_scoped_session"):
-        return lambda: Orm(db().sync_session, db())
+        return lambda: link_of_session(db().sync_session, db())
     if is_instance(db, _ASYNC, "AsyncSession"):
-        return lambda: Orm(db.sync_session, db)
+        return lambda: link_of_session(db.sync_session, db)
     if is_instance(db, _ASYNC, "AsyncConnection") and db.sync_connection is not None:
         return lambda: Core(db.sync_connection, db)
     return None

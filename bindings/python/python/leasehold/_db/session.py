@@ -92,12 +92,10 @@ class Orm(Alchemy):
     anew where that loses nothing.
     """
 
-    def __init__(self, session: Any, facade: Any) -> None:
-        try:
-            self._bind = session.get_bind()
-        except import_module("sqlalchemy.exc").UnboundExecutionError:
-            raise refusal("the session of `db` has no default engine", "give it one with `bind`") from None
-        super().__init__(session, self._bind, facade)
+    def __init__(self, session: Any, bind: Any, facade: Any) -> None:
+        # Sessions that are bound to one connection have one owner.
+        super().__init__(session if bind is bind.engine else bind, bind, facade)
+        self._bind = bind
         self._session = session
         self._state = _State()
         self._joined_root: Any = None
@@ -122,13 +120,6 @@ class Orm(Alchemy):
             raise _uncommitted_changes()
         else:
             self.is_automatic = root is not None
-        if self._bind is not self._bind.engine and self._bind.in_transaction():
-            _, transaction, commits, _ = getattr(root, "_connections", {}).get(self._bind, (None,) * 4)
-            if not commits or transaction is not self._bind.get_transaction():
-                raise refusal(
-                    "the session of `db` is inside a transaction of its connection, whose end Leasehold cannot see",
-                    "bind the session to an engine, and begin with `session.begin()`",
-                )
 
     @contextlib.contextmanager
     def reading(self, is_clean: Callable[[], bool]) -> Iterator[None]:
@@ -298,3 +289,80 @@ class Orm(Alchemy):
         while (nested := self._session.get_nested_transaction()) not in (None, self._transaction):
             nested.commit()
         self._session.flush()
+
+
+class Enclosed(Orm):
+    """A `Session` inside a transaction of its connection, as SQLAlchemy's recipe for test suites sets it up.
+
+    The work always runs under a savepoint. The session commits and is refused where any other would be, so that a
+    test shows what production does. That commit leaves the connection's transaction open.
+    """
+
+    def __init__(self, session: Any, bind: Any, facade: Any) -> None:
+        super().__init__(session, bind, facade)
+        self._has_own_root = False
+
+    def inspect(self, outer: Outer | None) -> None:
+        # The work around this one may have another session on the same connection.
+        is_in_work = bool(self._session.info.get(_INFO, self._state).working)
+        super().inspect(outer if is_in_work else None)
+        if self.is_automatic and writes.has_session_written(self._session, self._bind):
+            raise _uncommitted_changes()
+        self.is_automatic = not self.is_joined
+        self.is_joined = True
+        self.is_enclosed = outer is None
+        self.outer = outer
+
+    @property
+    def ends_outer(self) -> bool:
+        return self.is_enclosed
+
+    def attach(self, purpose: Purpose) -> Outer:
+        self._check_autocommit()
+        self._begin_sqlite()
+        self._has_own_root = not self._session.in_transaction()
+        self._session.flush()
+        self._session.connection()
+        if self.is_automatic:
+            self._joined_root = self._session.get_transaction()
+            self._state = self._session.info.setdefault(_INFO, self._state)
+            self._state.on_commit = self._note_commit
+        if self.outer is None:
+            self.outer = Outer(self._give_back, is_enclosed=True)
+            self._watch(self.outer)
+        return self.outer
+
+    def detach(self) -> None:
+        if not self.is_automatic or self._state.has_committed:
+            return
+        writes.forget_session_writes(self._bind)
+        if self._has_own_root and self._session.get_transaction() is self._joined_root:
+            # By default, a rollback of the session would end the connection's transaction too.
+            self._joined_root.close()
+
+    def _give_back(self, is_clean: bool) -> None:
+        self._stop_watching()
+        if not is_clean:
+            self._connection.invalidate()
+
+
+def link_of_session(session: Any, facade: Any) -> Orm:
+    """Returns the link for a session. `facade` is the async session around it, if there is one."""
+    try:
+        bind = session.get_bind()
+    except import_module("sqlalchemy.exc").UnboundExecutionError:
+        raise refusal("the session of `db` has no default engine", "give it one with `bind`") from None
+    if _is_enclosed(session, bind):
+        return Enclosed(session, bind, facade)
+    return Orm(session, bind, facade)
+
+
+def _is_enclosed(session: Any, bind: Any) -> bool:
+    """Returns whether the session is bound to a connection with a transaction that is not the session's own."""
+    if bind is bind.engine or not bind.in_transaction():
+        return False
+    root = session.get_transaction()
+    if root is None or bind not in root._connections:
+        return True
+    _, transaction, commits, _ = root._connections[bind]
+    return not commits or transaction is not bind.get_transaction()

@@ -110,8 +110,13 @@ def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
     link = work.link
 
     def end(is_committed: bool) -> None:
-        if work.has_succeeded:
-            with _grants.ending(run):
+        if not work.has_succeeded:
+            return
+        with _grants.ending(run):
+            if work.outer.is_enclosed:
+                # A stopped run uses no retry, so the next test finds the job as this one did.
+                link.wait(run.end("its commit was left to an outer transaction", True))
+            else:
                 link.wait(run.end(None, False))
 
     with work.claiming():

@@ -311,9 +311,10 @@ class Work:
             if self.block is not None:
                 # The transaction still keeps the leases.
                 self.block.leave()
-            if not self.link.is_joined or self.link.is_automatic:
+            if self.link.ends_outer:
                 self.outer.end(self.has_succeeded)
             self.outer.leave()
+            self.link.detach()
         finally:
             owners.release(self)
 

@@ -22,6 +22,9 @@ class _Seen:
 _seen: weakref.WeakKeyDictionary[Any, _Seen] = weakref.WeakKeyDictionary()
 """By the transaction of a SQLAlchemy `Connection` whose server cannot tell. MySQL does not tell an ordinary user."""
 
+_written: weakref.WeakSet[Any] = weakref.WeakSet()
+"""The connections that have written since a session last began or ended its transaction on them."""
+
 
 def is_write(statement: str) -> bool:
     """Returns whether a statement certainly writes."""
@@ -30,8 +33,33 @@ def is_write(statement: str) -> bool:
 
 def on_begin(session: Any, transaction: Any, connection: Any) -> None:
     """Listens to the sessions' event `after_begin`."""
-    if connection.dialect.name in ("mysql", "mariadb") and transaction.parent is None:
+    if transaction.parent is not None:
+        return
+    forget_session_writes(connection)
+    if connection.dialect.name in ("mysql", "mariadb"):
         _seen.setdefault(connection.get_transaction(), _Seen())
+
+
+def on_end(session: Any, transaction: Any) -> None:
+    """Listens to the sessions' event `after_transaction_end`."""
+    if transaction.parent is None:
+        for connection in transaction._connections or ():
+            forget_session_writes(connection)
+
+
+def note_write(connection: Any) -> None:
+    """Notes a statement that certainly writes."""
+    _written.add(connection)
+
+
+def forget_session_writes(connection: Any) -> None:
+    """Notes that no session has uncommitted writes on the connection."""
+    _written.discard(connection)
+
+
+def has_session_written(session: Any, connection: Any) -> bool:
+    """Returns whether a session's transaction has written. The server knows that only of the transaction around it."""
+    return connection in _written and connection in session.get_transaction()._connections
 
 
 def _seen_on(connection: Any) -> _Seen | None:
