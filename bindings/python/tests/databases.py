@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import unquote, urlsplit
 
+import asyncpg
 import django.conf
 import django.db
 import django.db.transaction
@@ -268,6 +269,41 @@ class AsyncCore(AsyncOrm):
         return self.engine.connect()
 
 
+class Asyncpg(AsyncOrm):
+    """A connection from a pool, which is a proxy."""
+
+    async def _run(self, test):
+        async with (
+            asyncpg.create_pool(**self.server.login, min_size=1, max_size=1, ssl=False) as self.pool,
+            self.pool.acquire() as self.db,
+        ):
+            return await test()
+
+    async def execute(self, statement):
+        return await self.db.fetchval(statement)
+
+    def transaction(self):
+        return self.db.transaction()
+
+    savepoint = transaction
+
+
+class AsyncPsycopg(Asyncpg):
+    async def _run(self, test):
+        login = dict(self.server.login)
+        self.db = await psycopg.AsyncConnection.connect(dbname=login.pop("database"), **login)
+        try:
+            return await test()
+        finally:
+            await self.db.close()
+
+    async def execute(self, statement):
+        cursor = await self.db.execute(statement)
+        return (await cursor.fetchone())[0] if cursor.description else None
+
+
+POSTGRES_KINDS = {"asyncpg": Asyncpg, "async_psycopg": AsyncPsycopg}
+ASYNC_DRIVERS = [f"{kind}-postgres" for kind in POSTGRES_KINDS]
 KINDS = {"driver": Driver, "django": Django, "session": Session, "core": Core}
 KINDS |= {"async_session": AsyncOrm, "async_core": AsyncCore}
 
@@ -294,4 +330,4 @@ def each(*kinds, servers=SERVERS):
 def way(request, tmp_path, reserve):
     kind, server, driver = [*request.param.split("-"), None][:3]
     with contextlib.closing(Server(server, tmp_path, reserve)) as server:
-        yield KINDS[kind](server, driver)
+        yield (KINDS | POSTGRES_KINDS)[kind](server, driver)

@@ -12,7 +12,7 @@ import pymysql
 import pytest
 import sqlalchemy
 from conftest import TIMEOUT, is_free
-from databases import EFFECT, each, on
+from databases import ASYNC_DRIVERS, EFFECT, each, on
 from databases import way as way
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
@@ -86,7 +86,7 @@ async def test_async_decorators_take_the_session_from_a_parameter_or_its_scope(w
     assert (way.server.effects, await client.list()) == (8, [])
 
 
-@on("django-postgres", "async_session-postgres")
+@on(*ASYNC_DRIVERS, "django-postgres", "async_session-postgres")
 async def test_if_free_begins_only_with_the_lock(way):
     shop = Shop(way)
     optional = shop.client.lock("stock", db=way.db).if_free()
@@ -303,7 +303,7 @@ async def test_work_that_rolls_back_its_session_fails(way):
     assert (shop.held, way.server.effects, way.engine.pool.checkedout()) == ([], 0, 0)
 
 
-@on(*each("driver", "django", "session", "core", "async_session", servers=["postgres"]))
+@on(*ASYNC_DRIVERS, *each("driver", "django", "session", "core", "async_session", servers=["postgres"]))
 async def test_a_commit_that_fails_raises_the_drivers_error_and_marks_nothing(way):
     shop = Shop(way)
 
@@ -318,7 +318,7 @@ async def test_a_commit_that_fails_raises_the_drivers_error_and_marks_nothing(wa
     assert (await shop.pay(), way.server.effects) == (2, 1)
 
 
-@on("django-postgres", "session-postgres", "driver-postgres-pg8000", "async_session-mysql")
+@on(*ASYNC_DRIVERS, "django-postgres", "session-postgres", "driver-postgres-pg8000", "async_session-mysql")
 async def test_an_open_transaction_of_an_earlier_holder_makes_the_lock_busy(way, url, client):
     with contextlib.closing(way.server.connect()) as frozen:
         leasehold.fence(frozen, "stock", 1)

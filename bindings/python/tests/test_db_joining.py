@@ -5,7 +5,7 @@ import gc
 
 import django.db
 import pytest
-from databases import EFFECT, each, on
+from databases import ASYNC_DRIVERS, EFFECT, each, on
 from databases import way as way
 
 import leasehold
@@ -133,7 +133,12 @@ async def test_a_commit_that_postgres_would_turn_into_a_rollback_raises(way):
     assert (shop.held, way.server.effects, shop.take_markers()) == ([], 0, (False, False))
 
 
-@on(*each("driver", *FRAMEWORKS, servers=["postgres"]), "driver-postgres-pg8000", "driver-postgres-psycopg2")
+@on(
+    *ASYNC_DRIVERS,
+    *each("driver", *FRAMEWORKS, servers=["postgres"]),
+    "driver-postgres-pg8000",
+    "driver-postgres-psycopg2",
+)
 async def test_work_that_swallows_an_error_of_postgres_fails(way):
     shop = Shop(way)
 
@@ -180,7 +185,14 @@ async def test_the_same_lock_twice_shares_its_lease(way):
     assert len(way.server.sql("SELECT token FROM leasehold_fence")) == 4
 
 
-@on(*USUAL, *each("driver"), "core-sqlite", "async_core-postgres", full=each("core", "async_core", *FRAMEWORKS))
+@on(
+    *ASYNC_DRIVERS,
+    *USUAL,
+    *each("driver"),
+    "core-sqlite",
+    "async_core-postgres",
+    full=each("core", "async_core", *FRAMEWORKS),
+)
 async def test_nested_work_joins_the_transaction_that_leasehold_has_opened(way):
     shop = Shop(way)
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import until
-from databases import KINDS, each, on
+from databases import ASYNC_DRIVERS, KINDS, each, on
 from databases import way as way
 from test_db import refused
 from test_db_joining import Failed, Shop
@@ -23,7 +23,7 @@ def holders(shop):
 
 
 @pytest.mark.parametrize("has_db", [False, True])
-@on("driver-postgres", "django-mysql", "async_session-postgres", full=each(*KINDS))
+@on(*ASYNC_DRIVERS, "driver-postgres", "django-mysql", "async_session-postgres", full=each(*KINDS))
 async def test_calls_that_lock_one_account_lose_no_debit(way, has_db):
     client = way.client("memory:")
 

@@ -13,7 +13,7 @@ import fastapi
 import pytest
 import sqlalchemy
 from conftest import call_asgi
-from databases import EFFECT, AsyncOrm, Session, drive, each, on
+from databases import ASYNC_DRIVERS, EFFECT, AsyncOrm, Session, drive, each, on
 from databases import way as way
 from sqlalchemy import orm
 from test_db import Effect, refused
@@ -96,7 +96,7 @@ async def test_a_second_task_with_the_same_session_is_refused(way, is_joined):
     assert await asyncio.create_task(other.run(shop.book)) == 2
 
 
-@on("async_session-postgres", "async_core-sqlite")
+@on(*ASYNC_DRIVERS, "async_session-postgres", "async_core-sqlite")
 async def test_tasks_of_the_work_take_turns_on_its_connection(way):
     shop = Shop(way)
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy
 from conftest import until
-from databases import EFFECT, KINDS, each, on, tenants
+from databases import ASYNC_DRIVERS, EFFECT, KINDS, each, on, tenants
 from databases import way as way
 from test_db import Effect, refused
 from test_db_joining import FRAMEWORKS, Failed, Shop
@@ -16,7 +16,7 @@ from test_db_joining import FRAMEWORKS, Failed, Shop
 import leasehold
 
 USUAL = ["driver-sqlite", "driver-postgres", "driver-mysql", "django-postgres", "django-mariadb", "session-mysql"]
-USUAL += ["core-postgres", "async_session-postgres"]
+USUAL += ["core-postgres", "async_session-postgres", *ASYNC_DRIVERS]
 everywhere = on(*USUAL, full=[*each(*KINDS), "driver-postgres-psycopg2", "driver-postgres-pg8000"])
 
 
@@ -133,7 +133,7 @@ async def test_a_joined_forget_counts_only_if_its_transaction_commits(way):
     assert await shop.pay() == 2
 
 
-@on("driver-postgres", "django-mysql", "async_session-sqlite")
+@on(*ASYNC_DRIVERS, "driver-postgres", "django-mysql", "async_session-sqlite")
 async def test_a_finished_call_is_replayed_while_the_store_is_down(way):
     await Shop(way).pay()
     shop = Shop(way)

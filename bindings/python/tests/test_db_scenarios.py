@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from databases import EFFECT, KINDS, each, on
+from databases import ASYNC_DRIVERS, EFFECT, KINDS, each, on
 from databases import way as way
 
 import leasehold
@@ -57,7 +57,7 @@ async def outcome(way, sim, step, index, values):
 
 
 @pytest.mark.parametrize("steps", [each["steps"] for each in SCENARIOS], ids=[each["name"] for each in SCENARIOS])
-@on(*USUAL, full=[*each(*KINDS), *OTHER_DRIVERS])
+@on(*USUAL, "asyncpg-postgres", full=[*ASYNC_DRIVERS, *each(*KINDS), *OTHER_DRIVERS])
 async def test_scenario(way, steps):
     sim = Sim()
     values = []

@@ -1,4 +1,6 @@
 """The `db` option: runs the native module's statements in the transaction of the user's work.
 
-All of it is blocking code. For asyncio it runs in SQLAlchemy's `run_sync`, where it can wait without blocking the loop.
+The steps around the work exist once, as coroutines that wait only through their `Link`. With an async driver they are
+awaited. A `BlockingLink` never suspends them, so `run_blocking` runs them without an event loop. SQLAlchemy's async
+sessions use that inside `run_sync`.
 """

@@ -7,8 +7,9 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from leasehold._db.blocking import BlockingLink
 from leasehold._db.failures import describe
-from leasehold._db.link import Link, Outer, refusal
+from leasehold._db.link import Outer, refusal
 from leasehold.errors import ConfigError
 
 DIALECTS = {
@@ -41,7 +42,13 @@ def open_transaction() -> ConfigError:
     )
 
 
-class DbApi(Link):
+def check_psycopg(connection: Any) -> None:
+    """Refuses a connection of psycopg, blocking or async, that `db` cannot use."""
+    if not connection.closed and connection.pgconn.pipeline_status:
+        raise refusal("`db` does not work in psycopg's pipeline mode", "open the pipeline inside the work")
+
+
+class DbApi(BlockingLink):
     """A connection of one of the drivers."""
 
     def __init__(self, connection: Any, driver: str) -> None:
@@ -58,8 +65,8 @@ class DbApi(Link):
         connection = self._connection
         if self._driver == "sqlite3" and getattr(connection, "autocommit", None) is False:
             raise refusal("with `autocommit=False`, sqlite3 always has an open transaction", "connect without it")
-        if self._driver == "psycopg" and not connection.closed and connection.pgconn.pipeline_status:
-            raise refusal("`db` does not work in psycopg's pipeline mode", "open the pipeline inside the work")
+        if self._driver == "psycopg":
+            check_psycopg(connection)
         if not self.is_joined and self._is_in_transaction():
             raise open_transaction()
 

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from typing import Any
 
+from leasehold._db.blocking import BlockingLink, run_blocking
 from leasehold._db.django_watch import Watch
-from leasehold._db.link import Link, Outer, despite_callbacks, lost_connection, refusal
+from leasehold._db.link import Outer, despite_callbacks, lost_connection, refusal
 from leasehold.errors import Busy
 
 _DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
@@ -27,10 +28,10 @@ class _Hook:
     def __call__(self) -> None:
         # `captureOnCommitCallbacks` can run callbacks without a commit.
         if not self._connection.in_atomic_block:
-            self.outer.end(True)
+            run_blocking(self.outer.end(True))
 
     def __del__(self) -> None:
-        self.outer.end(False)
+        run_blocking(self.outer.end(False))
 
 
 def _joined_before(connection: Any) -> Outer | None:
@@ -41,7 +42,7 @@ def _is_in_test_case(connection: Any) -> bool:
     return any(getattr(block, "_from_testcase", False) for block in getattr(connection, "atomic_blocks", ()))
 
 
-class Django(Link):
+class Django(BlockingLink):
     """A connection whose transactions are `atomic` blocks."""
 
     placeholders = "%"
@@ -75,7 +76,7 @@ class Django(Link):
 
     def _join(self) -> Outer:
         connection = self._connection
-        outer = Outer(self._give_back, is_enclosed=self.is_enclosed)
+        outer = Outer(self.give_back, is_enclosed=self.is_enclosed)
         self._watch(outer)
         if self.is_enclosed:
             return outer

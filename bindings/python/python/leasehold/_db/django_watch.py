@@ -10,6 +10,7 @@ from typing import Any
 
 from leasehold import _django
 from leasehold._db import owners, writes
+from leasehold._db.blocking import run_blocking
 from leasehold._db.link import Outer, is_silent_exit, silent_rollback
 
 _ATTRIBUTE = "_leasehold_watch"
@@ -76,7 +77,7 @@ class Watch:
         """Commits, unless that would not commit the joined work."""
         if self.outer is not None and self.is_joined:
             try:
-                self.outer.verify()
+                run_blocking(self.outer.verify())
             except BaseException:
                 # `atomic` rolls back only after a `DatabaseError`, and then restores autocommit, which can commit.
                 self._rollback()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -49,11 +49,11 @@ def start(lock: _native.Lock, manner: Manner, *, is_limited: bool = False) -> _n
     return lock.acquire_joined() if is_limited else lock.acquire()
 
 
-def release(link: Link, lease: _native.Lease, is_committed: bool) -> None:
+async def release(link: Link, lease: _native.Lease, is_committed: bool) -> None:
     """Releases a lease after its transaction. A loss is of no interest after a rollback."""
     try:
         with _grants.ending(lease):
-            link.wait(lease.release())
+            await link.wait(lease.release())
     except LeaseLost:
         if is_committed:
             raise
@@ -104,10 +104,10 @@ class KeptLocks:
                 kept.outers.discard(outer)
             return self.settle(ended)
 
-    def _end(self, outer: Outer, link: Link, is_committed: bool) -> None:
-        with contextlib.ExitStack() as stack:
+    async def _end(self, outer: Outer, link: Link, is_committed: bool) -> None:
+        async with contextlib.AsyncExitStack() as stack:
             for lease in self._drop(outer):
-                stack.callback(only_logged, partial(release, link, lease), is_committed)
+                stack.push_async_callback(only_logged, partial(release, link, lease), is_committed)
 
     def abandon(self, outer: Outer) -> None:
         """Releases the leases of a transaction that can no longer commit, in the background."""
@@ -144,8 +144,7 @@ def check_not_kept(named: Named[_native.Lock], wait: Duration | None) -> None:
 class Block:
     """One `with` block of a lock, inside a transaction of `db` or with `db` itself.
 
-    Inside `entering`, wait for each pause that `reserve` gives, then for the call that `start` gives, and pass its
-    result to `enter`. If that gives a lease, call `leave` at the end of the block.
+    If `acquire` gives a lease, call `leave` at the end of the block.
     """
 
     def __init__(self, named: Named[_native.Lock], traits: Traits, manner: Manner, works: list[Work]) -> None:
@@ -351,16 +350,16 @@ class Block:
         self.is_kept = len(due) < len(self._leases())
         return due
 
-    def acquire(
+    async def acquire(
         self,
-        pause: Callable[[Pause], None],
-        wait: Callable[[_native.Call[_native.Lease | None]], _native.Lease | None],
+        pause: Callable[[Pause], Awaitable[None]],
+        wait: Callable[[_native.Call[_native.Lease | None]], Awaitable[_native.Lease | None]],
         *,
         is_joined: bool = False,
     ) -> _native.Lease | None:
-        """Takes all the steps before the block, in blocking code."""
+        """Takes all the steps before the block."""
         with self.entering():
             while (next_pause := self.reserve()) is not None:
-                pause(next_pause)
+                await pause(next_pause)
             call = self.start(is_joined=is_joined)
-            return self.enter(None if call is None else wait(call))
+            return self.enter(None if call is None else await wait(call))

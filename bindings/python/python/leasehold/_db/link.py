@@ -8,13 +8,12 @@ import re
 import sys
 import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 
 from leasehold import _native
 from leasehold._db.pause import Pause
 from leasehold._process import logger
-from leasehold._sync.wait import wait
 from leasehold.errors import Busy, ConfigError, LeaseholdError
 
 if TYPE_CHECKING:
@@ -24,6 +23,9 @@ _T = TypeVar("_T")
 
 Purpose: TypeAlias = Literal["call", "fences", "sweep"]
 """What a connection is needed for. Work behind fences must see the last holder's changes, and a sweep commits often."""
+
+EndStep: TypeAlias = Callable[[bool], Awaitable[None]]
+"""A step after the end of a transaction."""
 
 _CONTROL = re.compile(
     r"\s*(?:(?P<commit>COMMIT|END)\b"
@@ -66,7 +68,7 @@ def is_silent_exit(module: str) -> bool:
 class Outer:
     """The outermost transaction of a connection. It keeps the leases of the work in it until it has ended."""
 
-    def __init__(self, give_back: Callable[[bool], None], *, is_enclosed: bool = False) -> None:
+    def __init__(self, give_back: EndStep, *, is_enclosed: bool = False) -> None:
         self._give_back = give_back
         self.is_enclosed = is_enclosed
         """Whether it stands for one call inside a transaction whose end is not followed, such as that of a test.
@@ -85,8 +87,8 @@ class Outer:
         """The joined work that has succeeded, without what the caller has rolled back to a savepoint since."""
         self.leases: dict[Hashable, Any] = {}
         """What a later call with the same key reuses."""
-        self.last_statements: list[Callable[[bool], None]] = []
-        self.lease_ends: list[Callable[[bool], None]] = []
+        self.last_statements: list[EndStep] = []
+        self.lease_ends: list[EndStep] = []
         """These and the last statements are told whether the transaction has committed."""
 
     def enter(self, work: Work) -> None:
@@ -94,10 +96,10 @@ class Outer:
         self.works.append(work)
         self._users += 1
 
-    def leave(self) -> None:
+    async def leave(self) -> None:
         """Undoes `enter`."""
         self._users -= 1
-        self._finish()
+        await self._finish()
 
     def before_statement(self, sql: object) -> None:
         """Follows the savepoints, and refuses a commit by the work. Only a framework shows the statements."""
@@ -116,35 +118,35 @@ class Outer:
         if any(work.is_running for work in self.works):
             raise commit_in_work()
 
-    def verify(self) -> None:
+    async def verify(self) -> None:
         """Raises unless a commit would now commit all the joined work."""
         for work in self.finished:
-            work.verify()
+            await work.verify()
 
-    def end(self, is_committed: bool) -> None:
+    async def end(self, is_committed: bool) -> None:
         """Records the end of the transaction. Only an interrupt is raised, and only after all leases have ended."""
         if self._is_committed is None:
             self._is_committed = is_committed and not self.is_enclosed
-            self._finish()
+            await self._finish()
 
-    def _finish(self) -> None:
+    async def _finish(self) -> None:
         if self._users or (is_committed := self._is_committed) is None:
             return
         self.leases.clear()
         self.works.clear()
         self.finished.clear()
         # The stack runs them last to first.
-        with contextlib.ExitStack() as stack:
+        async with contextlib.AsyncExitStack() as stack:
             for step in [*self.lease_ends, lambda _: self._give_back(self.is_clean), *self.last_statements]:
-                stack.callback(only_logged, step, is_committed)
+                stack.push_async_callback(only_logged, step, is_committed)
             self.lease_ends.clear()
             self.last_statements.clear()
 
 
-def only_logged(step: Callable[[bool], None], is_committed: bool) -> None:
+async def only_logged(step: EndStep, is_committed: bool) -> None:
     """Runs a step after the end of a transaction, whose outcome an error would hide."""
     try:
-        step(is_committed)
+        await step(is_committed)
     except Exception as error:
         ending = "committed" if is_committed else "rolled back"
         trace = None if isinstance(error, LeaseholdError) else error
@@ -168,7 +170,7 @@ class Link(ABC):
         """Whether a session has begun a transaction by itself, which must be committed before the call returns."""
         self.is_enclosed = False
         """Whether it is the outermost work of an enclosed `Outer`."""
-        self.after_commit: Callable[[], None] | None = None
+        self.after_commit: Callable[[], Coroutine[Any, Any, None]] | None = None
         """What a framework's link calls as soon as it has committed, before the user's callbacks."""
 
     def inspect(self, outer: Outer | None) -> None:
@@ -181,7 +183,7 @@ class Link(ABC):
         if self.outer is None and self.is_joined:
             self.outer = self._join()
         if self.outer is None:
-            outer = Outer(self._give_back)
+            outer = Outer(self.give_back)
             self._borrow(outer)
             self.outer = outer
         return self.outer
@@ -194,13 +196,17 @@ class Link(ABC):
     def detach(self) -> None:  # noqa: B027
         """Ends what `attach` has begun for this work alone."""
 
-    def wait(self, call: _native.Call[_T]) -> _T:
-        """Returns the result of a call."""
-        return wait(call)
+    async def run(self, steps: Coroutine[Any, Any, _T]) -> _T:
+        """Runs steps that use this link, in asyncio."""
+        return await steps
 
-    def pause(self, pause: Pause) -> None:
+    @abstractmethod
+    async def wait(self, call: _native.Call[_T]) -> _T:
+        """Returns the result of a call."""
+
+    @abstractmethod
+    async def pause(self, pause: Pause) -> None:
         """Waits for another thread or task."""
-        pause.wait()
 
     def _join(self) -> Outer:
         """Returns a record that the framework ends with its transaction."""
@@ -210,51 +216,40 @@ class Link(ABC):
         """Commits the transaction that a session has begun by itself, after work that has joined it."""
         raise NotImplementedError
 
-    def _note_commit(self) -> None:
-        if (after_commit := self.after_commit) is not None:
-            self.after_commit = None
-            after_commit()
-
     @property
     @abstractmethod
     def driver_connection(self) -> object:
-        """The DB-API connection, once it is attached."""
+        """The driver's connection, once it is attached."""
 
     @abstractmethod
-    def reading(self, is_clean: Callable[[], bool]) -> contextlib.AbstractContextManager[None]:
-        """Allows queries without `attach`. It ends only a transaction that they have begun."""
+    async def read(self, queries: Callable[[], Awaitable[object]], is_clean: Callable[[], bool]) -> None:
+        """Runs queries without `attach`. It ends only a transaction that they have begun."""
 
-    @abstractmethod
-    def _borrow(self, outer: Outer) -> None:
+    def _borrow(self, outer: Outer) -> None:  # noqa: B027
         """Prepares the connection for a transaction of our own."""
 
     @abstractmethod
-    def _give_back(self, is_clean: bool) -> None:
+    async def give_back(self, is_clean: bool) -> None:
         """Leaves the connection as it was found, or else discards it."""
 
     @abstractmethod
-    def query(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
+    async def fetch(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
         """Returns the rows of a statement."""
 
     @abstractmethod
-    def change(self, sql: str, parameters: Sequence[str]) -> int:
+    async def execute(self, sql: str, parameters: Sequence[str]) -> int:
         """Returns the row count of a statement."""
 
     @abstractmethod
-    def begin(self, sql: str) -> None:
-        """Begins the transaction or savepoint."""
-
-    @abstractmethod
-    def commit(self, sql: str) -> None:
-        """Commits the transaction, or releases the savepoint."""
-
-    @abstractmethod
-    def rollback(self, sql: str) -> None:
-        """Undoes the work, if it has begun. After a failure, the work can no longer commit."""
+    async def control(self, kind: str, sql: str) -> None:
+        """Runs the ``begin``, ``commit`` or ``rollback`` of the transaction or savepoint."""
 
     @abstractmethod
     def discard(self) -> None:
         """Closes the connection, which rolls back. A session or Django then opens another."""
+
+    def abandon(self) -> None:  # noqa: B027
+        """Keeps work that can no longer roll back from committing. A session refuses that by itself."""
 
     def explain(self, busy: Busy) -> Busy:
         """Returns the error for work that another transaction has kept from beginning."""

@@ -9,11 +9,13 @@ from typing import Any
 
 from leasehold import _native, _options, _transactions
 from leasehold._base import Duration
+from leasehold._db import versions
+from leasehold._db.async_drivers import Asyncpg, AsyncPsycopg
 from leasehold._db.dbapi import DbApi, driver_of
 from leasehold._db.django import Django
 from leasehold._db.link import Link, refusal
 from leasehold._db.session import link_of_session
-from leasehold._db.sqlalchemy import Alchemy, Core
+from leasehold._db.sqlalchemy import Core
 from leasehold._fence import is_instance
 from leasehold._names import adapt
 
@@ -27,6 +29,7 @@ def _is_function(db: object) -> bool:
 
 
 def _blocking(db: Any) -> Callable[[], Link] | None:
+    versions.check(db)
     if is_instance(db, "sqlalchemy.orm", "scoped_session"):
         return lambda: link_of_session(db(), None)
     if is_instance(db, "sqlalchemy.orm", "Session"):
@@ -42,13 +45,19 @@ def _blocking(db: Any) -> Callable[[], Link] | None:
     return None
 
 
-def _awaiting(db: Any) -> Callable[[], Alchemy] | None:
+def _awaiting(db: Any) -> Callable[[], Link] | None:
+    versions.check(db)
     if is_instance(db, _ASYNC, "async_scoped_session"):
         return lambda: link_of_session(db().sync_session, db())
     if is_instance(db, _ASYNC, "AsyncSession"):
         return lambda: link_of_session(db.sync_session, db)
     if is_instance(db, _ASYNC, "AsyncConnection") and db.sync_connection is not None:
         return lambda: Core(db.sync_connection, db)
+    if is_instance(db, "psycopg", "AsyncConnection"):
+        return lambda: AsyncPsycopg(db)
+    # A pool's proxy counts as an instance too.
+    if is_instance(db, "asyncpg", "Connection"):
+        return lambda: Asyncpg(db)
     return None
 
 
@@ -57,7 +66,11 @@ def _unsupported(db: object, *, is_async: bool) -> Exception:
     if is_async and _blocking(db):
         return refusal(f"{problem} in asyncio", "use a client from `leasehold.connect()`, outside the event loop")
     if is_async:
-        return refusal(problem, "pass the `AsyncSession` or `AsyncConnection` of SQLAlchemy that the work uses")
+        return refusal(
+            problem,
+            "pass what the work writes with, not its pool: SQLAlchemy's `AsyncSession` or `AsyncConnection`, or a "
+            "connection of asyncpg or psycopg",
+        )
     if _awaiting(db):
         return refusal(f"{problem} in blocking code", "use a client from `leasehold.aio`")
     return refusal(
@@ -117,7 +130,7 @@ class Database:
             raise _unsupported(connection, is_async=False)
         return make()
 
-    def async_link(self) -> Alchemy:
+    def async_link(self) -> Link:
         """Returns a link for asyncio."""
         if (make := _awaiting(connection := self.resolved().source)) is None:
             raise _unsupported(connection, is_async=True)

@@ -68,13 +68,13 @@ def enclosing(link: Link) -> Work | None:
     return parent
 
 
-def claim(work: Work) -> None:
+async def claim(work: Work) -> None:
     """Makes the work the only user of its connection. Inside other work on that connection, it waits for its turn."""
     parent = work.parent = enclosing(work.link)
     if parent is None:
         if _users.setdefault(work.link.id, work) is not work:
             raise _shared_connection()
-    elif not _take_turn(parent, work):
+    elif not await _take_turn(parent, work):
         raise _shared_connection()
     elif not parent.is_running:
         raise refusal(
@@ -88,19 +88,19 @@ def claim(work: Work) -> None:
     _entered.set(tuple(map(weakref.ref, [*joined.values(), *earlier, work])))
 
 
-def _take_turn(parent: Work, work: Work) -> bool:
+async def _take_turn(parent: Work, work: Work) -> bool:
     """Returns `False` if the wait would keep the present user from finishing."""
     thread, task = _grants.caller()
     while (user := _users.setdefault(parent, work)) is not work:
         if user is parent or user.caller == (thread, task) or (user.caller[0] == thread and not work.link.is_async):
             return False
-        work.link.pause(Pause(user.released))
+        await work.link.pause(Pause(user.released))
     return True
 
 
-def wait_for_nested(work: Work) -> None:
+async def wait_for_nested(work: Work) -> None:
     """Waits until no task or thread is in a nested call on the work's connection, and lets no further one begin."""
-    _take_turn(work, work)
+    await _take_turn(work, work)
 
 
 def release(work: Work) -> None:

@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import Any
 
 from leasehold._db import writes
+from leasehold._db.blocking import run_blocking
 from leasehold._db.link import (
     Outer,
     Purpose,
@@ -51,7 +52,7 @@ def _after_commit(session: Any) -> None:
         return
     state.has_committed = True
     if state.outer is not None:
-        state.outer.end(True)
+        run_blocking(state.outer.end(True))
     if state.on_commit is not None:
         state.on_commit()
 
@@ -62,7 +63,7 @@ def _after_end(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
         del session.info[_INFO]
         if state.outer is not None:
-            state.outer.end(state.has_committed)
+            run_blocking(state.outer.end(state.has_committed))
     # After a failed flush whose error was caught, the block of `begin()` rolls back and raises nothing.
     has_failed = transaction in state.with_work and transaction._rollback_exception is not None
     if has_failed and is_silent_exit("sqlalchemy.engine.util"):
@@ -177,7 +178,7 @@ class Orm(Alchemy):
         self._joined_root = self._session.get_transaction()
         self._must_close = self._let_session_close(False)
         self._state = self._session.info.setdefault(_INFO, self._state)
-        outer = self._state.outer = Outer(self._give_back)
+        outer = self._state.outer = Outer(self.give_back)
         self._state.on_commit = self._note_commit
         self._watch(outer)
         return outer
@@ -328,7 +329,7 @@ class Enclosed(Orm):
             self._state = self._session.info.setdefault(_INFO, self._state)
             self._state.on_commit = self._note_commit
         if self.outer is None:
-            self.outer = Outer(self._give_back, is_enclosed=True)
+            self.outer = Outer(self.give_back, is_enclosed=True)
             self._watch(self.outer)
         return self.outer
 

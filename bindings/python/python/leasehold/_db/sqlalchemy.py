@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import contextlib
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from importlib import import_module
 from typing import Any, TypeVar
 
 from leasehold import _native
+from leasehold._db.blocking import BlockingLink, run_blocking
 from leasehold._db.dbapi import open_transaction
 from leasehold._db.link import (
-    Link,
     Outer,
     lost_connection,
     refusal,
@@ -24,7 +24,7 @@ _DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sq
 _INFO = "leasehold"
 
 
-class Alchemy(Link):
+class Alchemy(BlockingLink):
     """Runs statements on a `Connection`."""
 
     placeholders = ":"
@@ -40,20 +40,19 @@ class Alchemy(Link):
             raise refusal(f"`db` does not support {bind.dialect.name}", "use PostgreSQL, MySQL, MariaDB or SQLite")
         self.dialect = _DIALECTS[bind.dialect.name]
 
-    async def run(self, function: Callable[[], _T]) -> _T:
-        """Calls blocking code that uses the link of an async session or connection."""
-        result: _T = await self._facade.run_sync(lambda _: function())
+    async def run(self, steps: Coroutine[Any, Any, _T]) -> _T:
+        result: _T = await self._facade.run_sync(lambda _: run_blocking(steps))
         return result
 
-    def wait(self, call: _native.Call[_T]) -> _T:
+    async def wait(self, call: _native.Call[_T]) -> _T:
         if self._facade is None:
-            return super().wait(call)
+            return await super().wait(call)
         from leasehold.aio._wait import wait
 
         result: _T = import_module("sqlalchemy.util").await_only(wait(call))
         return result
 
-    def pause(self, pause: Pause) -> None:
+    async def pause(self, pause: Pause) -> None:
         if self._facade is None:
             pause.wait()
         else:
@@ -77,7 +76,7 @@ class Alchemy(Link):
             try:
                 outer.refuse_commit_in_work()
                 if self.is_joined:
-                    outer.verify()
+                    run_blocking(outer.verify())
             except BaseException:
                 # After a failed commit SQLAlchemy sends no rollback, and would give the open transaction to its pool.
                 if not connection.invalidated:

@@ -5,16 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from leasehold import _native
+from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database
 from leasehold._db.uses import sweep_with
 from leasehold._fence import Dialect
 
 
 def done_table(dialect: Dialect) -> str:
-    """Returns the SQL that creates the table which jobs and idempotent calls with `db` need.
-
-    For PostgreSQL and SQLite it has two statements, so sqlite3 needs `executescript`.
-    """
+    """Returns the one statement that creates the table which jobs and idempotent calls with `db` need."""
     if dialect not in _native.DONE_SQL:
         raise ValueError(f"dialect must be 'postgres', 'mysql' or 'sqlite', not {dialect!r}")
     return _native.DONE_SQL[dialect]
@@ -26,14 +24,14 @@ def sweep(db: Any) -> int:
     Args:
         db: What the option `db` takes, outside any transaction.
     """
-    return sweep_with(Database(db).link())
+    return run_blocking(sweep_with(Database(db).link()))
 
 
 async def sweep_async(db: Any) -> int:
     """Deletes the expired rows of `leasehold.done_table`, as `leasehold.sweep` does.
 
     Args:
-        db: SQLAlchemy's `AsyncSession` or `AsyncConnection`, outside any transaction.
+        db: What the option `db` takes in asyncio, outside any transaction.
     """
     link = Database(db).async_link()
-    return await link.run(lambda: sweep_with(link))
+    return await link.run(sweep_with(link))

@@ -51,30 +51,30 @@ class LockUse:
     traits: Traits
     is_optional: bool = False
 
-    def open(self, work: Work) -> _native.Lease | None:
+    async def open(self, work: Work) -> _native.Lease | None:
         """Acquires the lock and begins the work. Returns `None` if it is optional and busy."""
         link = work.link
-        with work.claiming():
+        async with work:
             block = Block.fenced(self.named, self.traits, "try" if self.is_optional else "wait", work)
-            if (lease := block.acquire(link.pause, link.wait, is_joined=link.is_joined)) is None:
+            if (lease := await block.acquire(link.pause, link.wait, is_joined=link.is_joined)) is None:
                 return None
             try:
-                self._begin(work, block, lease)
+                await self._begin(work, block, lease)
             except BaseException:
                 for unused in block.leave():
-                    only_logged(partial(release, link, unused), False)
+                    await only_logged(partial(release, link, unused), False)
                 raise
             block.keep_until(work.outer)
             work.block = block
             return lease
 
-    def _begin(self, work: Work, block: Block, lease: _native.Lease) -> None:
+    async def _begin(self, work: Work, block: Block, lease: _native.Lease) -> None:
         link = work.link
         # Only the database knows whether the other connection has the same fence.
         may_wait_for_itself = block.is_behind_own_fence
         wait = 0 if self.is_optional or may_wait_for_itself else self.traits.wait
         try:
-            work.open(
+            await work.open(
                 lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, self.db.max_idle, wait),
                 None,
                 "fences",
@@ -105,22 +105,22 @@ class OpenBlocks(Generic[_T]):
         return self._blocks.pop((own or list(blocks))[-1])[1]
 
 
-def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
+async def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
     """Begins the work of a run, unless it has committed earlier. The caller ends only a run that has not succeeded."""
     link = work.link
 
-    def end(is_committed: bool) -> None:
+    async def end(is_committed: bool) -> None:
         if not work.has_succeeded:
             return
         with _grants.ending(run):
             if work.outer.is_enclosed:
                 # A stopped run uses no retry, so the next test finds the job as this one did.
-                link.wait(run.end("its commit was left to an outer transaction", True))
+                await link.wait(run.end("its commit was left to an outer transaction", True))
             else:
-                link.wait(run.end(None, False))
+                await link.wait(run.end(None, False))
 
-    with work.claiming():
-        by = work.open(
+    async with work:
+        by = await work.open(
             lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle), end, "fences"
         )
     return None if by is None else Skipped("done", by=by, age=0.0)
@@ -138,40 +138,42 @@ def check_not_joined(link: Link, what: str) -> None:
         raise refusal(f"`{what}` needs transactions of its own", "call it outside any transaction")
 
 
-def sweep_with(link: Link) -> int:
+async def sweep_with(link: Link) -> int:
     """Deletes the expired rows, and returns their number."""
     work = Work(link)
-    with work.claiming():
+    async with work:
         check_not_joined(link, "sweep")
-        return work.run_alone("sweep", lambda: _native.Transaction.sweep(link.dialect, link.placeholders), "sweep")
+        return await work.run_alone(
+            "sweep", lambda: _native.Transaction.sweep(link.dialect, link.placeholders), "sweep"
+        )
 
 
-def forget_call(link: Link, key: _native.Idempotent) -> bool:
+async def forget_call(link: Link, key: _native.Idempotent) -> bool:
     """Expires the key's row in the link's database, and removes its marker. Returns whether the key was done."""
     work = Work(link)
 
-    def native() -> _native.Transaction:
-        return link.wait(key.forget_in(link.dialect, link.placeholders, link.is_joined))
+    def native() -> _native.Call[_native.Transaction]:
+        return key.forget_in(link.dialect, link.placeholders, link.is_joined)
 
-    with work.claiming():
-        return work.run_alone("forget", native, "call") > 0
+    async with work:
+        return await work.run_alone("forget", native, "call") > 0
 
 
-def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentRun | str:
+async def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentRun | str:
     """Takes the key and begins the work. Returns the stored JSON if that is done."""
     link = work.link
     key = ("call", id(request.source._client), request.name)
-    with work.claiming():
+    async with work:
         held = link.outer.leases if link.outer else {}
         # A call from inside the work for its own key gets the same error as without `db`.
         is_again = key in held and not held[key][1].is_running
-        begun: _native.IdempotentRun | str = held[key][0] if is_again else _begin_call(work, request)
+        begun: _native.IdempotentRun | str = held[key][0] if is_again else await _begin_call(work, request)
         if isinstance(begun, str):
             _warn_of_shared_keys(link, request.name)
             return begun
         run = begun
         again = (request.fingerprint, request.canonical) if is_again else None
-        stored = work.open(
+        stored = await work.open(
             lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle, again),
             # This marks the key if its work has committed.
             None if is_again else lambda _: link.wait(run.fail()),
@@ -194,12 +196,14 @@ def _warn_of_shared_keys(link: Link, key: str) -> None:
         )
 
 
-def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:
+async def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:
     """A marker is only a hint, so the native module may ask for the row before it decides."""
     link = work.link
     with request.beginning() as key:
-        begun = link.wait(key.begin_in(request.fingerprint, request.canonical, link.is_joined or link.is_automatic))
+        begun = await link.wait(
+            key.begin_in(request.fingerprint, request.canonical, link.is_joined or link.is_automatic)
+        )
         while isinstance(begun, _native.Lookup):
-            work.look(begun)
-            begun = link.wait(begun.go_on())
+            await work.look(begun)
+            begun = await link.wait(begun.go_on())
     return begun

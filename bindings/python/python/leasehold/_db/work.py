@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from leasehold import _grants, _native
 from leasehold._db import django_watch, owners
 from leasehold._db.failures import describe
 from leasehold._db.kept import Block, KeptLocks
-from leasehold._db.link import Link, Outer, Purpose, only_logged
+from leasehold._db.link import EndStep, Link, Outer, Purpose, only_logged
 from leasehold.errors import Busy, LeaseholdError
+
+_MakeNative: TypeAlias = "Callable[[], _native.Transaction | _native.Call[_native.Transaction]]"
 
 
 class _End(NamedTuple):
@@ -31,6 +32,20 @@ def _text(cell: object) -> str | None:
     return None if cell is None else str(cell)
 
 
+class _OnError:
+    """Runs a step if its block raises. An event loop would claim the generator of an `asynccontextmanager`."""
+
+    def __init__(self, step: Callable[[BaseException], Awaitable[None]]) -> None:
+        self._step = step
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None:
+            await self._step(error)
+
+
 class _Phases:
     """Sends the statements of one native transaction."""
 
@@ -45,20 +60,20 @@ class _Phases:
     def is_clean(self) -> bool:
         return not self.is_under_way and self.transaction.is_clean
 
-    def run(self, phase: str, json: str | None = None) -> _End:
-        return self._run_from(lambda: self.transaction.start(phase, json))
+    async def run(self, phase: str, json: str | None = None) -> _End:
+        return await self._run_from(lambda: self.transaction.start(phase, json))
 
-    def finish_after_commit(self) -> None:
+    async def finish_after_commit(self) -> None:
         """Runs the rest of a phase from inside its commit, which has succeeded."""
-        self._run_from(lambda: self.transaction.changed(0))
+        await self._run_from(lambda: self.transaction.changed(0))
 
-    def _run_from(self, first: Callable[[], _native._Step]) -> _End:
+    async def _run_from(self, first: Callable[[], _native._Step]) -> _End:
         earlier = len(self._errors)
         self.is_under_way = True
         try:
             step = first()
             while step[0] in ("query", "change", "begin", "commit", "rollback", "wait"):
-                step = self._perform(*step[:3])
+                step = await self._perform(*step[:3])
         except LeaseholdError as error:
             self.is_under_way = False
             raise error from next(iter(self._errors[earlier:]), None)
@@ -68,18 +83,18 @@ class _Phases:
             raise self._errors[number]
         return _End(kind, text, number)
 
-    def _perform(self, kind: str, sql: str, parameters: list[str]) -> _native._Step:
+    async def _perform(self, kind: str, sql: str, parameters: list[str]) -> _native._Step:
         if kind == "wait":
-            return self._link.wait(self.transaction.wait())
+            return await self._link.wait(self.transaction.wait())
         rows = None
         count = 0
         try:
             if kind == "query":
-                rows = [list(map(_text, row)) for row in self._link.query(sql, parameters)]
+                rows = [list(map(_text, row)) for row in await self._link.fetch(sql, parameters)]
             elif kind == "change":
-                count = max(self._link.change(sql, parameters), 0)
+                count = max(await self._link.execute(sql, parameters), 0)
             else:
-                getattr(self._link, kind)(sql)
+                await self._link.control(kind, sql)
         except Exception as error:
             self._errors.append(error)
             failure = describe(error)
@@ -92,7 +107,7 @@ class _Phases:
 
 
 class Work:
-    """One piece of work in a transaction. Begin it inside `claiming`.
+    """One piece of work in a transaction. Begin it inside `async with`, which claims the connection.
 
     After `open` has returned `None`, call `close`, `abort` or `abandon`.
     """
@@ -126,31 +141,30 @@ class Work:
         """Whether it has ended, inside a transaction that has not."""
         return self._has_left and bool(self.outer.works)
 
-    @contextlib.contextmanager
-    def claiming(self) -> Iterator[None]:
+    async def __aenter__(self) -> None:
         """Takes the connection for the block, and beyond that if the work is then running."""
         try:
             around = owners.around()
-            owners.claim(self)
+            await owners.claim(self)
             self.link.inspect(None if self.parent is None else self.parent.outer)
             if self.link.outer is not None and self.link.outer.works:
                 self.locks = self.link.outer.works[0].locks
             else:
                 self.locks = around[-1].locks if around else KeptLocks()
-            yield
-        finally:
-            if not self.is_running:
-                owners.release(self)
+        except BaseException:
+            owners.release(self)
+            raise
 
-    def look(self, lookup: _native.Lookup) -> None:
+    async def __aexit__(self, *_: object) -> None:
+        if not self.is_running:
+            owners.release(self)
+
+    async def look(self, lookup: _native.Lookup) -> None:
         """Reads the row of a call that has no lease."""
         phases = _Phases(self.link, lookup.transaction(self.link.dialect, self.link.placeholders))
-        with self.link.reading(lambda: phases.is_clean):
-            phases.run("look")
+        await self.link.read(lambda: phases.run("look"), lambda: phases.is_clean)
 
-    def open(
-        self, native: Callable[[], _native.Transaction], end_lease: Callable[[bool], None] | None, purpose: Purpose
-    ) -> str | None:
+    async def open(self, native: _MakeNative, end_lease: EndStep | None, purpose: Purpose) -> str | None:
         """Begins. Returns the stored text if the work was committed earlier.
 
         Args:
@@ -159,36 +173,36 @@ class Work:
             purpose: With fences, the lease protects data that a session may have loaded.
         """
         try:
-            self._attach(native, purpose)
-            with self._leaving_on_error():
-                end = self._begin()
+            await self._attach(native, purpose)
+            async with self._leaving_on_error():
+                end = await self._begin()
                 if end.kind == "work" and purpose == "fences":
-                    with self._aborting_on_error():
+                    async with self._aborting_on_error():
                         self.link.after_fence()
         except BaseException:
             if end_lease is not None:
-                only_logged(end_lease, False)
+                await only_logged(end_lease, False)
             raise
         if end_lease is not None:
             self.outer.lease_ends.append(end_lease)
         if end.kind == "work":
             self.is_running = True
             return None
-        with self._leaving_on_error():
-            self._finish()
+        async with self._leaving_on_error():
+            await self._finish()
         return end.text
 
-    def _begin(self) -> _End:
+    async def _begin(self) -> _End:
         try:
-            return self._phases.run("open")
+            return await self._phases.run("open")
         except Busy as busy:
             raise self.link.explain(busy) from busy.__cause__
 
-    def close(self, encode: Callable[[], str | None] | None = None) -> None:
+    async def close(self, encode: Callable[[], str | None] | None = None) -> None:
         """Commits work that has returned, or leaves that to the joined transaction. `encode` gives a call's result."""
-        with self._leaving_on_error():
-            with self._aborting_on_error():
-                owners.wait_for_nested(self)
+        async with self._leaving_on_error():
+            async with self._aborting_on_error():
+                await owners.wait_for_nested(self)
                 # The flush gives new objects their ids and defaults, which the result may show.
                 self.link.after_work()
                 json = None if encode is None else encode()
@@ -196,19 +210,20 @@ class Work:
             if not self.link.is_joined:
                 # The user's callbacks run inside the commit, and may need the lease or the connection.
                 self.link.after_commit = self._finish_inside_commit
-            self._phases.run("close", json)
-            self._finish()
+            await self._phases.run("close", json)
+            await self._finish()
 
-    def abort(self, error: BaseException) -> None:
+    async def abort(self, error: BaseException) -> None:
         """Rolls back work that has raised."""
         try:
-            self._abort(error)
+            await self._abort(error)
         finally:
-            self._leave()
+            await self._leave()
 
     def abandon(self) -> None:
-        """Gives up work whose coroutine is being closed, and so cannot wait. Its session now refuses to commit."""
+        """Gives up work whose coroutine is being closed, and so cannot wait. It can no longer commit."""
         self.is_running = False
+        self.link.abandon()
         self.locks.abandon(self.outer)
         owners.release(self)
 
@@ -219,21 +234,21 @@ class Work:
         else:
             lease.keep_in(self._phases.transaction)
 
-    def verify(self) -> None:
+    async def verify(self) -> None:
         """Raises unless the joined transaction, which is about to commit, still has this work."""
-        self._phases.run("verify")
+        await self._phases.run("verify")
         self._is_verified = True
 
-    def run_alone(self, phase: str, native: Callable[[], _native.Transaction], purpose: Purpose) -> int:
+    async def run_alone(self, phase: str, native: _MakeNative, purpose: Purpose) -> int:
         """Runs a transaction that has one phase and no work, and returns the number that it ends with."""
-        self._attach(native, purpose)
-        with self._leaving_on_error():
-            end = self._phases.run(phase)
+        await self._attach(native, purpose)
+        async with self._leaving_on_error():
+            end = await self._phases.run(phase)
             self._commit_automatic()
-            self._succeed()
+            await self._succeed()
         return end.number
 
-    def _attach(self, native: Callable[[], _native.Transaction], purpose: Purpose) -> None:
+    async def _attach(self, native: _MakeNative, purpose: Purpose) -> None:
         django_watch.watch_writes()
         self.outer = self.link.attach(purpose)
         self.outer.enter(self)
@@ -241,57 +256,51 @@ class Work:
         try:
             self.locks.follow(self.outer, self.link)
             self.connection = self.link.driver_connection
-            self._phases = _Phases(self.link, native())
+            transaction = native()
+            if not isinstance(transaction, _native.Transaction):
+                transaction = await self.link.wait(transaction)
+            self._phases = _Phases(self.link, transaction)
         except BaseException:
-            self._leave_outer()
+            await self._leave_outer()
             raise
 
-    def _abort(self, error: BaseException) -> None:
+    async def _abort(self, error: BaseException) -> None:
         try:
-            owners.wait_for_nested(self)
+            await owners.wait_for_nested(self)
         finally:
             self.is_running = False
-            if (note := self._phases.run("abort").text) and sys.version_info >= (3, 11):
-                error.add_note(f"leasehold: {note}")
+            end = await self._phases.run("abort")
+            if end.text and sys.version_info >= (3, 11):
+                error.add_note(f"leasehold: {end.text}")
 
-    @contextlib.contextmanager
-    def _aborting_on_error(self) -> Iterator[None]:
-        try:
-            yield
-        except BaseException as error:
-            self._abort(error)
-            raise
+    def _aborting_on_error(self) -> _OnError:
+        return _OnError(self._abort)
 
-    @contextlib.contextmanager
-    def _leaving_on_error(self) -> Iterator[None]:
-        try:
-            yield
-        except BaseException:
-            self._leave()
-            raise
+    def _leaving_on_error(self) -> _OnError:
+        return _OnError(lambda _: self._leave())
 
-    def _finish_inside_commit(self) -> None:
-        self._phases.finish_after_commit()
-        self._succeed()
+    async def _finish_inside_commit(self) -> None:
+        await self._phases.finish_after_commit()
+        await self._succeed()
 
-    def _finish(self) -> None:
+    async def _finish(self) -> None:
         if self.link.is_joined:
             self._will_report = True
             self.outer.finished.append(self)
             self.outer.last_statements.append(self._report)
         self._commit_automatic()
-        self._succeed()
+        await self._succeed()
 
     def _commit_automatic(self) -> None:
         if self.link.is_joined and self.link.is_automatic:
             self.link.after_commit = self._succeed
             self.link.commit_automatic()
 
-    def _succeed(self) -> None:
+    async def _succeed(self) -> None:
         self.has_succeeded = True
-        self._leave()
+        await self._leave()
 
-    def _leave(self) -> None:
+    async def _leave(self) -> None:
         if self._has_left:
             return
         self.is_running = False
@@ -303,25 +312,25 @@ class Work:
             elif not self._will_report:
                 self.outer.is_clean &= self._phases.is_clean
         finally:
-            self._leave_outer()
+            await self._leave_outer()
 
-    def _leave_outer(self) -> None:
+    async def _leave_outer(self) -> None:
         self._has_left = True
         try:
             if self.block is not None:
                 # The transaction still keeps the leases.
                 self.block.leave()
             if self.link.ends_outer:
-                self.outer.end(self.has_succeeded)
-            self.outer.leave()
+                await self.outer.end(self.has_succeeded)
+            await self.outer.leave()
             self.link.detach()
         finally:
             owners.release(self)
 
-    def _report(self, is_committed: bool) -> None:
+    async def _report(self, is_committed: bool) -> None:
         try:
             if is_committed and not self._is_verified:
-                self._phases.run("confirm")
-            self._phases.run("committed" if is_committed else "rolled_back")
+                await self._phases.run("confirm")
+            await self._phases.run("committed" if is_committed else "rolled_back")
         finally:
             self.outer.is_clean &= self._phases.is_clean

@@ -11,6 +11,7 @@ from typing import Any, NoReturn, ParamSpec, TypeVar
 from leasehold import _native
 from leasehold._base import Duration
 from leasehold._db import owners
+from leasehold._db.blocking import run_blocking
 from leasehold._db.kept import Traits
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
@@ -42,7 +43,7 @@ class _InTransaction:
     def __enter__(self) -> Any:
         check_blocking()
         work = Work(self._use.db.link(), is_handed_on=owners.is_entered_by_pool(sys._getframe(1)))
-        lease = self._use.open(work)
+        lease = run_blocking(self._use.open(work))
         self._open.enter(None if lease is None else work)
         return None if lease is None else self._wrap(lease)
 
@@ -52,9 +53,9 @@ class _InTransaction:
         if (work := self._open.exit()) is None:
             return
         if error is None:
-            work.close()
+            run_blocking(work.close())
         else:
-            work.abort(error)
+            run_blocking(work.abort(error))
 
 
 class DbLock(_InTransaction, Lock[_L]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar, cast
 
+from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database
 from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
@@ -50,7 +51,7 @@ class Idempotent(BaseIdempotent):
         If `db` is a connection, or a function without parameters, it also expires the key's row in that database.
         """
         if (db := self._db_for_forget) is not None:
-            return forget_call(db.link(), self._named.fixed)
+            return run_blocking(forget_call(db.link(), self._named.fixed))
         return wait(self._named.fixed.forget())
 
     def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
@@ -67,15 +68,15 @@ class Idempotent(BaseIdempotent):
 
 def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     transaction = Work(db.link())
-    if isinstance(run := open_call(transaction, request, db), str):
+    if isinstance(run := run_blocking(open_call(transaction, request, db)), str):
         return cast(_R, request.replay(run))
     try:
         with request.working(run) as lease:
             result = request.result(complete(check_result(work(lease))))
     except BaseException as error:
-        transaction.abort(error)
+        run_blocking(transaction.abort(error))
         raise
-    transaction.close(result.encode)
+    run_blocking(transaction.close(result.encode))
     return cast(_R, result.value)
 
 

@@ -11,6 +11,7 @@ from typing import Generic, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _django, _jobs, _native
 from leasehold._base import Duration
+from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import check_not_joined, check_usable, open_job
 from leasehold._db.work import Work
@@ -76,18 +77,18 @@ def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun], _R]) 
     work = None
     try:
         work = Work(db.link())
-        if (skipped := open_job(work, run, db)) is not None:
+        if (skipped := run_blocking(open_job(work, run, db))) is not None:
             return skipped
         try:
             value = check_result(job(JobRun(run)))
             complete(value)
         except BaseException as error:
             if _jobs.is_success(error):
-                work.close()
+                run_blocking(work.close())
             else:
-                work.abort(error)
+                run_blocking(work.abort(error))
             raise
-        work.close()
+        run_blocking(work.close())
     except BaseException as error:
         if work is None or not work.has_succeeded:
             with _jobs.ending("job", run, error) as end:

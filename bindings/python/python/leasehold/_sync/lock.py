@@ -11,7 +11,7 @@ from leasehold import _base, _grants, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import kept
-from leasehold._db.pause import Pause
+from leasehold._db.blocking import pause_thread, run_blocking, wait_in_thread
 from leasehold._decorators import check_decorated, check_result
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
@@ -101,7 +101,7 @@ def _enter_block(
     if (block := kept.Block.plain(named, traits, manner)) is None:
         native = wait_for(kept.start(named.fixed, manner))
     else:
-        native = block.acquire(Pause.wait, wait_for)
+        native = run_blocking(block.acquire(pause_thread, wait_in_thread))
     if native is None:
         return None
     lease = wrap(native)

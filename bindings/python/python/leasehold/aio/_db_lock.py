@@ -10,8 +10,8 @@ from typing import Any, NamedTuple, NoReturn, ParamSpec, TypeVar
 from leasehold import _native
 from leasehold._base import Duration
 from leasehold._db.kept import Traits
+from leasehold._db.link import Link
 from leasehold._db.option import Database, for_calls_of
-from leasehold._db.sqlalchemy import Alchemy
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_result
@@ -36,7 +36,7 @@ def describe(
 
 
 class _Block(NamedTuple):
-    link: Alchemy
+    link: Link
     work: Work
     lease: _native.Lease
     watcher: LossWatcher
@@ -53,7 +53,7 @@ class _InTransaction:
     async def __aenter__(self) -> Any:
         link = self._use.db.async_link()
         work = Work(link)
-        if (native := await link.run(lambda: self._use.open(work))) is None:
+        if (native := await link.run(self._use.open(work))) is None:
             self._open.enter(None)
             return None
         lease = self._wrap(native)
@@ -67,7 +67,7 @@ class _InTransaction:
             return
         own_error = block.watcher.stop(error)
         if error is None:
-            await block.link.run(block.work.close)
+            await block.link.run(block.work.close())
             return
         check_abandoned_thread(error)
         try:
@@ -75,7 +75,7 @@ class _InTransaction:
                 # The loss has cancelled the block.
                 block.lease.check()
         finally:
-            await block.link.run(lambda: block.work.abort(error))
+            await block.link.run(block.work.abort(error))
 
 
 class DbLock(_InTransaction, Lock[_L]):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
 from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold import _native
@@ -46,7 +45,7 @@ class Idempotent(BaseIdempotent):
         """
         if (db := self._db_for_forget) is not None:
             link = db.async_link()
-            return await link.run(partial(forget_call, link, self._named.fixed))
+            return await link.run(forget_call(link, self._named.fixed))
         return await wait(self._named.fixed.forget())
 
     def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
@@ -74,7 +73,7 @@ async def _perform(
 async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
     link = db.async_link()
     transaction = Work(link)
-    if isinstance(run := await link.run(partial(open_call, transaction, request, db)), str):
+    if isinstance(run := await link.run(open_call(transaction, request, db)), str):
         return cast(_R, request.replay(run))
     try:
         result = await _perform(request, run, work)
@@ -84,9 +83,9 @@ async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLea
         raise
     except BaseException as error:
         check_abandoned_thread(error)
-        await link.run(partial(transaction.abort, error))
+        await link.run(transaction.abort(error))
         raise
-    await link.run(partial(transaction.close, result.encode))
+    await link.run(transaction.close(result.encode))
     return cast(_R, result.value)
 
 

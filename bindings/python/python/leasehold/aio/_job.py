@@ -7,7 +7,6 @@ import concurrent.futures
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _django, _jobs, _native
@@ -79,7 +78,7 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
     try:
         link = db.async_link()
         work = Work(link)
-        if (skipped := await link.run(partial(open_job, work, run, db))) is not None:
+        if (skipped := await link.run(open_job(work, run, db))) is not None:
             return skipped
         try:
             value = await _watched(run, job)
@@ -87,11 +86,11 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
             work.abandon()
             raise
         except BaseException as error:
-            await link.run(work.close if _jobs.is_success(error) else partial(work.abort, error))
+            await link.run(work.close() if _jobs.is_success(error) else work.abort(error))
             raise
-        await link.run(work.close)
+        await link.run(work.close())
     except GeneratorExit:
-        # A coroutine that is being closed cannot wait. Its session now refuses to commit.
+        # A coroutine that is being closed cannot wait. Its work can no longer commit.
         run.end("GeneratorExit", True).cancel()
         raise
     except BaseException as error:

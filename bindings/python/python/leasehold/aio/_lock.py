@@ -12,6 +12,7 @@ from leasehold import _base, _grants, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import kept
+from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
 from leasehold.aio._wait import wait as wait_for
@@ -122,11 +123,7 @@ async def _enter_block(
     if (block := kept.Block.plain(named, traits, manner)) is None:
         native = await wait_for(kept.start(named.fixed, manner))
     else:
-        with block.entering():
-            while (pause := block.reserve()) is not None:
-                await pause.wait_async()
-            call = block.start()
-            native = block.enter(None if call is None else await wait_for(call))
+        native = await block.acquire(Pause.wait_async, wait_for)
     if native is None:
         return None
     lease = wrap(native)
