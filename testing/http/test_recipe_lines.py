@@ -29,7 +29,8 @@ KILLED = -signal.SIGKILL
 STOPPED = 128 + signal.SIGTERM
 DAY = 24 * 3600
 # Edits for the cases that let a time limit pass, and for those in which a slow machine must not let one pass.
-SHORT_WAIT = {r"--wait \w+": "--wait 100ms"}
+# A wait that ends during a stall of the store or its relay would report an outage.
+SHORT_WAIT = {r"--wait \w+": "--wait 5s"}
 SHORT_STANDBY = {r"--standby \w+": "--standby 1s"}
 SHORT_DRAIN = {r"--drain \w+": "--drain 100ms"}
 LONG_COOLDOWN = {r"--at-least \w+": "--at-least 1h"}

@@ -271,8 +271,11 @@ class Scene:
 
     def says(self, text: str) -> bool:
         """Returns whether the messages have this text within 3 s. Python logs on a thread of its own."""
-        deadline = time.monotonic() + 3
-        until(lambda: text in self.messages() or time.monotonic() > deadline)
+        # A stall of the machine would use up a deadline, but only one of these pauses.
+        for _ in range(60):
+            if text in self.messages():
+                return True
+            time.sleep(0.05)
         return text in self.messages()
 
     def _launch_front_end(self, command: Sequence[str]) -> Program:

@@ -1,6 +1,7 @@
 """The scenarios of a job that waits, is refused or is stopped."""
 
 import json
+import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
@@ -32,7 +33,12 @@ def outcomes_and_holders(scene: Scene) -> list[tuple[str, bool]]:
 def a_wait_does_not_outlast_a_pause(scene: Scene) -> object:
     scene.configure('wait = "10m"')
     scene.pause()
-    call = scene.start("job", period=PERIOD)
+    call = scene.prepare("job", period=PERIOD)
+    # The start of a process must not use up the time in which the call has to see the pause.
+    has_asked = threading.Event()
+    scene.relay.before_request = has_asked.set
+    scene.begin(call)
+    until(has_asked.is_set)
     with ThreadPoolExecutor(1) as pool:
         outcome = pool.submit(call.outcome)
         wait([outcome], SHORT / SECOND)

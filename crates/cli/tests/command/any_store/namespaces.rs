@@ -45,7 +45,7 @@ fn a_job_shows_only_the_pause_that_it_obeys() {
 fn history_forget_and_retire_act_on_the_shown_name() {
     let env = Fixture::any_store();
     let failing =
-        "run purge --namespace app --once daily --standby 1m --keep-output 1KiB -c 'echo tried; exit 3'";
+        "run purge --namespace app --once 3650d --standby 1m --keep-output 1KiB -c 'echo tried; exit 3'";
     run(&env, failing, 3);
     assert!(run(&env, "history app:purge --output", 0).contains("| tried"));
     assert!(run(&env, "forget app:purge", 0).contains("forgot the attempts"));

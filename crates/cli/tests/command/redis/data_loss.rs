@@ -34,9 +34,13 @@ fn assert_nobody_enters_after_a_flush(env: &Fixture) {
 fn a_replacing_run_and_those_who_arrive_during_its_cooldown_are_held_back() {
     let Some(env) = Fixture::start(Kind::Redis) else { return };
     let _stopping = start_stopping(&env, &format!("exec {REPLACE}"));
-    let _second = Process::spawn(&mut env.shell(&format!("exec {REPLACE}")));
+    let _second = Process::spawn(&mut env.shell(&format!("exec {REPLACE} -vv 2> second")));
     let _waiter = env.spawn(&["run", "demo", "--wait", "50s", "-c", "echo waited >> order"]);
     env.wait_for_waiters("demo", 2);
+    // The second replacing run is in no queue. It reads the record of the break between its first two looks.
+    wait::until("the second run has seen the cooldown", || {
+        env.read("second").matches("request to inspect demo: ok").count() >= 2
+    });
     assert_nobody_enters_after_a_flush(&env);
 }
 
