@@ -77,7 +77,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
      */
     Optional<Call> beginAfter(JobRun run) {
         Reply reply = client.invoke(Native::beginJobAfter, describe(new Request().number(run.lease().handle())));
-        return reply.flag() ? Optional.of(new Call(reply)) : Optional.empty();
+        return reply.flag() ? Optional.of(new Call(reply, client.namespace())) : Optional.empty();
     }
 
     boolean forget() {

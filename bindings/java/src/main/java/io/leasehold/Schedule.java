@@ -11,6 +11,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 
 /** A job that runs in each of its periods, from {@link Job#schedule}. Any thread may use it. */
 public final class Schedule implements AutoCloseable {
@@ -20,6 +21,7 @@ public final class Schedule implements AutoCloseable {
     static final Duration INTERRUPT_WAIT = Duration.ofSeconds(3);
 
     private final String name;
+    private final String namespace;
     private final long handle;
     private final Job.Work<?, ? extends Exception> work;
     /** Passes a failure on, and returns whether its stack trace is then somebody else's to log. */
@@ -39,6 +41,7 @@ public final class Schedule implements AutoCloseable {
         this.work = work;
         this.reporter = reporter;
         name = spec.name();
+        namespace = spec.client().namespace();
         stopGrace = spec.stopGrace().orElse(DEFAULT_STOP_GRACE);
         handle = spec.newSchedule();
     }
@@ -129,7 +132,8 @@ public final class Schedule implements AutoCloseable {
     /** Waits without a thread. {@code previous} is the lease of the run that has just ended. */
     private void awaitRun(long previous) {
         Request request = new Request().number(previous);
-        Call.async(() -> new Call(Native::nextRun, handle, request), Function.identity(), Lease::discardUnread)
+        Supplier<Call> next = () -> new Call(Native.invoke(Native::nextRun, handle, request), namespace);
+        Call.async(next, Function.identity(), Lease::discardUnread)
                 .whenCompleteAsync(this::receive, Callbacks::execute);
     }
 

@@ -13,6 +13,9 @@ import io.leasehold.support.Ledger;
 import io.leasehold.support.Warnings;
 import io.leasehold.support.WithClients;
 import java.sql.Connection;
+import java.time.Duration;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
@@ -74,6 +77,25 @@ class FenceTest extends WithClients {
             Fence.fence(connection, name, lease.token() + 1);
             assertThatThrownBy(() -> Fence.fence(connection, lease)).isInstanceOf(StaleTokenException.class)
                     .hasMessageContaining("written to " + name);
+        }
+    }
+
+    @Test
+    void scheduledAndRetriedRunsFenceTheirNamespaceToo() throws Exception {
+        try (Leasehold shop = Leasehold.builder().url(url).namespace("shop").connect()) {
+            CompletableFuture<Lease> scheduled = new CompletableFuture<>();
+            Schedule schedule = shop.job("tick").period("1s").schedule(run -> scheduled.complete(run.lease()));
+            try (schedule) {
+                assertThat(Await.result(scheduled).fences()).containsOnlyKeys("shop:tick", "tick");
+            }
+            Job job = shop.job("bill").key("may").standby(Await.TIMEOUT).retries(1).retryDelay(Duration.ofSeconds(1));
+            JobResult<Set<String>> retried = job.run(run -> {
+                if (run.attempt() == 1) {
+                    throw new IllegalStateException("the first attempt fails");
+                }
+                return run.lease().fences().keySet();
+            });
+            assertThat(retried).isEqualTo(new JobResult.Ran<>(Set.of("shop:bill", "bill")));
         }
     }
 
