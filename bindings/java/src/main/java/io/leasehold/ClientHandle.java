@@ -22,6 +22,11 @@ final class ClientHandle {
         return namespace;
     }
 
+    /** Returns a name with this client's namespace. */
+    String fullName(String name) {
+        return namespace.isEmpty() ? name : namespace + ":" + name;
+    }
+
     Reply invoke(Native.Function function, Request request) {
         try {
             return Native.invoke(function, handle, request);

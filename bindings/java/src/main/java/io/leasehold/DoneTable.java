@@ -13,7 +13,7 @@ public final class DoneTable {
      * Returns the SQL that creates the table, for a migration or {@link java.sql.Statement#executeUpdate(String)}.
      *
      * @param dialect the kind of database
-     * @return one or two statements
+     * @return one statement
      */
     public static String sql(Fence.Dialect dialect) {
         return Connections.sql(Arguments.required(dialect, "dialect"), "done_table");

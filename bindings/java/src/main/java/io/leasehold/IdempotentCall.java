@@ -17,15 +17,7 @@ import javax.sql.DataSource;
 public final class IdempotentCall {
     private final ClientHandle client;
     private final String key;
-    private final Options options;
-
-    /** Each is {@code null} unless it is set. Only the Spring Boot starter sets the last two. */
-    record Options(
-            String fingerprint, Duration waitFor, Duration remember, Duration ttl, String canonical, String function) {
-        Options with(String content, Duration wait, Duration lifetime, Duration leaseTtl) {
-            return new Options(content, wait, lifetime, leaseTtl, canonical, function);
-        }
-    }
+    private final CallOptions options;
 
     /**
      * The work of a call.
@@ -47,10 +39,10 @@ public final class IdempotentCall {
     }
 
     IdempotentCall(ClientHandle client, String key) {
-        this(client, Arguments.required(key, "key"), new Options(null, null, null, null, null, null));
+        this(client, Arguments.required(key, "key"), CallOptions.DEFAULTS);
     }
 
-    private IdempotentCall(ClientHandle client, String key, Options options) {
+    private IdempotentCall(ClientHandle client, String key, CallOptions options) {
         this.client = client;
         this.key = key;
         this.options = options;
@@ -64,7 +56,7 @@ public final class IdempotentCall {
      */
     public IdempotentCall fingerprint(String content) {
         Arguments.required(content, "fingerprint");
-        return with(options.with(content, options.waitFor(), options.remember(), options.ttl()));
+        return with(options.withFingerprint(content));
     }
 
     /**
@@ -75,7 +67,7 @@ public final class IdempotentCall {
      */
     public IdempotentCall waitFor(Duration time) {
         Duration wait = Arguments.duration(time, "wait");
-        return with(options.with(options.fingerprint(), wait, options.remember(), options.ttl()));
+        return with(options.withWait(wait));
     }
 
     /**
@@ -86,7 +78,17 @@ public final class IdempotentCall {
      */
     public IdempotentCall remember(Duration time) {
         Duration remember = Arguments.duration(time, "remember");
-        return with(options.with(options.fingerprint(), options.waitFor(), remember, options.ttl()));
+        return with(options.withRemember(remember));
+    }
+
+    /**
+     * Keeps the result until it is {@linkplain DatabaseCall#forget forgotten}. Only work {@linkplain #in in a database}
+     * can do that, and any other call throws {@link ConfigException}. It replaces {@link #remember}.
+     *
+     * @return a copy with this option
+     */
+    public IdempotentCall rememberForever() {
+        return with(options.withRememberForever());
     }
 
     /**
@@ -97,7 +99,17 @@ public final class IdempotentCall {
      */
     public IdempotentCall ttl(Duration time) {
         Duration ttl = Arguments.duration(time, "ttl");
-        return with(options.with(options.fingerprint(), options.waitFor(), options.remember(), ttl));
+        return with(options.withTtl(ttl));
+    }
+
+    /**
+     * Sets a note that others see while the work is running.
+     *
+     * @param note the text
+     * @return a copy with this option
+     */
+    public IdempotentCall note(String note) {
+        return with(options.withNote(Arguments.required(note, "note")));
     }
 
     /**
@@ -226,13 +238,12 @@ public final class IdempotentCall {
         return key;
     }
 
-    Options options() {
+    CallOptions options() {
         return options;
     }
 
     IdempotentCall describedAs(String function, String canonical) {
-        return with(new Options(
-                options.fingerprint(), options.waitFor(), options.remember(), options.ttl(), canonical, function));
+        return with(options.describedAs(function, canonical));
     }
 
     /** Warns of a key that looks like a mistake. Call it on the thread of the code that has passed the work. */
@@ -262,13 +273,12 @@ public final class IdempotentCall {
         end(lease, new Request().text(null));
     }
 
-    private IdempotentCall with(Options changed) {
+    private IdempotentCall with(CallOptions changed) {
         return new IdempotentCall(client, key, changed);
     }
 
     Request request() {
-        return new Request().text(key).text(options.fingerprint()).duration(options.waitFor())
-                .duration(options.remember()).duration(options.ttl()).text(options.canonical());
+        return options.write(new Request().text(key));
     }
 
     private <T, E extends Exception> T valueOf(Reply reply, ResultFormat<T> format, Work<? extends T, E> work)

@@ -10,6 +10,8 @@ import java.util.regex.Pattern;
 final class KeyWarnings {
     private static final int REMEMBERED_KEYS = 256;
     private static final Pattern ABSENT_PART = Pattern.compile("(?<!\\p{Alnum})null(?!\\p{Alnum})|:$");
+    private static final String OWN_CLASSES = "java\\..*|io\\.leasehold\\."
+            + "(KeyWarnings|IdempotentCall|DatabaseCall|SpringWork|spring\\.LeaseholdTemplate)";
 
     /** By the name of the work's class, since the class itself would keep its loader alive. */
     private final Map<String, String> functions = new ConcurrentHashMap<>();
@@ -19,8 +21,7 @@ final class KeyWarnings {
     /** Returns the method that has passed this work. The stack is read once for each lambda. */
     String functionOf(Object work) {
         return functions.computeIfAbsent(work.getClass().getName(), type -> StackWalker.getInstance().walk(frames ->
-                frames.dropWhile(frame -> frame.getClassName().matches(
-                                "java\\..*|io\\.leasehold\\.(KeyWarnings|IdempotentCall|DatabaseCall)"))
+                frames.dropWhile(frame -> frame.getClassName().matches(OWN_CLASSES))
                         .findFirst().map(KeyWarnings::describe).orElse(type)));
     }
 

@@ -95,6 +95,10 @@ public final class Lease implements AutoCloseable {
         return lease;
     }
 
+    boolean hasFullName(String fullName) {
+        return fullNames.containsValue(fullName);
+    }
+
     /** Releases the grant of an unread reply to an acquire or a job, if it has one. */
     static void discardUnread(Reply reply) {
         if (Acquired.read(reply) == Acquired.LEASE) {

@@ -349,6 +349,10 @@ public final class LeaseLock {
         return "LeaseLock[" + target.kind() + " " + String.join(", ", target.names()) + "]";
     }
 
+    List<String> names() {
+        return target.names();
+    }
+
     String name() {
         return target.names().get(0);
     }
@@ -378,7 +382,11 @@ public final class LeaseLock {
         return lease;
     }
 
-    private boolean isExclusive() {
+    boolean interruptsOnLoss() {
+        return options.interruptOnLoss();
+    }
+
+    boolean isExclusive() {
         return !target.kind().equals("read") && !target.kind().equals("semaphore");
     }
 

@@ -45,7 +45,7 @@ final class SpringJdbc implements TransactionSynchronization {
         CallSites.warnOnce("a caller's transaction", place -> "the work of " + name + " does not join the transaction"
                 + " of Spring that is open at " + place + ". What it writes with a JdbcTemplate or JPA does not commit"
                 + " together with its own connection, so it can be lost or repeated. Set db = true in an annotation"
-                + " instead of calling in(dataSource)");
+                + " or use a LeaseholdTemplate, instead of calling in(dataSource)");
         return null;
     }
 

@@ -161,6 +161,27 @@ public final class SpringWork {
     }
 
     /**
+     * Finds the application's method that is passing some work to the starter.
+     *
+     * @param call the call
+     * @param work the work
+     * @return the method's name
+     */
+    public static String functionOf(IdempotentCall call, Object work) {
+        return call.client().state().keyWarnings().functionOf(work);
+    }
+
+    /**
+     * Returns the key of a call, with its client's namespace.
+     *
+     * @param call the call
+     * @return the key
+     */
+    public static String fullKey(IdempotentCall call) {
+        return call.client().fullName(call.key());
+    }
+
+    /**
      * Notes that a transaction has committed, so that a later loss is a {@link LeaseLostAfterCommitException}.
      *
      * @param lease the lease that the transaction ran under
@@ -258,6 +279,11 @@ public final class SpringWork {
         /** {@return the result of work that was committed earlier} */
         public Object replay() {
             return call == null ? null : format.decode(call, opened.text(), opened.extra());
+        }
+
+        /** {@return the result of a job that was committed earlier} */
+        public JobResult<Object> skip() {
+            return new JobResult.Skipped<>(opened.text());
         }
 
         /**

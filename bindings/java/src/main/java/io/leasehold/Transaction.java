@@ -52,7 +52,7 @@ final class Transaction {
     }
 
     /** The work that a transaction is for. {@code again} is a later call that shares the lease of an earlier one. */
-    record Subject(Lease lease, Duration maxIdle, Duration waitFor, IdempotentCall.Options again) {
+    record Subject(Lease lease, Duration maxIdle, Duration waitFor, CallOptions again) {
         Subject(Lease lease, Duration maxIdle, Duration waitFor) {
             this(lease, maxIdle, waitFor, null);
         }
@@ -69,7 +69,7 @@ final class Transaction {
     }
 
     static Transaction of(Subject subject, Connection connection, Boundaries boundaries) throws SQLException {
-        IdempotentCall.Options again = subject.again();
+        CallOptions again = subject.again();
         Request request = describe(connection).flag(boundaries.isJoined()).duration(subject.maxIdle())
                 .duration(subject.waitFor()).flag(again != null).text(again == null ? null : again.fingerprint())
                 .text(again == null ? null : again.canonical());

@@ -9,6 +9,7 @@ import io.leasehold.support.Pools;
 import io.leasehold.support.RedisServer;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
+import java.sql.Connection;
 import java.time.Duration;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
@@ -30,6 +31,25 @@ class DatabaseRowTest extends WithClients {
             ledger.reset();
             assertThat(call.run(BOOK)).isNotEqualTo(lost).isEqualTo(call.run(BOOK));
             assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @ParameterizedTest
+    @MethodSource("io.leasehold.support.Ledger#kinds")
+    void onlyADatabaseRemembersForEver(String kind) throws Exception {
+        long muchLater = System.currentTimeMillis() + Duration.ofDays(40 * 365).toMillis();
+        String lasting = "SELECT count(*) FROM leasehold_done WHERE expires_ms > " + muchLater;
+        IdempotentCall call = client.idempotent("pay").remember(Duration.ofDays(1)).rememberForever();
+        assertThatThrownBy(() -> call.run(lease -> "paid")).isInstanceOf(ConfigException.class);
+        try (Ledger ledger = new Ledger(kind); Connection observer = ledger.source().getConnection()) {
+            DatabaseCall forever = call.in(ledger.source());
+            assertThat(forever.run(BOOK)).isEqualTo(forever.run(BOOK));
+            assertThat(Ledger.number(observer, lasting)).isEqualTo(1);
+
+            assertThat(forever.forget()).isTrue();
+            call.remember(Duration.ofDays(1)).in(ledger.source()).run(BOOK);
+            assertThat(Ledger.number(observer, lasting)).isZero();
+            assertThat(ledger.effects()).isEqualTo(2);
         }
     }
 

@@ -132,6 +132,14 @@ class IdempotentTest extends WithClients {
     }
 
     @Test
+    void othersSeeTheNoteDuringTheWork() throws Exception {
+        client.idempotent("pay").note("order 17").run(lease -> {
+            assertThat(other.inspect("pay").holders().get(0).note()).contains("order 17");
+            return null;
+        });
+    }
+
+    @Test
     void aWaitRunsOutAndACancelledCallIsTakenOver() throws Exception {
         CountDownLatch started = new CountDownLatch(1);
         CompletableFuture<String> first = client.idempotent("a").runAsync(lease -> {

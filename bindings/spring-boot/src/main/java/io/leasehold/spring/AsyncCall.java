@@ -51,7 +51,7 @@ final class AsyncCall {
             if (error == null) {
                 result.complete(value);
             } else if (!result.completeExceptionally(error)) {
-                LOG.warn(request.method().title() + " failed after its caller had stopped waiting", error);
+                LOG.warn(request.use().title() + " failed after its caller had stopped waiting", error);
             }
         }));
     }

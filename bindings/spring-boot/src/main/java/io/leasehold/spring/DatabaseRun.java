@@ -1,8 +1,10 @@
 package io.leasehold.spring;
 
 import io.leasehold.BusyException;
+import io.leasehold.JobResult;
 import io.leasehold.SpringWork;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
@@ -19,6 +21,7 @@ final class DatabaseRun {
     private int openParts;
     private Runnable release = () -> { };
     private Throwable busy;
+    private JobResult<Object> skip;
 
     private record Key(Class<?> type, String name) {
     }
@@ -47,11 +50,22 @@ final class DatabaseRun {
             if (kind != Kind.LOCK) {
                 BegunTransactions.noteSafeToRepeat(bound.holder());
             }
-            return open(part) ? perform(bound, part, body) : part.replay();
+            if (open(part)) {
+                return perform(bound, part, body);
+            }
+            if (kind == Kind.JOB) {
+                skip = part.skip();
+            }
+            return part.replay();
         } catch (Throwable failure) {
             bound.status().setRollbackOnly();
             throw failure;
         }
+    }
+
+    /** Returns the result of a job whose row says that it is done. */
+    Optional<JobResult<Object>> skip() {
+        return Optional.ofNullable(skip);
     }
 
     /** Returns whether an exception says that the work has not begun, because of another open transaction. */
@@ -62,6 +76,11 @@ final class DatabaseRun {
     /** Returns whether the work is in a transaction that has not ended. */
     boolean isOpen() {
         return openParts > 0;
+    }
+
+    /** Leaves the release to the end of the open transaction. */
+    void holdUntilEnd(Runnable onEnd) {
+        release = onEnd;
     }
 
     /** Leaves the release to the end of the open transaction. Until then, {@link #held} returns {@code holder}. */
@@ -115,7 +134,7 @@ final class DatabaseRun {
                 Transactions.warnOnce(title + " with another connection", () -> title + " has db, and also has a"
                         + " connection of another DataSource. What it writes there does not commit together with its"
                         + " work, so it can be lost or repeated. Name the transaction manager of the DataSource that"
-                        + " it writes to in @Transactional.");
+                        + " it writes to in @Transactional, or give it to the LeaseholdTemplate.");
             }
         }
     }

@@ -22,9 +22,7 @@ record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
             }
             return Optional.empty();
         }
-        if (!ClassUtils.isPresent("org.springframework.jdbc.core.JdbcTemplate", DatabaseUse.class.getClassLoader())) {
-            throw new IllegalArgumentException("db needs JDBC. Add spring-boot-starter-jdbc or -data-jpa.");
-        }
+        requireJdbc();
         if (Returns.of(method) != Returns.VALUE) {
             throw new IllegalArgumentException("db cannot cover the work of a future, a Mono or a Flux, which goes on"
                     + " outside the transaction. Annotate a method that returns the finished value.");
@@ -32,8 +30,14 @@ record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
         return Optional.of(Transactional.require(limit.orElse(null), method, beanClass));
     }
 
+    static void requireJdbc() {
+        if (!ClassUtils.isPresent("org.springframework.jdbc.core.JdbcTemplate", DatabaseUse.class.getClassLoader())) {
+            throw new IllegalArgumentException("db needs JDBC. Add spring-boot-starter-jdbc or -data-jpa.");
+        }
+    }
+
     /** This class is loaded only if the application has spring-tx. */
-    private static final class Transactional {
+    static final class Transactional {
         private static final Set<Integer> ALWAYS_IN_ONE = Set.of(
                 TransactionDefinition.PROPAGATION_REQUIRED, TransactionDefinition.PROPAGATION_REQUIRES_NEW,
                 TransactionDefinition.PROPAGATION_NESTED, TransactionDefinition.PROPAGATION_MANDATORY);
@@ -44,6 +48,10 @@ record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
             if (definition == null) {
                 throw new IllegalArgumentException("db needs a transaction. Add @Transactional.");
             }
+            return require(maxIdle, definition);
+        }
+
+        static DatabaseUse require(Duration maxIdle, TransactionDefinition definition) {
             if (definition.isReadOnly() || !ALWAYS_IN_ONE.contains(definition.getPropagationBehavior())) {
                 throw new IllegalArgumentException("db needs a transaction that can write. Remove readOnly, and use"
                         + " the propagation REQUIRED, REQUIRES_NEW, NESTED or MANDATORY.");

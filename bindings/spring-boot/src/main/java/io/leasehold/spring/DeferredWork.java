@@ -2,6 +2,8 @@ package io.leasehold.spring;
 
 import java.util.Arrays;
 import java.util.Set;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 
@@ -56,6 +58,12 @@ final class DeferredWork {
             throw new IllegalArgumentException("a " + type.getName() + " cannot be stored. Annotate a method that"
                     + " returns the finished value, and wrap that in its caller.");
         }
+    }
+
+    /** Returns whether a value stands for work that may go on after it is returned. */
+    static boolean isUnfinished(Object value) {
+        return value instanceof Future || value instanceof CompletionStage
+                || value != null && IS_DEFERRED.get(value.getClass());
     }
 
     private static boolean inherits(Class<?> type, Set<String> names) {

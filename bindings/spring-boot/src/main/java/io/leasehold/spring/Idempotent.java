@@ -30,11 +30,17 @@ public @interface Idempotent {
     /** {@return the longest wait for a concurrent caller} The default is two TTLs, and at least 10 s. */
     String waitFor() default "";
 
-    /** {@return how long the result is kept, such as <code>7d</code>} The default is 24 hours. */
+    /**
+     * {@return how long the result is kept, such as <code>7d</code>} The default is 24 hours. With {@link #db}, it may
+     * be {@code forever}.
+     */
     String remember() default "";
 
     /** {@return how soon a caller takes over from a node that dies} The default is the property's. */
     String ttl() default "";
+
+    /** {@return a note that others see while the work is running} It is plain text, not an expression. */
+    String note() default "";
 
     /**
      * {@return whether the result is stored in the method's own transaction, so that its work commits exactly once} It

@@ -65,7 +65,9 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         JsonCodec<Object> codec = Codecs.isText(method.result()) ? null : codecs.of(method.result());
         try {
             if (method.db().isPresent()) {
-                return runInDatabase(method, key, call, codec, invocation);
+                DatabaseUse db = method.db().get();
+                MethodRoute route = MethodRoute.inside(this, method.title(), db, invocation);
+                return runInDatabase(method.title(), db, call, codec, route, invocation);
             }
             if (codec == null) {
                 return call.run(lease -> (String) work(method, lease, invocation));
@@ -78,24 +80,25 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         }
     }
 
-    private Object runInDatabase(IdempotentMethod method, String key, IdempotentCall call,
-            JsonCodec<Object> codec, MethodInvocation invocation) throws Exception {
+    /** Runs a call with {@code db}. {@code codec} is {@code null} for text. */
+    static Object runInDatabase(String title, DatabaseUse db, IdempotentCall call, JsonCodec<Object> codec,
+            MethodRoute route, MethodInvocation invocation) throws Exception {
+        String key = SpringWork.fullKey(call);
         Lease held = DatabaseRun.held(Lease.class, key);
-        DatabaseUse db = method.db().orElseThrow();
         SpringWork.Begun begun = held != null ? SpringWork.begin(call, codec, db.maxIdle(), held)
-                : SpringWork.beginIn(call, codec, db.maxIdle(), new MethodRoute(method.title(), db, this, invocation));
+                : SpringWork.beginIn(call, codec, db.maxIdle(), route);
         SpringWork work = begun.work();
         if (work == null) {
             return begun.result();
         }
-        DatabaseRun run = new DatabaseRun(method.title(), DatabaseRun.Kind.CALL, work, isCommitted -> { });
+        DatabaseRun run = new DatabaseRun(title, DatabaseRun.Kind.CALL, work, isCommitted -> { });
         MethodCall.of(invocation).add(run);
         if (held != null) {
-            return proceed(method, held, invocation);
+            return proceed(title, held, invocation);
         }
-        MethodCall.of(invocation).noteNewLease(method.title());
+        MethodCall.of(invocation).noteNewLease(title);
         try {
-            return proceed(method, work.lease(), invocation);
+            return proceed(title, work.lease(), invocation);
         } finally {
             if (run.isOpen()) {
                 run.holdUntilEnd(key, work.lease(), work::endCall);
@@ -106,20 +109,20 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
     }
 
     private static Object work(IdempotentMethod method, Lease lease, MethodInvocation invocation) throws Exception {
-        Object value = proceed(method, lease, invocation);
+        Object value = proceed(method.title(), lease, invocation);
         if (MethodCall.of(invocation).undoneReason() != null) {
             throw new Undone(value);
         }
         return value;
     }
 
-    private static Object proceed(IdempotentMethod method, Lease lease, MethodInvocation invocation) throws Exception {
+    private static Object proceed(String title, Lease lease, MethodInvocation invocation) throws Exception {
         MethodCall call = MethodCall.of(invocation);
         call.add(lease);
         try {
             Object value = CurrentLease.proceedWith(new Holding(lease, Access.EXCLUSIVE), invocation::proceed);
             if (call.undoneReason() != null) {
-                LOG.warn("A call of " + method.title() + " is not marked as done, because " + call.undoneReason());
+                LOG.warn("A call of " + title + " is not marked as done, because " + call.undoneReason());
             }
             return value;
         } catch (Throwable failure) {

@@ -16,8 +16,8 @@ import org.springframework.expression.EvaluationException;
 
 /** An {@link Idempotent} method whose declaration has been checked. */
 record IdempotentMethod(String title, NameExpression key, Optional<NameExpression> fingerprint,
-        Optional<Duration> waitFor, Optional<Duration> remember, Optional<Duration> ttl, Type result,
-        Optional<DatabaseUse> db) {
+        Optional<Duration> waitFor, UnaryOperator<IdempotentCall> remember, Optional<Duration> ttl, String note,
+        Type result, Optional<DatabaseUse> db) {
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or its result could not be replayed. */
     static IdempotentMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
@@ -34,8 +34,9 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
                     Optional.of(placeholders.apply(idempotent.fingerprint())).filter(text -> !text.isBlank())
                             .map(text -> new NameExpression(text, annotated)),
                     Declarations.duration("waitFor", placeholders.apply(idempotent.waitFor())),
-                    Declarations.duration("remember", placeholders.apply(idempotent.remember())),
-                    Declarations.ttl(placeholders.apply(idempotent.ttl())), result,
+                    readRemember(placeholders.apply(idempotent.remember()), idempotent.db()),
+                    Declarations.ttl(placeholders.apply(idempotent.ttl())),
+                    placeholders.apply(idempotent.note()), result,
                     DatabaseUse.of(idempotent.db(), placeholders.apply(idempotent.maxIdle()), method, beanClass));
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
@@ -53,7 +54,21 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
         call = SpringWork.describe(call, title, content.map(Fingerprint::canonical).orElse(null));
         call = content.map(Fingerprint::text).map(call::fingerprint).orElse(call);
         call = waitFor.map(call::waitFor).orElse(call);
-        return remember.map(call::remember).orElse(call);
+        if (!note.isBlank()) {
+            call = call.note(note);
+        }
+        return remember.apply(call);
+    }
+
+    private static UnaryOperator<IdempotentCall> readRemember(String text, boolean hasDb) {
+        if (text.strip().equalsIgnoreCase("forever")) {
+            if (!hasDb) {
+                throw new IllegalArgumentException("remember = \"forever\" needs db = true.");
+            }
+            return IdempotentCall::rememberForever;
+        }
+        Optional<Duration> time = Declarations.duration("remember", text);
+        return call -> time.map(call::remember).orElse(call);
     }
 
     private <T> T evaluate(String what, Supplier<T> expression) {

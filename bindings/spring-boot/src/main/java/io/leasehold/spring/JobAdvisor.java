@@ -72,16 +72,20 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     private static Optional<DatabaseRun> enter(JobMethod method, JobRun run, MethodInvocation invocation) {
         MethodCall call = MethodCall.of(invocation);
         call.add(run);
-        Optional<DatabaseRun> inDatabase = method.db().map(db -> new DatabaseRun(
-                method.title(), DatabaseRun.Kind.JOB, SpringWork.under(run.lease(), db.maxIdle(), null),
-                isCommitted -> {
-                    call.setUndone(isCommitted ? null : CommitCheckAdvisor.ROLLED_BACK);
-                    if (isCommitted) {
-                        SpringJobs.noteCommit(run);
-                        SpringWork.noteSettled(run.lease());
-                    }
-                }));
-        inDatabase.ifPresent(call::add);
+        return method.db().map(db -> addDatabaseRun(method.title(), db, run, call));
+    }
+
+    /** Makes the transaction of a call decide the outcome of its run. */
+    static DatabaseRun addDatabaseRun(String title, DatabaseUse db, JobRun run, MethodCall call) {
+        SpringWork work = SpringWork.under(run.lease(), db.maxIdle(), null);
+        DatabaseRun inDatabase = new DatabaseRun(title, DatabaseRun.Kind.JOB, work, isCommitted -> {
+            call.setUndone(isCommitted ? null : CommitCheckAdvisor.ROLLED_BACK);
+            if (isCommitted) {
+                SpringJobs.noteCommit(run);
+                SpringWork.noteSettled(run.lease());
+            }
+        });
+        call.add(inDatabase);
         return inDatabase;
     }
 }

@@ -55,7 +55,7 @@ final class JobCommitAdvisor extends DefaultPointcutAdvisor {
         }
     }
 
-    private static void refuseIfStopped(JobRun run, InterruptedException thrown) {
+    static void refuseIfStopped(JobRun run, InterruptedException thrown) {
         if (thrown != null || SpringJobs.isStopped(run)) {
             CancellationException refusal = new CancellationException("the job " + run.lease().name()
                     + " was interrupted, so its transaction is rolled back and the job will run again");

@@ -5,9 +5,9 @@ import io.leasehold.Held;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
-import io.leasehold.Leasehold;
 import io.leasehold.ReentrantFailOpenLock;
 import io.leasehold.ReentrantLeaseLock;
+import io.leasehold.SpringLocks;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
@@ -19,22 +19,20 @@ import org.apache.commons.logging.LogFactory;
 final class LockRequest {
     private static final Log LOG = LogFactory.getLog(Locked.class);
 
-    private final LockedMethod method;
-    private final Leasehold client;
+    private final LockUse use;
     private final Set<String> names;
     private final LeaseLock lock;
     private final Duration waitFor;
 
-    LockRequest(LockedMethod method, Object[] arguments, Leasehold client, LeaseholdProperties defaults) {
-        this.method = method;
-        this.client = client;
-        names = method.names(arguments);
-        lock = method.form().lock(client, names).ttl(method.ttl().orElse(defaults.getTtl()));
-        waitFor = method.waitFor().orElse(defaults.getWaitFor());
+    LockRequest(LockUse use, Set<String> names, LeaseLock lock, Duration waitFor) {
+        this.use = use;
+        this.names = names;
+        this.lock = lock;
+        this.waitFor = waitFor;
     }
 
-    LockedMethod method() {
-        return method;
+    LockUse use() {
+        return use;
     }
 
     LeaseLock lock() {
@@ -47,7 +45,7 @@ final class LockRequest {
 
     /** Waits for a lease that belongs to the call. */
     Holding acquire() throws InterruptedException {
-        return holding(method.failsOpen() ? lock.failOpen().acquire(waitFor) : lock.acquire(waitFor));
+        return holding(use.failsOpen() ? lock.failOpen().acquire(waitFor) : lock.acquire(waitFor));
     }
 
     /**
@@ -55,12 +53,12 @@ final class LockRequest {
      * cancelled just after it has received the lease, which nothing would then release.
      */
     CompletableFuture<? extends AutoCloseable> acquireAsync() {
-        return method.failsOpen() ? lock.failOpen().acquireAsync(waitFor) : lock.acquireAsync(waitFor);
+        return use.failsOpen() ? lock.failOpen().acquireAsync(waitFor) : lock.acquireAsync(waitFor);
     }
 
     /** Enters the reentrant lock. If the result has a lease, the thread must unlock that. */
     Holding enter() throws InterruptedException {
-        if (!method.failsOpen()) {
+        if (!use.failsOpen()) {
             ReentrantLeaseLock entered = lock.reentrant();
             entered.lockWithin(waitFor);
             return holding(entered.lease());
@@ -71,18 +69,18 @@ final class LockRequest {
         if (lease.isEmpty()) {
             entered.unlock();
         }
-        return new Holding(lease, method.form().access());
+        return new Holding(lease, use.access());
     }
 
     /** Reads the result of an acquire, which is a {@link Lease} or a {@link Held}. */
     Holding holding(AutoCloseable granted) {
         Optional<Lease> lease = granted instanceof Held held ? held.lease() : Optional.of((Lease) granted);
-        return new Holding(lease, method.form().access());
+        return new Holding(lease, use.access());
     }
 
     /** Returns whether the core has a reentrant form of this lock. */
     boolean isReentrant() {
-        return names.size() == 1 && method.form().access() != Access.PERMIT;
+        return names.size() == 1 && use.access() != Access.PERMIT;
     }
 
     /**
@@ -93,7 +91,7 @@ final class LockRequest {
         Optional<Holding> held = heldByAnnotation();
         boolean conflicts = held.isPresent() ? !isCoveredBy(held.get()) : !isReentrant() && isEntered();
         if (conflicts) {
-            throw new IllegalStateException(method.title() + ": this thread already holds " + this + " in another form"
+            throw new IllegalStateException(use.title() + ": this thread already holds " + this + " in another form"
                     + " or with other names, so it would wait for itself. Lock all that it needs in the outer method,"
                     + " and call one without @Locked from there.");
         }
@@ -116,15 +114,15 @@ final class LockRequest {
 
     /** Returns whether a failure of the acquire only skips the call. */
     boolean isSkippedBy(Throwable refusal) {
-        boolean isSkipped = refusal instanceof BusyException && method.busy() != LockedMethod.Busy.THROW;
+        boolean isSkipped = refusal instanceof BusyException && use.busy() != LockedMethod.Busy.THROW;
         if (isSkipped && LOG.isDebugEnabled()) {
-            LOG.debug(method.title() + " is skipped: " + refusal.getMessage());
+            LOG.debug(use.title() + " is skipped: " + refusal.getMessage());
         }
         return isSkipped;
     }
 
     Object skippedValue() {
-        return method.busy() == LockedMethod.Busy.SKIP_WITH_EMPTY_OPTIONAL ? Optional.empty() : null;
+        return use.busy() == LockedMethod.Busy.SKIP_WITH_EMPTY_OPTIONAL ? Optional.empty() : null;
     }
 
     /** Releases without blocking, and returns a future of the lease's loss or of {@code null}. */
@@ -149,21 +147,20 @@ final class LockRequest {
     }
 
     private boolean isCoveredBy(Holding held) {
-        return held.access().covers(method.form().access()) && held.names().equals(names);
+        return held.access().covers(use.access()) && held.names().equals(names);
     }
 
     private Optional<Holding> heldByAnnotation() {
         return names.stream().flatMap(name -> CurrentLease.find(name).or(() -> Transactions.kept(name)).stream())
-                .findFirst();
+                .filter(held -> SpringLocks.overlaps(lock, held.lease().orElseThrow())).findFirst();
     }
 
     private boolean isEntered() {
-        return names.stream().anyMatch(name -> client.lock(name).reentrant().isHeldByCurrentThread()
-                || client.readLock(name).reentrant().isHeldByCurrentThread());
+        return SpringLocks.isEntered(lock);
     }
 
     private IllegalStateException alreadyHeld() {
-        return new IllegalStateException(method.title() + ": its caller already holds " + this
+        return new IllegalStateException(use.title() + ": its caller already holds " + this
                 + ", and the returned work could outlast that. Call the method outside that lock.");
     }
 }

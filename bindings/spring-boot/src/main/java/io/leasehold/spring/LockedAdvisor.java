@@ -27,8 +27,7 @@ final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
 
     @Override
     Object invoke(LockedMethod method, MethodInvocation invocation) throws Throwable {
-        Supplier<LockRequest> request =
-                () -> new LockRequest(method, invocation.getArguments(), client(), properties());
+        Supplier<LockRequest> request = () -> method.request(invocation.getArguments(), client(), properties());
         return switch (method.returns()) {
             case VALUE -> new LockedCall(request.get(), invocation).runOnThisThread();
             case FUTURE -> future(request.get(), invocation);

@@ -60,7 +60,7 @@ final class LockedCall {
         }
         CompletionStage<?> work;
         if (holding.lease().isPresent()) {
-            MethodCall.of(invocation).noteNewLease(request.method().title());
+            MethodCall.of(invocation).noteNewLease(request.use().title());
         }
         MethodCall.of(invocation).setHoldings(List.of(holding));
         try {
@@ -84,7 +84,7 @@ final class LockedCall {
         Holding holding = acquire(request::enter);
         return holding == null ? request.skippedValue() : runThen(holding, entered.getHoldCount() == 1, lease -> {
             if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
-                Transactions.holdUntilEnd(request.method(), lease, entered::unlock);
+                Transactions.holdUntilEnd(request.use(), lease, entered::unlock);
                 lease.check();
             } else {
                 entered.unlock();
@@ -96,7 +96,7 @@ final class LockedCall {
         Holding holding = acquire(request::acquire);
         return holding == null ? request.skippedValue() : runThen(holding, true, lease -> {
             if (!keepInWork(lease) && caller.isJoined()) {
-                Transactions.keepUntilEnd(request.method(), lease);
+                Transactions.keepUntilEnd(request.use(), lease);
                 lease.check();
             } else {
                 lease.close();
@@ -110,7 +110,7 @@ final class LockedCall {
         if (Transactions.isOpen() && !(caller.isJoined() && SpringScope.isWorking())) {
             return false;
         }
-        return request.method().db().isEmpty() && SpringScope.keep(request.lock(), lease);
+        return request.use().db().isEmpty() && SpringScope.keep(request.lock(), lease);
     }
 
     private Object runThen(Holding holding, boolean isNew, Consumer<Lease> end) throws Throwable {
@@ -127,7 +127,7 @@ final class LockedCall {
     private Object proceed(Holding holding, boolean isNew) throws Throwable {
         MethodCall call = MethodCall.of(invocation);
         if (isNew) {
-            call.noteNewLease(request.method().title());
+            call.noteNewLease(request.use().title());
         }
         List<DatabaseRun> runs = databaseRuns(holding, isNew);
         runs.forEach(call::add);
@@ -144,12 +144,12 @@ final class LockedCall {
 
     private List<DatabaseRun> databaseRuns(Holding holding, boolean isNew) {
         List<DatabaseRun> runs = new ArrayList<>();
-        request.method().db().ifPresent(db -> {
+        request.use().db().ifPresent(db -> {
             // A lock with db never fails open.
             Lease lease = holding.lease().orElseThrow();
             for (Lease part : SpringWork.partsOf(lease)) {
                 SpringWork work = SpringWork.under(part, db.maxIdle(), request.waitFor());
-                runs.add(new DatabaseRun(request.method().title(), DatabaseRun.Kind.LOCK, work, isCommitted -> {
+                runs.add(new DatabaseRun(request.use().title(), DatabaseRun.Kind.LOCK, work, isCommitted -> {
                     if (isCommitted && isNew) {
                         SpringWork.noteSettled(lease);
                     }
@@ -170,7 +170,7 @@ final class LockedCall {
     private CompletableFuture<Void> endOfTransaction(Holding holding) {
         CompletableFuture<Void> end = new CompletableFuture<>();
         if (caller.isJoined() && holding.lease().isPresent()) {
-            Transactions.holdUntilEnd(request.method(), holding.lease().get(), () -> end.complete(null));
+            Transactions.holdUntilEnd(request.use(), holding.lease().get(), () -> end.complete(null));
         } else {
             end.complete(null);
         }
@@ -186,7 +186,7 @@ final class LockedCall {
 
     /** Returns {@code null} if the call is skipped. */
     private Holding acquire(Acquire acquire) throws Exception {
-        String title = request.method().title();
+        String title = request.use().title();
         EventLoops.warnIfBlocked(title, "Return a Mono or a CompletableFuture from it");
         try {
             return acquire.run();

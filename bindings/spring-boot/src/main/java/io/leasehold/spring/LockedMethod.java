@@ -1,5 +1,7 @@
 package io.leasehold.spring;
 
+import io.leasehold.LeaseLock;
+import io.leasehold.Leasehold;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.time.Duration;
@@ -54,6 +56,13 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
             LogFactory.getLog(Locked.class).warn(Declarations.title(Locked.class, method) + " is @Scheduled, so every"
                     + " node runs it in turn. To run it on one node, replace @Locked with @LockedJob(\"name\").");
         }
+    }
+
+    LockRequest request(Object[] arguments, Leasehold client, LeaseholdProperties defaults) {
+        Set<String> names = names(arguments);
+        LeaseLock lock = form.lock(client, names).ttl(ttl.orElse(defaults.getTtl()));
+        LockUse use = new LockUse(title, form.access(), busy, failsOpen, db);
+        return new LockRequest(use, names, lock, waitFor.orElse(defaults.getWaitFor()));
     }
 
     Set<String> names(Object[] arguments) {

@@ -26,13 +26,18 @@ final class MethodRoute implements SpringWork.Route {
     /** It is {@code null} if only a call of the method would reach the right database. */
     private final TransactionInterceptor advice;
 
-    MethodRoute(String title, DatabaseUse db, Advisor own, MethodInvocation invocation) {
+    MethodRoute(String title, DatabaseUse db, TransactionInterceptor advice, MethodInvocation invocation) {
         this.title = title;
         this.invocation = invocation;
-        advice = transactionAdvice(own, invocation);
+        this.advice = advice;
         // The entity manager of open-in-view would keep the connection of a read while the call waits.
         boolean usesCallersConnection = Transactions.isActive() ? !db.isAlwaysNew() : LoadedEntities.hasManager();
         isJoined = advice == null || usesCallersConnection;
+    }
+
+    /** Returns the route through the advice that runs inside {@code own}. */
+    static MethodRoute inside(Advisor own, String title, DatabaseUse db, MethodInvocation invocation) {
+        return new MethodRoute(title, db, transactionAdvice(own, invocation), invocation);
     }
 
     @Override

@@ -66,6 +66,12 @@ final class TransactionWatch implements BeanPostProcessor {
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
+        watch(bean);
+        return bean;
+    }
+
+    /** Starts to listen, if the object is a transaction manager that reports its events. */
+    static synchronized void watch(Object bean) {
         if (bean instanceof AbstractPlatformTransactionManager manager
                 && !manager.getTransactionExecutionListeners().contains(Listener.INSTANCE)) {
             // The application's collection may be immutable.
@@ -73,6 +79,5 @@ final class TransactionWatch implements BeanPostProcessor {
             listeners.add(Listener.INSTANCE);
             manager.setTransactionExecutionListeners(listeners);
         }
-        return bean;
     }
 }

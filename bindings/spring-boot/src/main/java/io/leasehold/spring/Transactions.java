@@ -42,9 +42,9 @@ final class Transactions {
     }
 
     /** Leaves the release to the end of this thread's open transaction. */
-    static void holdUntilEnd(LockedMethod method, Lease lease, Runnable release) {
-        if (method.db().isEmpty()) {
-            warnOnce(method.title(), () -> method.title() + " was called inside a transaction. It keeps its lock until"
+    static void holdUntilEnd(LockUse use, Lease lease, Runnable release) {
+        if (use.db().isEmpty()) {
+            warnOnce(use.title(), () -> use.title() + " was called inside a transaction. It keeps its lock until"
                     + " that ends, but the transaction may see data from before the lock. Put @Locked on the method"
                     + " that begins the transaction, or set db = true.");
         }
@@ -52,11 +52,11 @@ final class Transactions {
     }
 
     /** Like {@link #holdUntilEnd}, for a lease that is not reentrant. Later calls find it with {@link #kept}. */
-    static void keepUntilEnd(LockedMethod method, Lease lease) {
+    static void keepUntilEnd(LockUse use, Lease lease) {
         Map<String, Holding> kept = KEPT.get();
-        Holding holding = new Holding(lease, method.form().access());
+        Holding holding = new Holding(lease, use.access());
         Set<String> names = holding.names();
-        holdUntilEnd(method, lease, () -> {
+        holdUntilEnd(use, lease, () -> {
             names.forEach(kept::remove);
             lease.close();
         });

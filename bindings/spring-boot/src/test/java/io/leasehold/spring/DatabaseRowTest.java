@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import io.leasehold.Lease;
 import io.leasehold.support.Ledger;
+import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
@@ -16,6 +17,7 @@ import org.springframework.aop.Advisor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
 import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.transaction.annotation.Transactional;
@@ -29,6 +31,36 @@ class DatabaseRowTest extends WithLedger {
         public String pay(Callable<String> work) throws Exception {
             return work.call();
         }
+    }
+
+    @Transactional
+    static class Archive {
+        @Idempotent(value = "'pay'", db = true, remember = " Forever ", note = "${note:a payment}")
+        public String pay(Callable<String> work) throws Exception {
+            return work.call();
+        }
+    }
+
+    static class ArchiveWithoutDb {
+        @Idempotent(value = "'pay'", remember = "forever")
+        public void pay() {
+        }
+    }
+
+    @Test
+    void aCallHasANoteAndIsRememberedForEver() throws Exception {
+        run("postgres", application(Jdbc.class, Archive.class), () -> inTransaction(true, () -> {
+            Archive archive = context.getBean(Archive.class);
+            assertThat(archive.pay(this::book)).isEqualTo(archive.pay(this::book));
+            assertThat(other.inspect("pay").holders().get(0).note()).contains("a payment");
+            assertThat(new JdbcTemplate(pool).queryForObject("SELECT expires_ms FROM leasehold_done", Long.class))
+                    .isGreaterThan(System.currentTimeMillis() + Duration.ofDays(40 * 365).toMillis());
+        }));
+    }
+
+    @Test
+    void foreverWithoutDbFailsTheStart() {
+        assertThat(failureOf(application(ArchiveWithoutDb.class))).contains("remember = \"forever\" needs db = true");
     }
 
     @ParameterizedTest

@@ -12,6 +12,7 @@ import io.leasehold.support.Ports;
 import java.net.URI;
 import java.net.URL;
 import java.net.URLClassLoader;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -23,6 +24,7 @@ import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.BeanUtils;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -34,14 +36,19 @@ import reactor.core.publisher.Mono;
 class GuideTest extends WithLedger {
     private static final String HEADER = """
             package shop;
+            import static org.junit.jupiter.api.Assertions.assertEquals;
             import io.leasehold.*;
             import io.leasehold.spring.*;
             import jakarta.persistence.*;
             import java.time.Duration;
             import java.util.*;
+            import org.junit.jupiter.api.Test;
+            import org.springframework.beans.factory.annotation.Autowired;
+            import org.springframework.boot.test.context.SpringBootTest;
             import org.springframework.jdbc.core.JdbcTemplate;
             import org.springframework.scheduling.annotation.Scheduled;
             import org.springframework.stereotype.Service;
+            import org.springframework.transaction.PlatformTransactionManager;
             import org.springframework.transaction.annotation.Transactional;
             import reactor.core.publisher.*;
             """;
@@ -57,7 +64,8 @@ class GuideTest extends WithLedger {
         // The sample of the ShedLock provider is a fragment of a configuration class.
         List<String> samples = blocks("java-spring.md", "java").stream()
                 .filter(sample -> !sample.contains("LeaseholdLockProvider")).toList();
-        List<String> names = List.of("Orders", "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets");
+        List<String> names =
+                List.of("Orders", "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets", "WalletsTest", "Refunds");
         assertThat(samples).hasSameSizeAs(names);
         List<String> arguments = new ArrayList<>(
                 List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
@@ -120,14 +128,42 @@ class GuideTest extends WithLedger {
 
     private void checkDeposits(ClassLoader loader) throws Exception {
         Class<?> wallets = loader.loadClass("shop.Wallets");
+        Class<?> refunds = loader.loadClass("shop.Refunds");
         PersistenceManagedTypes entities = PersistenceManagedTypes.of("shop.Wallets$Wallet");
-        run("postgres", application(Jpa.class, wallets).withClassLoader(loader)
+        run("postgres", application(Jpa.class, wallets, refunds).withClassLoader(loader)
+                .withBean(JdbcTemplate.class, () -> new JdbcTemplate(pool))
                 .withBean(PersistenceManagedTypes.class, () -> entities), () -> {
+                    migrate();
+                    runTest(loader.loadClass("shop.WalletsTest"));
+                    runTest(loader.loadClass("shop.WalletsTest"));
                     ledger.execute("INSERT INTO wallet (id, cents) VALUES (1, 0)");
                     Function<Long, Long> deposit = payment ->
                             ReflectionTestUtils.invokeMethod(context.getBean(wallets), "deposit", payment, 1L, 10L);
                     assertThat(List.of(7L, 8L, 7L, 9L).stream().map(deposit)).containsExactly(10L, 20L, 10L, 30L);
+
+                    ReflectionTestUtils.invokeMethod(context.getBean(refunds), "refund", 7L, 1L, 10L);
+                    ReflectionTestUtils.invokeMethod(context.getBean(refunds), "refund", 7L, 1L, 10L);
+                    assertThat(deposit.apply(10L)).isEqualTo(30L);
                 });
+    }
+
+    /** Replaces Leasehold's tables with those of the guide's migrations. */
+    private void migrate() throws Exception {
+        ledger.execute("DROP TABLE leasehold_done, leasehold_fence");
+        for (String command : blocks("java-spring.md", "console").get(0).split("\n")) {
+            String[] words = command.substring(0, command.indexOf(" > ")).split(" ");
+            words[0] = Environment.executable().toString();
+            Process printer = new ProcessBuilder(words).start();
+            ledger.execute(new String(printer.getInputStream().readAllBytes(), StandardCharsets.UTF_8));
+            assertThat(printer.waitFor()).isZero();
+        }
+    }
+
+    /** Runs a test as Spring does with {@code @Transactional}, in the context that is running already. */
+    private void runTest(Class<?> type) {
+        Object test = BeanUtils.instantiateClass(type);
+        context.getAutowireCapableBeanFactory().autowireBean(test);
+        inTransaction(false, () -> ReflectionTestUtils.invokeMethod(test, "aRepeatBooksNothing"));
     }
 
     private static void checkShipping(Object orders, Leasehold client, JdbcTemplate jdbc) throws Exception {

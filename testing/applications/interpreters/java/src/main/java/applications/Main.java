@@ -61,6 +61,8 @@ public final class Main {
                 return pools -> new JdbcCaller(client, pools);
             case "spring-jdbc":
                 return Application.start(store, TemplateCaller.Beans.class, TemplateCaller::new);
+            case "spring-programmatic":
+                return Application.start(store, TemplateCaller.Beans.class, ProgrammaticCaller::new);
             case "spring-jpa":
                 return Application.start(store, JpaCaller.Beans.class, JpaCaller::new);
             default:

@@ -8,7 +8,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 
 /** A Spring application with a {@link JdbcTemplate}. */
-final class TemplateCaller extends SpringCaller {
+class TemplateCaller extends SpringCaller {
     private final JdbcTemplate jdbc;
 
     static class Beans {
