@@ -26,7 +26,7 @@ locks = leasehold.aio.Client()
 async def lifespan(app: FastAPI) -> AsyncGenerator[None, None]:
     """Creates the tables, which a real application does in a migration."""
     with closing(sqlite3.connect("shop.db")) as db:
-        db.executescript(leasehold.done_table("sqlite"))
+        db.execute(leasehold.done_table("sqlite"))
         db.execute(leasehold.fence_table("sqlite"))
         db.execute("CREATE TABLE IF NOT EXISTS account (id INTEGER PRIMARY KEY, balance INTEGER)")
     yield
@@ -48,6 +48,7 @@ async def open_session() -> AsyncGenerator[AsyncSession, None]:
     lambda account, idempotency_key: f"charge:{account}:{idempotency_key}",
     fingerprint=lambda amount: amount,
     db=lambda session: session,
+    remember="forever",
 )
 async def charge(
     account: int,

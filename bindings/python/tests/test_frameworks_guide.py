@@ -2,13 +2,17 @@
 
 import asyncio
 import contextlib
+import os
 import re
 import sqlite3
+import subprocess
+import sys
 import textwrap
 import time
 import types
 from pathlib import Path
 
+import psycopg
 import pytest
 import sqlalchemy.ext.asyncio
 from conftest import call_asgi, is_free, output, until
@@ -19,7 +23,10 @@ import leasehold
 
 # test_redis_frameworks.py runs the samples of the last section.
 GUIDE = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text().partition("\n## redis-py\n")[0]
-SAMPLES = dict(re.findall(r"^## (\w+)\n.*?^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+SAMPLES = dict(re.findall(r"^## (\w+)\n.*?^```python\n(?!# )(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+# The samples that begin with the name of their file.
+FILES = dict(re.findall(r"^```python\n# (\S+)\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+FASTAPI_COMMANDS, DJANGO_COMMANDS = re.findall(r"^```console\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +52,68 @@ def load(section):
 
 def test_every_sample_is_tested():
     assert list(SAMPLES) == ["FastAPI", "Celery", "Django", "SQLAlchemy"]
-    assert GUIDE.count("```python") == len(SAMPLES)
+    assert list(FILES) == ["main.py", "test_main.py", "shop/models.py", "shop/tests.py"]
+    assert GUIDE.count("```python") == len(SAMPLES) + len(FILES)
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """An empty working directory, and the commands of this virtual environment."""
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+
+
+@pytest.fixture(params=["postgres", pytest.param("sqlite", marks=pytest.mark.full)])
+def empty_database(request, name, monkeypatch):
+    """Its URL for SQLAlchemy."""
+    if request.param == "sqlite":
+        yield "sqlite:///shop.db"
+        return
+    url = url_of("postgres").partition("?")[0]
+    schema = name.replace("-", "_")
+    with psycopg.connect(url, autocommit=True) as connection:
+        connection.execute(f"CREATE SCHEMA {schema}")
+        monkeypatch.setenv("PGOPTIONS", f"-c search_path={schema}")
+        yield "postgresql+psycopg:" + url.partition(":")[2]
+        connection.execute(f"DROP SCHEMA {schema} CASCADE")
+
+
+def shell(commands):
+    done = subprocess.run(["sh", "-ec", commands], capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def edit(file, old, new):
+    text = Path(file).read_text()
+    assert old in text
+    Path(file).write_text(text.replace(old, new))
+
+
+def test_a_new_fastapi_project(project, empty_database, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", empty_database)
+    shell("alembic init migrations")
+    edit("alembic.ini", "driver://user:pass@localhost/dbname", empty_database.replace("%", "%%"))
+    edit("migrations/env.py", "target_metadata = None", "from main import Base\ntarget_metadata = Base.metadata")
+    for file in ["main.py", "test_main.py"]:
+        Path(file).write_text(FILES[file])
+    assert shell(FASTAPI_COMMANDS + "alembic check; pytest").count("1 passed") == 2
+    with sqlalchemy.create_engine(empty_database, poolclass=sqlalchemy.NullPool).connect() as connection:
+        for table in ["payment", "leasehold_done"]:
+            assert connection.exec_driver_sql(f"SELECT * FROM {table}").all() == []
+
+
+def test_a_new_django_project(project):
+    shell("django-admin startproject config .; django-admin startapp shop")
+    edit("config/settings.py", "INSTALLED_APPS = [", 'INSTALLED_APPS = ["leasehold.django", "shop",')
+    for file in ["shop/models.py", "shop/tests.py"]:
+        Path(file).write_text(FILES[file])
+    assert "Ran 1 test" in shell(DJANGO_COMMANDS + "python manage.py makemigrations --check")
+    # These runs commit, and share a lock store.
+    edit("shop/tests.py", "TestCase", "TransactionTestCase")
+    for _ in range(2):
+        assert "Ran 1 test" in shell("python manage.py test")
 
 
 def test_fastapi(client):

@@ -20,7 +20,7 @@ CONTINUED = [
 """The pages whose samples form one program."""
 API = ["README.md", *CONTINUED]
 LIBRARIES = ["docs/guide/python-frameworks.md"]
-CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict"]}
+CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict", "--explicit-package-bases"]}
 
 
 def programs(page: str) -> list[str]:
@@ -36,7 +36,10 @@ def test_the_samples_have_no_type_error(pages: list[str], checker: str, tmp_path
     for page in pages:
         module = re.sub(r"\W", "_", page.removesuffix(".md"))
         for number, program in enumerate(programs(page)):
-            files.append(f"{module}_{number}.py")
+            # A sample that another imports begins with the name of its file.
+            named = re.match(r"# (\S+\.py)\n", program)
+            files.append(named[1] if named else f"{module}_{number}.py")
+            (tmp_path / files[-1]).parent.mkdir(exist_ok=True)
             (tmp_path / files[-1]).write_text(program)
     settings = {"typeCheckingMode": "strict", "extraPaths": [str(Path(leasehold.__file__).parents[1])]}
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(settings))
