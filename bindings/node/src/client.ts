@@ -1,7 +1,7 @@
 // The client, from which every lock and job is made.
 
 import { Connection, type PasswordCallback } from "./connection";
-import type { Database, DatabaseOptions, JoinOptions, OpenTransaction, TransactionOf } from "./database";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./database";
 import { Election, type ElectionOptions } from "./election";
 import { type DatabaseCall, IdempotentCall, type IdempotentOptions } from "./idempotent";
 import { currentLockScope } from "./identity";
@@ -96,8 +96,10 @@ export class Client implements AsyncDisposable {
     name: string | readonly string[],
     options: LockOptions & DatabaseOptions<D>,
   ): DatabaseLock<TransactionOf<D>>;
+  /** Returns an exclusive lock whose work runs in an ORM's transaction. */
+  lock<Tx>(name: string | readonly string[], options: LockOptions & AdapterOptions<Tx>): DatabaseLock<Tx>;
   /** Returns an exclusive lock whose work joins the transaction of `tx`. It is held until that has ended. */
-  lock<Tx extends OpenTransaction>(
+  lock<Tx extends object>(
     name: string | readonly string[],
     options: LockOptions & JoinOptions<Tx>,
   ): DatabaseLock<Tx>;
@@ -136,8 +138,10 @@ export class Client implements AsyncDisposable {
 
   /** Returns a job whose work runs in a transaction, which commits once per period or key. */
   job<D extends Database>(name: string, options: JobOptions & DatabaseOptions<D>): DatabaseJob<TransactionOf<D>>;
+  /** Returns a job whose work runs in an ORM's transaction. */
+  job<Tx>(name: string, options: JobOptions & AdapterOptions<Tx>): DatabaseJob<Tx>;
   /** Returns a job whose work joins the transaction of `tx`, and is done exactly if that commits. */
-  job<Tx extends OpenTransaction>(name: string, options: JobOptions & JoinOptions<Tx>): DatabaseJob<Tx>;
+  job<Tx extends object>(name: string, options: JobOptions & JoinOptions<Tx>): DatabaseJob<Tx>;
   /** Returns a job, which one host runs and the others skip. */
   job(name: string, options?: JobOptions): Job;
   job(name: string, options?: JobOptions): Job | DatabaseJob<unknown> {
@@ -149,8 +153,10 @@ export class Client implements AsyncDisposable {
     key: string,
     options: IdempotentOptions & DatabaseOptions<D>,
   ): DatabaseCall<TransactionOf<D>>;
+  /** Returns a call whose work runs in an ORM's transaction. */
+  idempotent<Tx>(key: string, options: IdempotentOptions & AdapterOptions<Tx>): DatabaseCall<Tx>;
   /** Returns a call whose work joins the transaction of `tx`, and is done exactly if that commits. */
-  idempotent<Tx extends OpenTransaction>(key: string, options: IdempotentOptions & JoinOptions<Tx>): DatabaseCall<Tx>;
+  idempotent<Tx extends object>(key: string, options: IdempotentOptions & JoinOptions<Tx>): DatabaseCall<Tx>;
   /** Returns a call whose work is done once for this key, and whose result every caller gets. */
   idempotent(key: string, options?: IdempotentOptions): IdempotentCall;
   idempotent(key: string, options?: IdempotentOptions): IdempotentCall | DatabaseCall<unknown> {

@@ -1,5 +1,6 @@
 // The option `db`: its types, its checks, and the tables that it needs.
 
+import type { Adapter } from "./adapter";
 import { databaseError } from "./errors";
 import * as input from "./input";
 import type { Duration } from "./input";
@@ -7,7 +8,8 @@ import { scopeOf } from "./lend";
 import { Request } from "./message";
 import type { CallSite } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
-import { type Dialect, type Pool, recognize } from "./pool";
+import type { Dialect, Pool } from "./pool";
+import { recognize } from "./recognize";
 import type { Scope } from "./scope";
 
 /** A pool of `pg` or `mysql2`. The package depends on neither, so it knows them by their shape. */
@@ -32,14 +34,13 @@ export interface DatabaseOptions<D extends Database = Database> {
   maxIdle?: Duration | undefined;
 }
 
-/** The `tx` that work with `db` has been given. */
-export interface OpenTransaction {
-  query(...args: never[]): unknown;
-  release(): void;
+export interface AdapterOptions<Tx> extends Pick<DatabaseOptions, "maxIdle"> {
+  /** Runs the work in a transaction of this ORM, and commits Leasehold's record together with it. */
+  db: Adapter<Tx>;
 }
 
-export interface JoinOptions<Tx extends OpenTransaction = OpenTransaction> {
-  /** Runs the work under a savepoint in this transaction. It commits exactly when that does. */
+export interface JoinOptions<Tx extends object = object> {
+  /** The `tx` of other work. This work runs under a savepoint there, and commits exactly when that does. */
   db: Tx;
 }
 

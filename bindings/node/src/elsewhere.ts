@@ -3,56 +3,62 @@
 
 import type { EventEmitter } from "node:events";
 
-import type { Pool } from "./pool";
 import { bindCallbacks, scopeOn } from "./scope";
 import { isWrite, sqlOf } from "./statement";
+import { wrap } from "./wrap";
 
 const BORROWING = ["connect", "getConnection"];
 const SENDING = ["query", "execute"];
 
 const watched = new WeakSet<object>();
 
-function wrap(target: object, name: string, onCall?: (first: unknown) => void): void {
-  const original: unknown = Reflect.get(target, name);
-  if (typeof original !== "function") {
-    return;
+/**
+ * Returns `true` the first time that it is given an object.
+ * @internal
+ */
+export function startWatching(target: object): boolean {
+  const isNew = !watched.has(target);
+  watched.add(target);
+  return isNew;
+}
+
+/**
+ * Warns if the caller is work on the pool `core`, and writes through another sender than that of its transaction.
+ * @internal
+ */
+export function noticeStatement(core: object, sender: unknown, sql: string): void {
+  const scope = scopeOn({ core });
+  if (scope && scope.outer.session.sender !== sender && isWrite(sql, scope.outer.pool.dialect)) {
+    scope.site.warnOfOtherConnection();
   }
-  const value = function (this: unknown, ...args: unknown[]): unknown {
-    onCall?.(args[0]);
-    return Reflect.apply(original, this, bindCallbacks(args));
-  };
-  Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
 }
 
 /** `sender` is the pool itself, or one of its connections. */
-function watchStatements(pool: Pool, sender: object): void {
-  if (watched.has(sender)) {
-    return;
-  }
-  watched.add(sender);
-  const check = (query: unknown): void => {
-    const scope = scopeOn(pool);
-    if (scope && scope.outer.session.core !== sender && isWrite(sqlOf(query), pool.dialect)) {
-      scope.site.warnOfOtherConnection();
-    }
-  };
+function watchStatements(core: object, sender: object): void {
   for (const name of SENDING) {
-    wrap(sender, name, check);
+    wrap(sender, name, (args, proceed) => {
+      noticeStatement(core, sender, sqlOf(args[0]));
+      return proceed(bindCallbacks(args));
+    });
   }
 }
 
-/** @internal */
-export function watchPool(pool: Pool): void {
-  const { core } = pool;
-  if (watched.has(core)) {
+/**
+ * `core` is a pool of `pg` or `mysql2`.
+ * @internal
+ */
+export function watchPool(core: object): void {
+  if (!startWatching(core)) {
     return;
   }
   // The pool's own `query` warns at once, even if no connection is free.
-  watchStatements(pool, core);
+  watchStatements(core, core);
   for (const name of BORROWING) {
-    wrap(core, name);
+    wrap(core, name, (args, proceed) => proceed(bindCallbacks(args)));
   }
   (core as Partial<EventEmitter>).on?.("acquire", (connection: object) => {
-    watchStatements(pool, connection);
+    if (startWatching(connection)) {
+      watchStatements(core, connection);
+    }
   });
 }

@@ -21,10 +21,12 @@ export interface IdempotentOptions {
   fingerprint?: string | undefined;
   /** How long to wait while another caller does the work. The default is two TTLs, and at least 10 s. */
   wait?: Duration | undefined;
-  /** How long the result is kept. The default is 24 hours. */
+  /** How long the result is kept. The default is 24 hours. With `db`, it may be `"forever"`. */
   remember?: Duration | undefined;
   /** How soon a waiting caller takes over from one that dies. The default is 30 s. */
   ttl?: Duration | undefined;
+  /** Text that others can read while the work runs, such as the id of its request. */
+  note?: string | undefined;
 }
 
 /** An idempotent call with the option `db`. */
@@ -34,11 +36,17 @@ export interface DatabaseCall<Tx> extends Pick<IdempotentCall, "forget"> {
   run<T>(options: RunOptions, work: DatabaseWork<Lease, Tx, T>): Promise<T>;
 }
 
+function durationOrForever(value: unknown, label: string): number | "forever" {
+  const isForever = typeof value === "string" && value.trim().toLowerCase() === "forever";
+  return isForever ? "forever" : input.duration(value, label);
+}
+
 const OPTIONS = {
   fingerprint: input.text,
   wait: input.duration,
-  remember: input.duration,
+  remember: durationOrForever,
   ttl: input.ttl,
+  note: input.text,
   ...DATABASE_OPTIONS,
 };
 
@@ -67,19 +75,21 @@ export class IdempotentCall {
   readonly #fingerprint: { readonly value: string | undefined } | undefined;
   readonly #target: Target | undefined;
   readonly #wait: number | undefined;
-  readonly #remember: number | undefined;
+  readonly #remember: number | "forever" | undefined;
   readonly #ttl: number | undefined;
+  readonly #note: string | undefined;
 
   /** @internal */
   constructor(connection: Connection, key: unknown, options: unknown) {
     this.#connection = connection;
-    const { fingerprint, wait, remember, ttl, db, maxIdle } = input.parseOptions(options, "idempotent", OPTIONS);
+    const { fingerprint, wait, remember, ttl, note, db, maxIdle } = input.parseOptions(options, "idempotent", OPTIONS);
     this.#key = input.text(key, "the key");
     this.#fingerprint = "fingerprint" in Object(options) ? { value: fingerprint } : undefined;
     this.#target = targetOf(db, maxIdle);
     this.#wait = wait;
     this.#remember = remember;
     this.#ttl = ttl;
+    this.#note = note;
   }
 
   /**
@@ -142,8 +152,11 @@ export class IdempotentCall {
   /** Writes what `idempotent::read_description` reads. */
   #describe(): Request {
     const request = new Request().text(this.#key).text(this.#fingerprint?.value);
+    const remember = this.#remember;
+    const isForever = remember === "forever";
+    request.duration(this.#wait).duration(isForever ? undefined : remember).duration(this.#ttl);
     // A fingerprint is text, which has no other canonical form.
-    return request.duration(this.#wait).duration(this.#remember).duration(this.#ttl).text(undefined);
+    return request.text(undefined).flag(isForever).text(this.#note);
   }
 
   async #run<T>(work: AnyWork<Lease, T>, use: Use | undefined, caller: Caller): Promise<T> {

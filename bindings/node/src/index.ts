@@ -2,15 +2,16 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
+export type { Adapter, AdapterResult, AdapterStatement } from "./adapter";
 export { Client, type CloseOptions, connect, type ConnectOptions } from "./client";
 export {
+  type AdapterOptions,
   type Database,
   type DatabaseOptions,
   type DatabaseWork,
   doneTable,
   fenceTable,
   type JoinOptions,
-  type OpenTransaction,
   type TransactionOf,
 } from "./database";
 export type { Election, ElectionOptions } from "./election";
@@ -35,6 +36,11 @@ export type { JobRun } from "./job-run";
 export type { AcquiredLease, Lease } from "./lease";
 export type { AcquireOptions, DatabaseLock, Lock, LockBusy, LockOptions, LockOutcome, ReadWriteLock } from "./lock";
 export { type Logger, setLogger } from "./log";
+export { fromDrizzle } from "./orms/drizzle";
+export { fromKnex } from "./orms/knex";
+export { fromKysely } from "./orms/kysely";
+export { fromPrisma } from "./orms/prisma";
+export { fromTypeOrm } from "./orms/typeorm";
 export type { Dialect } from "./pool";
 export type { LockScope } from "./reentrant";
 export type { Schedule } from "./schedule";

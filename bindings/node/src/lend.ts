@@ -3,6 +3,7 @@
 import { databaseError } from "./errors";
 import type { Outer } from "./outer";
 import { bindCallbacks, type Scope } from "./scope";
+import { hasRolledBack } from "./server-error";
 import { type Control, controlOf, sqlOf } from "./statement";
 
 type Callback = (error: unknown, ...results: unknown[]) => unknown;
@@ -20,8 +21,6 @@ const ENDING = new Set<unknown>([
   Symbol.asyncDispose,
 ]);
 const SENDING = new Set<unknown>(["query", "execute", "prepare"]);
-/** MySQL's deadlock and MariaDB's serialization failure. After them, each statement would commit by itself. */
-const ROLLING_BACK = new Set<unknown>([1213, 1020]);
 
 const scopes = new WeakMap<object, Scope>();
 
@@ -31,6 +30,11 @@ const scopes = new WeakMap<object, Scope>();
  */
 export function scopeOf(value: unknown): Scope | undefined {
   return scopes.get(value as object);
+}
+
+/** @internal */
+export function registerTx(tx: object, scope: Scope): void {
+  scopes.set(tx, scope);
 }
 
 const isCallback = (value: unknown): value is Callback => typeof value === "function";
@@ -51,7 +55,7 @@ function runControl(sender: Scope, control: Control, args: readonly unknown[]): 
 
 function sendToMysql(outer: Outer, args: readonly unknown[], send: (args: unknown[]) => unknown): unknown {
   const notice = (error: unknown): void => {
-    if (ROLLING_BACK.has((Object(error) as { errno?: unknown }).errno)) {
+    if (hasRolledBack(error, "mysql")) {
       outer.spoil(error);
     }
   };
@@ -82,9 +86,7 @@ function send(scope: Scope, method: unknown, args: unknown[], original: (args: u
   if (control !== undefined) {
     return runControl(sender, method === "prepare" ? "other" : control, args);
   }
-  for (let joined = sender.child; joined !== undefined; joined = joined.child) {
-    joined.hasForeignStatements = true;
-  }
+  sender.noteStatement();
   const bound = bindCallbacks(args);
   return dialect === "mysql" ? sendToMysql(scope.outer, bound, original) : original(bound);
 }
@@ -92,9 +94,9 @@ function send(scope: Scope, method: unknown, args: unknown[], original: (args: u
 function guard(scope: Scope, connection: object): object {
   const get = (_: object, name: string | symbol): unknown => {
     const member: unknown = Reflect.get(connection, name);
-    if (name === "connection" && member === scope.outer.session.core) {
+    if (name === "connection" && member === scope.outer.session.sender) {
       // Knex and TypeORM need this connection of mysql2, which has the callback API.
-      return guard(scope, scope.outer.session.core);
+      return guard(scope, member as object);
     }
     if (typeof member !== "function" || !(ENDING.has(name) || SENDING.has(name))) {
       return member;
@@ -111,8 +113,8 @@ function guard(scope: Scope, connection: object): object {
 }
 
 /** @internal */
-export function lend(scope: Scope): object {
-  const tx = guard(scope, scope.outer.session.connection);
-  scopes.set(tx, scope);
+export function lend(scope: Scope, connection: object): object {
+  const tx = guard(scope, connection);
+  registerTx(tx, scope);
   return tx;
 }

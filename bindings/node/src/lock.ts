@@ -236,6 +236,13 @@ export class Lock {
     if (!parent) {
       return await this.#commit(use, waiting, work);
     }
+    if (parent.outer.pool.orm !== use.pool.orm) {
+      // Its work would get a `tx` of another type, or one without the extensions or the schema that it expects.
+      throw databaseError(
+        "the lock cannot join the work around it, whose db reaches the same pool through another object",
+        "give the lock that work's tx as db",
+      );
+    }
     let hasStarted = false as boolean;
     try {
       return await parent.inTurn(waiting.signal, async (signal) => {

@@ -128,7 +128,7 @@ export class Outer {
       await onlyLogged(() => transaction.run(new Request().text(phase)));
       isClean = transaction.free() && isClean;
     }
-    this.session.end(isClean);
+    await this.session.end(isClean);
     const releases = Array.from(this.#locks.values(), (locks) => locks.end());
     await Promise.all([...releases, ...this.#leaseEnds.splice(0).map(onlyLogged)]);
   }

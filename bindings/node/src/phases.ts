@@ -4,6 +4,7 @@ import { unlessAborted } from "./abort";
 import { type Reply, Request } from "./message";
 import { call, invoke } from "./native";
 import type { Pool } from "./pool";
+import { serverCode } from "./server-error";
 import { type PoolWait, Session } from "./session";
 
 /**
@@ -29,13 +30,11 @@ export function describeDriver({ dialect, placeholders }: Pool, request = new Re
 }
 
 function describeFailure(error: unknown, { dialect }: Pool): Request {
-  const { code, sqlState, errno, message } = Object(error) as Record<string, unknown>;
-  // An error of the socket has a `code` and an `errno` too.
-  const isOfSocket = typeof errno === "number" && errno < 0;
-  const state = dialect === "postgres" ? code : sqlState;
+  const { message } = Object(error) as Record<string, unknown>;
+  const code = serverCode(error, dialect);
   const request = new Request().text("failed");
-  request.text(typeof state === "string" && state.length === 5 && !isOfSocket ? state : undefined);
-  request.number(typeof errno === "number" && !isOfSocket ? errno : 0);
+  request.text(dialect === "postgres" ? code : undefined);
+  request.number(dialect === "mysql" ? Number(code ?? 0) : 0);
   return request.text(typeof message === "string" ? message : "the connection has ended");
 }
 
@@ -107,7 +106,7 @@ export class Transaction {
 
   async #execute({ kind, text, params }: Step): Promise<Request> {
     try {
-      const { rows, changed } = await this.session.execute(text, params);
+      const { rows, changed } = await this.session.execute(text, params, kind === "query");
       if (kind !== "query") {
         return new Request().text("changed").number(changed);
       }
@@ -141,7 +140,7 @@ export async function runAlone(
     return await unlessAborted(transaction.run(new Request().text(phase)), signal);
   } finally {
     // A phase that has not ended leaves its connection unclean.
-    session.end(transaction.free());
+    await session.end(transaction.free());
   }
 }
 

@@ -1,7 +1,7 @@
 // Scopes, within which locks are reentrant.
 
 import type { Connection } from "./connection";
-import type { Database, DatabaseOptions, JoinOptions, OpenTransaction, TransactionOf } from "./database";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./database";
 import { Identity, withLockScope } from "./identity";
 import * as input from "./input";
 import type { Work } from "./input";
@@ -32,8 +32,10 @@ export class LockScope {
 
   /** Returns a reentrant lock whose work runs in a transaction. */
   lock<D extends Database>(name: string, options: LockOptions & DatabaseOptions<D>): DatabaseLock<TransactionOf<D>>;
+  /** Returns a reentrant lock whose work runs in an ORM's transaction. */
+  lock<Tx>(name: string, options: LockOptions & AdapterOptions<Tx>): DatabaseLock<Tx>;
   /** Returns a reentrant lock whose work joins the transaction of `tx`. */
-  lock<Tx extends OpenTransaction>(name: string, options: LockOptions & JoinOptions<Tx>): DatabaseLock<Tx>;
+  lock<Tx extends object>(name: string, options: LockOptions & JoinOptions<Tx>): DatabaseLock<Tx>;
   /** Returns an exclusive lock that this scope may take again. The options of its first call apply until its release. */
   lock(name: string, options?: LockOptions): Lock;
   lock(name: string, options?: LockOptions): Lock | DatabaseLock<unknown> {

@@ -41,7 +41,7 @@ export function openScopes(): Scope[] {
  * Returns the caller's innermost work on this pool.
  * @internal
  */
-export function scopeOn(pool: Pool): Scope | undefined {
+export function scopeOn(pool: Pick<Pool, "core">): Scope | undefined {
   return openScopes().find((scope) => scope.outer.pool.core === pool.core);
 }
 
@@ -56,6 +56,28 @@ export function isLeftOver(pool: Pool): boolean {
     }
   }
   return false;
+}
+
+/**
+ * Returns whether the caller is work in this transaction, or a task that such work has left running.
+ * @internal
+ */
+export function isCalledFrom(outer: Outer): boolean {
+  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+    if (scope.outer === outer) {
+      return true;
+    }
+  }
+  return false;
+}
+
+/**
+ * Keeps the tasks of work that has ended recognisable, until the function that it returns is called.
+ * @internal
+ */
+export function keepTrackingScopes(): () => void {
+  users++;
+  return stopUsingStorage;
 }
 
 function inScope<T>(scope: Scope | undefined, callback: () => T): T {
@@ -151,7 +173,8 @@ export class Scope {
     let value: T;
     users++;
     try {
-      value = await storage.run(this, work);
+      // An ORM's query starts only when it is awaited, which must happen inside the scope.
+      value = await storage.run(this, async () => await work());
       this.#state = "returned";
     } catch (error) {
       this.#state = "failed";
@@ -174,6 +197,13 @@ export class Scope {
     this.#checkUsable();
     this.savepoints.checkEnded();
     return value;
+  }
+
+  /** Notes that this work sends a statement, which lands under the savepoint of any joined work that is running. */
+  noteStatement(): void {
+    for (let joined = this.child; joined !== undefined; joined = joined.child) {
+      joined.hasForeignStatements = true;
+    }
   }
 
   /** Tells this work, and the work that has joined it, to stop. */

@@ -1,11 +1,10 @@
 // A connection, from the time that it is borrowed until it is given back.
 
 import { unlessAborted } from "./abort";
-import { watchPool } from "./elsewhere";
 import { Request } from "./message";
 import { invoke, NO_HANDLE } from "./native";
 import type { Borrowed, Pool, Result } from "./pool";
-import { outsideWork } from "./scope";
+import { outsideWork, type Scope } from "./scope";
 
 /**
  * How long the work with this name waits for a connection.
@@ -19,8 +18,11 @@ export interface PoolWait {
   readonly own?: number | undefined;
 }
 
-/** A longer timer would fire at once. */
-const MAX_TIMER_MILLIS = 2 ** 31 - 1;
+/**
+ * A longer timer would fire at once.
+ * @internal
+ */
+export const MAX_TIMER_MILLIS = 2 ** 31 - 1;
 
 /** Rejects once the wait has run out. `timers` gets the timers for that. */
 async function refuse(pool: Pool, { name, millis, own }: PoolWait, timers: NodeJS.Timeout[]): Promise<never> {
@@ -51,36 +53,25 @@ export class Session {
     this.pool = pool;
     this.#borrowed = borrowed;
     // pg's pool does not listen to a client that it has lent, so the server could end the process by ending that client.
-    borrowed.connection.on("error", this.destroy);
-    borrowed.connection.on("end", this.#noticeEnd);
+    borrowed.events.on("error", this.destroy);
+    borrowed.events.on("end", this.#noticeEnd);
   }
 
   static async borrow(pool: Pool, wait: PoolWait | undefined, signal?: AbortSignal): Promise<Session> {
-    watchPool(pool);
-    const borrowing = outsideWork(() => pool.borrow());
-    const timers: NodeJS.Timeout[] = [];
-    try {
-      const limited = wait ? Promise.race([borrowing, refuse(pool, wait, timers)]) : borrowing;
-      return new Session(pool, await unlessAborted(limited, signal));
-    } catch (error) {
-      const giveBack = (late: Borrowed): void => {
-        late.release();
-      };
-      borrowing.then(giveBack).catch(() => undefined);
-      throw error;
-    } finally {
-      timers.forEach(clearTimeout);
-    }
+    const limit = async <T>(waiting: Promise<T>): Promise<T> => {
+      const timers: NodeJS.Timeout[] = [];
+      try {
+        return await unlessAborted(wait ? Promise.race([waiting, refuse(pool, wait, timers)]) : waiting, signal);
+      } finally {
+        timers.forEach(clearTimeout);
+      }
+    };
+    return new Session(pool, await outsideWork(() => pool.borrow(limit)));
   }
 
-  /** The driver's object that the work gets. */
-  get connection(): Borrowed["connection"] {
-    return this.#borrowed.connection;
-  }
-
-  /** The driver's object that sends the statements. */
-  get core(): object {
-    return this.#borrowed.core;
+  /** Tells its statements from those on the pool's other connections. */
+  get sender(): unknown {
+    return this.#borrowed.sender;
   }
 
   /** Aborts if the connection ends before it is given back, and with it the transaction. */
@@ -88,13 +79,18 @@ export class Session {
     return this.#lost.signal;
   }
 
-  async execute(sql: string, params: string[]): Promise<Result> {
-    return await this.#send(() => this.#borrowed.execute(sql, params));
+  /** Returns the work's `tx`. */
+  lend(scope: Scope): object {
+    return this.#borrowed.lend(scope);
+  }
+
+  async execute(sql: string, params: string[], returnsRows: boolean): Promise<Result> {
+    return await this.#send(() => this.#borrowed.execute(sql, params, returnsRows));
   }
 
   /** Returns the result as the driver gives it to the application. */
   async query(sql: string): Promise<unknown> {
-    return await this.#send(() => this.#borrowed.connection.query(sql));
+    return await this.#send(() => this.#borrowed.query(sql));
   }
 
   /** Closes the connection, so that the server rolls back. Statements then fail with `reason`. */
@@ -104,15 +100,13 @@ export class Session {
   };
 
   /** Gives the connection back to the pool, or closes it if it is not as it was found. */
-  end(isClean: boolean): void {
-    this.#borrowed.connection.off("end", this.#noticeEnd);
+  async end(isClean: boolean): Promise<void> {
+    this.#borrowed.events.off("end", this.#noticeEnd);
     if (!isClean) {
       this.#close(undefined);
     } else if (!this.#destroyed.signal.aborted) {
-      this.#borrowed.connection.off("error", this.destroy);
-      outsideWork(() => {
-        this.#borrowed.release();
-      });
+      this.#borrowed.events.off("error", this.destroy);
+      await outsideWork(() => this.#borrowed.release());
     }
   }
 

@@ -1,15 +1,16 @@
 // Runs work in a database transaction: one of its own, or that of the work around it.
 
 import { onAbort } from "./abort";
+import type { Adapter } from "./adapter";
 import type { Database, Use } from "./database";
 import { BusyError, databaseError, nameLock } from "./errors";
 import type { Grant, Held, NamedToken } from "./grant";
-import { lend } from "./lend";
 import { Request } from "./message";
 import { invoke, NO_HANDLE } from "./native";
 import { Outer } from "./outer";
 import { describeDriver, runAlone, type Step, Transaction } from "./phases";
-import { type Pool, recognize } from "./pool";
+import type { Pool } from "./pool";
+import { recognize } from "./recognize";
 import { Scope, scopeOn } from "./scope";
 import type { PoolWait } from "./session";
 
@@ -128,7 +129,7 @@ export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promis
     const stopListening = onAbort(session.lost, () => {
       scope.interrupt(session.lost.reason);
     });
-    const value = await scope.run(() => plan.work(lend(scope), scope)).finally(stopListening);
+    const value = await scope.run(() => plan.work(outer.session.lend(scope), scope)).finally(stopListening);
     await outer.verify();
     return value;
   };
@@ -164,7 +165,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
   const work = async (): Promise<T> => {
     // Closing the connection would have ended the outer work too, so an abort during the opening takes effect only now.
     held.signal.throwIfAborted();
-    return await scope.run(() => plan.work(lend(scope), scope));
+    return await scope.run(() => plan.work(outer.session.lend(scope), scope));
   };
   parent.child = scope;
   try {
@@ -192,7 +193,10 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
 }
 
 /** Deletes the expired rows of `leasehold_done`, and returns their number. Schedule it as a job. */
-export async function sweep(db: Database): Promise<number> {
+export function sweep(db: Database): Promise<number>;
+/** Deletes the expired rows of `leasehold_done` through an ORM, and returns their number. */
+export function sweep<Tx>(db: Adapter<Tx>): Promise<number>;
+export async function sweep(db: unknown): Promise<number> {
   const pool = recognize(db, "the argument of sweep()");
   const handle = invoke("newSweep", NO_HANDLE, describeDriver(pool)).number();
   return (await runAlone(pool, handle, "sweep", waitInsideWork(pool, "the sweep"))).number;

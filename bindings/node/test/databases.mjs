@@ -10,7 +10,7 @@ import pg from "pg";
 
 import { STORES } from "./support.mjs";
 
-const TABLES = "leasehold_done, leasehold_fence, effects";
+const TABLES = "leasehold_done, leasehold_fence, effects, bookings";
 const EFFECTS = "CREATE TABLE effects (step integer)";
 /** These show which connection a pool lends, and the settings that Leasehold changes. */
 const POSTGRES_STATE =
@@ -32,12 +32,19 @@ export async function postgres(t, options = {}) {
   const rows = async (tx, text) => (await tx.query({ text, rowMode: "array" })).rows;
   return {
     db,
+    settings: { dialect: "postgres", login: settings, schema },
     sql: (text) => rows(admin, text),
     rowsOf: rows,
     stateOf: (pool) => rows(pool, POSTGRES_STATE),
     sessionOf: async (tx) => (await rows(tx, "SELECT pg_backend_pid()"))[0][0],
     terminate: (session) => admin.query(`SELECT pg_terminate_backend(${session})`),
   };
+}
+
+function mysqlLogin(uri) {
+  const { hostname: host, port, username: user, password, pathname } = new URL(uri);
+  const address = { host, port: Number(port), database: pathname.slice(1) };
+  return { ...address, user, password: decodeURIComponent(password), allowPublicKeyRetrieval: true };
 }
 
 /** The test user has only one database, so these tests take turns on each server. */
@@ -56,6 +63,7 @@ async function onMysql(t, url, driver, options = {}) {
   const rows = async (tx, sql) => (await tx.query({ sql, rowsAsArray: true }))[0];
   return {
     db,
+    settings: { dialect: "mysql", login: mysqlLogin(uri) },
     sql: (sql) => rows(admin, sql),
     rowsOf: rows,
     stateOf: (pool) => rows(pool.promise?.() ?? pool, MYSQL_STATE),

@@ -22,6 +22,7 @@ import pg from "pg";
 
 import { addEffect, countEffects, DATABASES, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
 import { testNesting, testNestingOnce } from "./db-nesting.mjs";
+import { testOrms, testOrmsOnce } from "./db-orms.mjs";
 import { testStatements, testStatementsOnce } from "./db-statements.mjs";
 import {
   breakLease,
@@ -301,6 +302,17 @@ function testDriver(open) {
 }
 
 function testPackage() {
+  test("a call is remembered for ever only with db, and shows its note", async (t) => {
+    const { db, sql } = await postgres(t);
+    const client = clientOf(t);
+    const call = client.idempotent("pay", { db, remember: " Forever ", note: "request 7" });
+    assert.equal(await call.run(async (lease) => (await client.inspect(lease.name)).holders[0].note), "request 7");
+    const [[expiry]] = await sql("SELECT expires_ms FROM leasehold_done");
+    assert.ok(new Date(Number(expiry)).getFullYear() > new Date().getFullYear() + 40);
+    await assert.rejects(client.idempotent("other", { remember: "forever" }).run(unexpected), ConfigError);
+    assert.throws(() => client.job("job", { db, key: "k", remember: "forever" }), TypeError);
+  });
+
   test("a set of locks fences each name", async (t) => {
     const { db, sql } = await postgres(t);
     const tokens = await clientOf(t)
@@ -446,9 +458,16 @@ function testPackage() {
 
 describe("db", { concurrency: true }, () => {
   for (const [name, open] of Object.entries(DATABASES)) {
-    describe(name, { concurrency: 1 }, () => testDriver(open));
+    describe(name, { concurrency: 1 }, () => {
+      testDriver(open);
+      // The generated applications run the ORMs on MariaDB.
+      if (!name.includes("MariaDB")) {
+        testOrms(open);
+      }
+    });
   }
   describe("on any database", { concurrency: 1 }, testPackage);
   describe("nested work on any database", { concurrency: 1 }, testNestingOnce);
   describe("statements on any database", { concurrency: 1 }, testStatementsOnce);
+  describe("ORMs on any database", { concurrency: 1 }, testOrmsOnce);
 });

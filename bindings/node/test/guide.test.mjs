@@ -3,13 +3,10 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 
 import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
@@ -18,9 +15,9 @@ import Redis from "ioredis";
 import { BusyError, FingerprintMismatchError, LeaseLostError } from "leasehold";
 import { Mutex, TimeoutError } from "redis-semaphore";
 import Redlock, { ExecutionError } from "redlock";
-import ts from "typescript";
 
 import { postgres } from "./databases.mjs";
+import { Samples } from "./samples.mjs";
 import {
   clientOf,
   failingServer,
@@ -36,45 +33,10 @@ import {
   untilQueued,
 } from "./support.mjs";
 
-const GUIDE = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
-const SAMPLES = Array.from(GUIDE.matchAll(/^```[jt]s\n(.*?)^```$/gms), (match) => match[1]);
 const [SERVER] = REDIS.split("?");
-const COMPILER_OPTIONS = {
-  strict: true,
-  target: ts.ScriptTarget.ES2022,
-  lib: ["lib.es2022.d.ts"],
-  experimentalDecorators: true,
-  skipLibCheck: true,
-};
 
-/** A project in which the samples find this package and its development dependencies. */
-const project = mkdtempSync(join(tmpdir(), "leasehold-guide-"));
-after(() => rmSync(project, { recursive: true }));
-mkdirSync(join(project, "node_modules"));
-symlinkSync(PACKAGE, join(project, "node_modules/leasehold"));
-for (const name of readdirSync(join(PACKAGE, "node_modules"))) {
-  symlinkSync(join(PACKAGE, "node_modules", name), join(project, "node_modules", name));
-}
-
-const notRun = new Set(SAMPLES);
-
-/** Compiles the only sample that contains `text`, for the test server and with these replacements. Returns its URL. */
-function compileSample(text, replacements = {}) {
-  const found = SAMPLES.filter((sample) => sample.includes(text));
-  assert.equal(found.length, 1, `samples with ${text}`);
-  notRun.delete(found[0]);
-  let source = found[0].replaceAll("redis://cache-1:6379", SERVER);
-  for (const [old, replacement] of Object.entries(replacements)) {
-    assert.ok(source.includes(old), `the sample no longer has ${old}`);
-    source = source.replaceAll(old, replacement);
-  }
-  const compilerOptions = { ...COMPILER_OPTIONS, module: ts.ModuleKind.ES2022 };
-  const file = join(project, `${randomUUID()}.mjs`);
-  writeFileSync(file, ts.transpileModule(source, { compilerOptions }).outputText);
-  return pathToFileURL(file);
-}
-
-const runSample = async (text, replacements) => import(compileSample(text, replacements));
+const samples = new Samples("node.md");
+const runSample = async (text, replacements) => import(samples.compile(text, replacements));
 
 /** Gives the samples the globals of `guide.d.ts` that a test needs. Returns their client. */
 function provide(t, globals, namespace = randomUUID()) {
@@ -87,21 +49,7 @@ const callsOf = (mock) => mock.mock.calls.map((call) => call.arguments);
 const untilAborted = (signal) => sleep(60_000, undefined, { signal });
 
 test("the samples, and the uses of db, are strict TypeScript", () => {
-  const files = SAMPLES.map((sample, index) => {
-    const file = join(project, `sample-${index + 1}.mts`);
-    writeFileSync(file, sample);
-    return file;
-  });
-  const options = {
-    ...COMPILER_OPTIONS,
-    module: ts.ModuleKind.Node16,
-    typeRoots: [join(PACKAGE, "node_modules/@types")],
-    types: ["node"],
-  };
-  const host = ts.createCompilerHost(options);
-  const others = ["test/guide.d.ts", "test/db-types.mts"].map((file) => join(PACKAGE, file));
-  const program = ts.createProgram([...files, ...others], options, host);
-  assert.equal(ts.formatDiagnostics(ts.getPreEmitDiagnostics(program), host), "");
+  samples.checkTypes(["test/guide.d.ts", "test/db-types.mts"].map((file) => join(PACKAGE, file)));
 });
 
 test("the first program", async (t) => {
@@ -290,7 +238,7 @@ test("Express ends the wait, and the work, of a request that is closed", async (
 test("two NestJS instances finish a job once through a rolling deployment", { timeout: 120_000 }, async (t) => {
   const namespace = randomUUID();
   const client = clientOf(t, REDIS, { namespace });
-  const sample = compileSample("onApplicationBootstrap", { '"0 2 * * *"': "period", '"20s"': "0" });
+  const sample = samples.compile("onApplicationBootstrap", { '"0 2 * * *"': "period", '"20s"': "0" });
   const start = (version) =>
     startScript(
       t,
@@ -395,5 +343,5 @@ test("the migration's URLs share a key with node-redlock and with redis-semaphor
 });
 
 test("every sample has run", () => {
-  assert.deepEqual([...notRun], []);
+  assert.deepEqual([...samples.notRun], []);
 });

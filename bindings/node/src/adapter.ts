@@ -1,0 +1,117 @@
+// What `db` needs from an ORM.
+
+import { databaseError } from "./errors";
+import { describe } from "./input";
+import type { Dialect, Wire } from "./pool";
+
+/** One of Leasehold's own statements. */
+export interface AdapterStatement {
+  /** Its placeholders are `$1` on PostgreSQL, and `?` on MySQL. */
+  readonly sql: string;
+  readonly params: string[];
+  readonly returnsRows: boolean;
+}
+
+/** The rows of a statement that returns rows, as arrays or objects. For any other, the number of rows that it has changed. */
+export type AdapterResult = readonly object[] | number;
+
+/** Lets an ORM be `db`. The work gets the ORM's own transaction, `Tx`. */
+export interface Adapter<Tx> {
+  readonly dialect: Dialect;
+  /** The ORM's object. A lock joins the work around it if both of their adapters have the same one. */
+  readonly orm: object;
+  /** Calls `work` once, in a new transaction. Commits if that resolves, and otherwise rolls back and rejects with its error. */
+  transaction(work: (tx: Tx) => Promise<void>): PromiseLike<unknown>;
+  /** Runs a statement in the transaction. It rejects with the driver's error, or with one that has that as its `cause`. */
+  execute(tx: Tx, statement: AdapterStatement): PromiseLike<AdapterResult>;
+}
+
+/**
+ * Sees the statements that are sent in one transaction of an ORM.
+ * @internal
+ */
+export interface Gate {
+  /** Throws if the caller must not send this statement. */
+  admit(sql: string): void;
+  noticeFailure(error: unknown): void;
+}
+
+/**
+ * What one of the package's own adapters knows of an open transaction.
+ * @internal
+ */
+export interface Attachment {
+  /** Tells its statements from those on the ORM's other connections. */
+  readonly sender: unknown;
+  /** The driver's connection, if the ORM shows it. */
+  readonly wire?: Wire;
+  /** Is called just before the ORM ends the transaction. If it throws, the ORM rolls back. */
+  prepareEnd?(): void;
+  detach?(): void;
+}
+
+/** @internal */
+export interface Hooks<Tx> {
+  /** What all objects of the ORM that use the same connections have in common. */
+  readonly core: object;
+  /** Passes the statements of a new transaction through `gate`. */
+  attach(tx: Tx, gate: Gate): Attachment | Promise<Attachment>;
+  hasQueue?(): boolean;
+}
+
+/** @internal */
+export const HOOKS = Symbol("leasehold.hooks");
+
+/**
+ * A copy, as in `{ ...adapter, transaction }`, keeps the hooks.
+ * @internal
+ */
+export function withHooks<Tx>(adapter: Adapter<Tx>, hooks: Hooks<Tx>): Adapter<Tx> {
+  return Object.assign(adapter, { [HOOKS]: hooks });
+}
+
+/** @internal */
+export function hasMethods(value: unknown, ...names: string[]): boolean {
+  return names.every((name) => typeof Reflect.get(Object(value) as object, name) === "function");
+}
+
+/**
+ * Sends a statement, unless the gate refuses it.
+ * @internal
+ */
+export async function sendThrough(gate: Gate | undefined, sql: string, send: () => unknown): Promise<unknown> {
+  gate?.admit(sql);
+  try {
+    return await send();
+  } catch (error) {
+    gate?.noticeFailure(error);
+    throw error;
+  }
+}
+
+/**
+ * Runs a statement on the driver's connection, where no plugin of the ORM changes its result.
+ * @internal
+ */
+export async function executeOn(wire: Wire, { sql, params, returnsRows }: AdapterStatement): Promise<AdapterResult> {
+  const { rows, changed } = await wire.execute(sql, params);
+  return returnsRows ? rows : changed;
+}
+
+/** @internal */
+export function wrongObject(adapter: string, wanted: string, value: unknown): Error {
+  return databaseError(`${adapter}() needs ${wanted}, not ${describe(value)}`, "pass that object, or upgrade the ORM");
+}
+
+/** @internal */
+export function wrongDriver(adapter: string, supported: string): Error {
+  return databaseError(`${adapter}() works only with ${supported}`, "give the ORM one of these");
+}
+
+/** @internal */
+export function openTransaction(adapter: string): Error {
+  return databaseError(
+    `${adapter}() was given an open transaction, whose commit Leasehold cannot see`,
+    "pass the ORM itself, and move the transaction's queries into the work; inside other work, write db: tx",
+  );
+}
