@@ -297,6 +297,21 @@ def test_pause_and_resume(page, serve):
     until(lambda: server.request("POST", path_of("report:weekly")).status == 201)
 
 
+def test_a_pause_names_the_job_of_another_namespace_that_runs_on(page, serve, cli):
+    cli("run", "purge", "--namespace", "app", "--overdue", "26h", "--", "true")
+    server = serve("--allow", "pause")
+    until(lambda: server.request("GET", "/v1/jobs").json["jobs"])
+    page.goto(f"{server.url}/#/locks/report")
+    button(page, "Pause…").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name or pattern").fill("*")
+    explain(dialog)
+    button(dialog, "Pause").click()
+    expect(page.get_by_role("dialog", name="The pause does not stop every job")).to_contain_text("app:purge")
+    button(dialog, "Close").click()
+    expect(dialog).to_have_count(0)
+
+
 def test_the_page_is_marked_while_disconnected_and_recovers(page, serve):
     server = serve()
     acquire(server, "before")

@@ -128,6 +128,9 @@ export function breakDialog(name, holder) {
   );
 }
 
+/** @param {string} text */
+const warningNotice = (text) => h("p.notice.warn", null, text);
+
 /** @param {string} initial */
 export function pauseDialog(initial) {
   /** @param {string} pattern */
@@ -154,8 +157,9 @@ export function pauseDialog(initial) {
       label: "Pause",
       run: async ({ pattern, ...body }) => {
         const { warnings = [] } = await request("PUT", "v1/pauses/{name}", { name: pattern, body });
-        const caveat = warnings.length > 0 ? ` But ${warnings.join(". And ")}.` : "";
-        return `Paused ${pattern} for ${body.for}.${caveat}`;
+        // A confirmation disappears by itself, before these could be read.
+        if (warnings.length > 0) open("The pause does not stop every job", warnings.map(warningNotice));
+        return `Paused ${pattern} for ${body.for}.`;
       },
     },
   );
