@@ -17,6 +17,7 @@ from collections import abc
 from collections.abc import Callable
 from typing import Any
 
+from leasehold._functions import once_per_function
 from leasehold._names import label
 from leasehold._process import logger, warn_once
 
@@ -45,6 +46,7 @@ _COLLECTIONS: dict[object, Callable[[Any], object]] = {
     abc.Collection: list,
     abc.Iterable: list,
 }
+_ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _VERBATIM = ("{ ", "[ ", '"\\u00')
 """How the JSON of plain data starts if its annotation would convert it. Any reader sees the same value."""
 
@@ -56,17 +58,45 @@ def check(codec: object) -> None:
         raise TypeError(f"codec must be a type, or a pair of functions (encode, decode), not {type(codec).__name__}")
 
 
+class _Annotation:
+    """The return annotation of a function."""
+
+    def __init__(self, kind: Any) -> None:
+        self.kind = kind
+
+    @functools.cached_property
+    def names_class(self) -> bool:
+        return _names_class(self.kind, [])
+
+    def keeps(self, data: object) -> bool:
+        """Returns whether a replay would give this plain data as it is."""
+        try:
+            return not self.names_class or repr(_from_data(data, self.kind)) == repr(data)
+        except Exception:
+            return False
+
+
+_NO_ANNOTATION = _Annotation(Any)
+
+
 class Codec:
     """How the results of one function are stored."""
 
     def __init__(self, option: Any, work: Callable[..., object]) -> None:
         self._option = option
         self._work = work
+        self._resolved: _Annotation | None = None
 
-    @functools.cached_property
-    def _type(self) -> Any:
+    @property
+    def _annotation(self) -> _Annotation:
         """This is read late, when the classes that an annotation names exist."""
-        return _return_type(self._work) if self._option is None else self._option
+        if self._resolved is None:
+            self._resolved = _annotation_of(self._work)
+        return self._resolved
+
+    @property
+    def _type(self) -> Any:
+        return self._annotation.kind if self._option is None else self._option
 
     def encode(self, value: object) -> tuple[object, str | None]:
         """Returns what the first caller gets, and the JSON if there is any. Messages could quote the value."""
@@ -93,7 +123,7 @@ class Codec:
         if self._option is not None:
             return (value if self._restores(text, value) else data), text
         # A function may return a dict where its annotation names a model, as FastAPI allows.
-        if self._type is not Any and not _keeps(data, self._type):
+        if not self._annotation.keeps(data):
             if isinstance(data, dict | list):
                 text = f"{text[0]} {text[1:]}"
             elif isinstance(data, str) and data[:1].isascii() and text[1] not in '"\\':
@@ -121,7 +151,7 @@ class Codec:
         data = json.loads(text)
         if self._option is not None:
             return self._convert(data)
-        if text.startswith(_VERBATIM) or not _names_class(self._type, []):
+        if text.startswith(_VERBATIM) or not self._annotation.names_class:
             return data
         try:
             return self._convert(data)
@@ -133,29 +163,37 @@ class Codec:
 
 
 def _dumps(data: object) -> str:
-    text = json.dumps(data, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+    text = _ENCODER.encode(data)
     # This turns a lone surrogate into its JSON escape.
     return text.encode(errors="backslashreplace").decode()
 
 
-def _return_type(work: Any) -> Any:
-    """Resolves only the return annotation, since the others may name what is imported only for type checkers."""
+def _annotation_of(work: Any) -> _Annotation:
     try:
-        annotation = inspect.signature(work).return_annotation
-        if annotation is inspect.Signature.empty:
-            return Any
-        function = inspect.unwrap(getattr(work, "func", work))
-        local = inspect.getclosurevars(function).nonlocals if getattr(function, "__closure__", None) else {}
-        holder = types.SimpleNamespace(__annotations__={"return": annotation})
-        kind = typing.get_type_hints(holder, getattr(function, "__globals__", {}), local)["return"]
+        # A `lambda` is often new for each call. A wrapper has attributes, such as `__wrapped__`.
+        if type(work) is types.FunctionType and not vars(work) and "return" not in work.__annotations__:
+            return _NO_ANNOTATION
+        return _resolve_annotation(work)
     except Exception:
-        return Any
+        return _NO_ANNOTATION
+
+
+@once_per_function
+def _resolve_annotation(work: Any) -> _Annotation:
+    """Resolves only the return annotation, since the others may name what is imported only for type checkers."""
+    annotation = inspect.signature(work).return_annotation
+    if annotation is inspect.Signature.empty:
+        return _NO_ANNOTATION
+    function = inspect.unwrap(getattr(work, "func", work))
+    local = inspect.getclosurevars(function).nonlocals if getattr(function, "__closure__", None) else {}
+    holder = types.SimpleNamespace(__annotations__={"return": annotation})
+    kind = typing.get_type_hints(holder, getattr(function, "__globals__", {}), local)["return"]
     # The result of a future is what is stored.
     while isinstance(origin := typing.get_origin(kind), type) and (
         issubclass(origin, abc.Awaitable) or hasattr(origin, "add_done_callback")
     ):
         kind = typing.get_args(kind)[-1]
-    return Any if kind is object else kind
+    return _NO_ANNOTATION if kind is object else _Annotation(kind)
 
 
 def _is_model(kind: object) -> bool:
@@ -197,14 +235,6 @@ def _unaliased(kind: Any) -> Any:
     while (inner := getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)) is not None:
         kind = inner
     return kind
-
-
-def _keeps(data: object, kind: Any) -> bool:
-    """Returns whether a replay would give this plain data as it is."""
-    try:
-        return not _names_class(kind, []) or repr(_from_data(data, kind)) == repr(data)
-    except Exception:
-        return False
 
 
 def _to_data(value: Any) -> object:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import types
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TypeVar
 
@@ -11,6 +12,8 @@ from leasehold._process import warn_once
 from leasehold._retries import check_before_each_try
 
 _T = TypeVar("_T")
+
+_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 _TASK_QUEUES = frozenset(["celery", "dramatiq", "huey", "taskiq", "procrastinate"])
 """The packages whose task objects stand for a function that a worker finds by name."""
@@ -27,17 +30,22 @@ async def _awaiting() -> AsyncIterator[None]:
 
 
 _GENERATED_MANAGERS = (type(_blocking()), type(_awaiting()))
+_DEFERRED = (*_GENERATED_MANAGERS, types.CoroutineType, types.GeneratorType, types.AsyncGeneratorType)
 
 
 def check_function(function: Callable[..., object], *, is_async: bool) -> None:
     """Rejects a function whose body would run after its call, and so without the lock. Guards its own retries."""
-    if not callable(function):
+    check_before_each_try(function)
+    if type(function) is types.FunctionType and not vars(function):
+        # The code shows the kind of a function that is neither wrapped nor marked.
+        if not function.__code__.co_flags & (_GENERATOR if is_async else _GENERATOR | inspect.CO_COROUTINE):
+            return
+    elif not callable(function):
         raise TypeError(f"expected a function, not {type(function).__name__}")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("a generator runs after its call has returned: take the lock inside it, in a `with` block")
     if inspect.iscoroutinefunction(function) and not is_async:
         raise TypeError("an `async def` needs a client from `leasehold.aio`")
-    check_before_each_try(function)
 
 
 def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
@@ -52,6 +60,8 @@ def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
 
 def check_result(result: _T) -> _T:
     """Rejects the result of a function whose kind a wrapper has hidden."""
+    if not isinstance(result, _DEFERRED):
+        return result
     if isinstance(result, _GENERATED_MANAGERS):
         name = getattr(getattr(result, "gen", None), "__qualname__", "")
         warn_once(f"the context manager {name} runs without its lock: take the lock inside it, in a `with` block")

@@ -7,9 +7,10 @@ import functools
 import inspect
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from inspect import Parameter, Signature
+from inspect import Parameter
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, TypeAlias, TypeVar, cast
 
+from leasehold._functions import POSITIONAL, VARIADIC, parameters_of
 from leasehold._process import warn_once
 
 _R = TypeVar("_R")
@@ -38,8 +39,6 @@ _F = TypeVar("_F", bound=Callable[..., object])
 _OfCall: TypeAlias = Callable[[Sequence[Any], Mapping[str, Any]], _T]
 """A function of a call's positional and keyword arguments."""
 
-_POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
-_VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 _PLACEHOLDER = re.compile(r"(?:\{|%\()(\w+)")
 _ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
 
@@ -90,8 +89,10 @@ class Named(Generic[_T]):
         parts = [name if isinstance(name, str) else adapt(name, function) for name in self._names]
 
         def build(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Named[_T]:
-            names = ([part] if isinstance(part, str) else self._checked(part(args, kwargs)) for part in parts)
-            return Named(self._build, *(name for some in names for name in some))
+            names: list[str] = []
+            for part in parts:
+                names += [part] if isinstance(part, str) else self._checked(part(args, kwargs))
+            return Named(self._build, *names)
 
         return build
 
@@ -138,7 +139,7 @@ def _warn_of_placeholder(name: str, function: Callable[..., object]) -> None:
     if not (fields := _PLACEHOLDER.findall(name)):
         return
     with contextlib.suppress(ValueError):
-        parameters = inspect.signature(function).parameters
+        parameters = parameters_of(function).signature.parameters
         if used := ", ".join(parameter for parameter in parameters if parameter in fields):
             template = re.sub(r"%\((\w+)\).", r"{\1}", name)
             warn_once(
@@ -151,29 +152,34 @@ def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCal
     """Returns what calls `compute` with those arguments of a call of `function` that it asks for."""
     if any(is_kind(compute) for is_kind in (inspect.iscoroutinefunction, inspect.isasyncgenfunction)):
         raise TypeError("the function that computes a name must not be an `async def`")
-    signature = inspect.signature(function)
+    parameters = parameters_of(function)
+    signature = parameters.signature
     if isinstance(template := getattr(compute, "__self__", None), str) and compute == template.format:
         for field in filter(str.isidentifier, _PLACEHOLDER.findall(template.replace("{{", ""))):
             _source(Parameter(field, Parameter.KEYWORD_ONLY), len(signature.parameters), function)
-        return lambda args, kwargs: compute(*args, **_Arguments(signature, args, kwargs).named)
+        return lambda args, kwargs: compute(*args, **parameters.bind(args, kwargs)[0])
     wanted = list(inspect.signature(compute).parameters.values())
-    if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(_VARIADIC):
+    if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(VARIADIC):
         return lambda args, kwargs: compute(*args, **(kwargs if Parameter.VAR_KEYWORD in kinds else {}))
     # Defaults may capture a loop's variables, but then another parameter must give the name.
     if wanted and all(each.default is not Parameter.empty and each.name not in signature.parameters for each in wanted):
         _source(wanted[0].replace(default=Parameter.empty), 0, function)
     sources = {each.name: _source(each, index, function) for index, each in enumerate(wanted)}
+    is_plain = kinds.issubset(POSITIONAL)
+    needed = set(sources.values())
 
     def call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> _T:
-        given = _Arguments(signature, args, kwargs)
+        named, extra = parameters.bind(args, kwargs)
+        if is_plain and named.keys() >= needed:
+            return compute(*map(named.get, sources.values()))
         positional: list[Any] = []
         keywords: dict[str, Any] = {}
         for each in wanted:
             if each.kind is Parameter.VAR_POSITIONAL:
-                positional += given.extra
+                positional += extra
             elif each.kind is Parameter.VAR_KEYWORD:
-                keywords |= {name: value for name, value in given.named.items() if name not in sources}
-            elif (value := given.named.get(sources[each.name], each.default)) is Parameter.empty:
+                keywords |= {name: value for name, value in named.items() if name not in sources}
+            elif (value := named.get(sources[each.name], each.default)) is Parameter.empty:
                 raise TypeError(f"{label(function)}() is missing the argument {each.name!r}, which its name needs")
             elif each.kind is Parameter.KEYWORD_ONLY:
                 keywords[each.name] = value
@@ -193,38 +199,20 @@ def arguments_for(compute: Name, function: Callable[..., object]) -> _OfCall[lis
         wanted = inspect.signature(compute).parameters
     if len(names := set(wanted)) < 2:
         return lambda args, kwargs: []
-    signature = inspect.signature(function)
-    return lambda args, kwargs: [
-        value for name, value in _Arguments(signature, args, kwargs).named.items() if name in names
-    ]
+    parameters = parameters_of(function)
+    return lambda args, kwargs: [value for name, value in parameters.bind(args, kwargs)[0].items() if name in names]
 
 
 def _source(wanted: Parameter, index: int, function: Callable[..., object]) -> str:
     """Returns the name of the argument of `function` that a parameter takes."""
-    parameters = list(inspect.signature(function).parameters.values())
-    names = [each.name for each in parameters if each.kind not in _VARIADIC]
-    if wanted.name in names or wanted.kind in _VARIADIC or wanted.default is not Parameter.empty:
+    parameters = list(parameters_of(function).signature.parameters.values())
+    names = [each.name for each in parameters if each.kind not in VARIADIC]
+    if wanted.name in names or wanted.kind in VARIADIC or wanted.default is not Parameter.empty:
         return wanted.name
-    if wanted.name.startswith("_") and index < len(parameters) and parameters[index].kind in _POSITIONAL:
+    if wanted.name.startswith("_") and index < len(parameters) and parameters[index].kind in POSITIONAL:
         return parameters[index].name
     if any(each.kind is Parameter.VAR_KEYWORD for each in parameters):
         return wanted.name
     raise TypeError(
         f"the name needs {wanted.name!r}, which is not a parameter of {label(function)}({', '.join(names)})"
     )
-
-
-class _Arguments:
-    """The arguments of a call with the defaults, however the caller has passed them."""
-
-    def __init__(self, signature: Signature, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
-        # An inner decorator may supply the rest.
-        bound = signature.bind_partial(*args, **kwargs)
-        bound.apply_defaults()
-        self.named: dict[str, Any] = {}
-        self.extra: Sequence[Any] = ()
-        for name, value in bound.arguments.items():
-            if (kind := signature.parameters[name].kind) is Parameter.VAR_POSITIONAL:
-                self.extra = value
-            else:
-                self.named |= value if kind is Parameter.VAR_KEYWORD else {name: value}

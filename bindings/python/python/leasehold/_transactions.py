@@ -16,6 +16,8 @@ from leasehold._process import warn_at_caller
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and SQLAlchemy's transactions that it has begun or written in. A new task inherits both."""
 
+_is_watching = False
+
 
 def are_possible() -> bool:
     """Returns whether the program has imported either framework."""
@@ -24,6 +26,9 @@ def are_possible() -> bool:
 
 def watch_sessions() -> None:
     """Starts to follow SQLAlchemy's sessions and connections, if the program has imported them."""
+    global _is_watching
+    if _is_watching or "sqlalchemy" not in sys.modules:
+        return
     if (engine := getattr(sys.modules.get("sqlalchemy.engine"), "Engine", None)) is not None:
         _listen(engine, "before_cursor_execute", _on_statement)
     if (session := getattr(sys.modules.get("sqlalchemy.orm"), "Session", None)) is not None:
@@ -32,6 +37,7 @@ def watch_sessions() -> None:
         _listen(session, "after_transaction_end", writes.on_end)
         # The transaction may have begun before this function's first call.
         _listen(session, "after_attach", _on_attach)
+        _is_watching = engine is not None
 
 
 @functools.cache
@@ -102,6 +108,8 @@ def _is_django_atomic() -> bool:
 
 def check_committed(consequence: str) -> None:
     """Warns, once for each place in the program, if the caller's transaction is still open."""
+    if not are_possible():
+        return
     watch_sessions()
     if _is_django_atomic():
         advice = "put `transaction.atomic()` inside it, and exempt the view from ATOMIC_REQUESTS"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import inspect
+import functools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -17,15 +17,21 @@ from leasehold._db.link import Link, refusal
 from leasehold._db.session import link_of_session
 from leasehold._db.sqlalchemy import Core
 from leasehold._fence import is_instance
+from leasehold._functions import parameters_of
 from leasehold._names import adapt
 
 _ASYNC = "sqlalchemy.ext.asyncio"
 
 
 def _is_function(db: object) -> bool:
+    kind: type = type(db)
+    return callable(db) and not _is_of_library(kind)
+
+
+@functools.lru_cache(maxsize=64)
+def _is_of_library(kind: type) -> bool:
     """Some connections and sessions are callable too, and a factory's session would never reach the work."""
-    is_of_library = any(kind.__module__.startswith(("sqlalchemy.", "sqlite3")) for kind in type(db).__mro__)
-    return callable(db) and not is_of_library
+    return any(base.__module__.startswith(("sqlalchemy.", "sqlite3")) for base in kind.__mro__)
 
 
 def _blocking(db: Any) -> Callable[[], Link] | None:
@@ -109,7 +115,7 @@ class Database:
         if not _is_function(self.source):
             return False
         try:
-            inspect.signature(self.source).bind()
+            parameters_of(self.source).signature.bind()
         except TypeError:
             return True
         return False
