@@ -19,7 +19,7 @@ def command_of(framework: Framework) -> list[str]:
         case "node":
             # The variable selects another build of the package, such as that of a release.
             package = os.environ.get("LEASEHOLD_TEST_NODE_PACKAGE", str(_ROOT / "bindings/node"))
-            return ["node", str(_INTERPRETERS / "node.cjs"), package]
+            return ["node", str(_INTERPRETERS / "node.cjs"), package, framework.name]
         case "java":
             return [*_java(Path(harness).with_name("libleasehold_java.so")), "applications.Main", framework.name]
     return [harness, "application"]

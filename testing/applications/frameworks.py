@@ -43,6 +43,8 @@ class Framework:
     language: str
     databases: tuple[str, ...]
     features: tuple[Feature, ...]
+    sample: int = 60
+    """The number of its programs in the default tier."""
 
     def has(self, feature: Feature) -> bool:
         return feature in self.features
@@ -57,6 +59,7 @@ _SPRING: tuple[Feature, ...] = (
     "shows_other_connections",
     "only_schedules_jobs",
 )
+_NODE: tuple[Feature, ...] = (*_POOL, "shows_other_connections")
 
 FRAMEWORKS = [
     Framework("django", "python", ALL_DATABASES, (*_POOL, "transactions", "callbacks", "callback_transactions")),
@@ -66,7 +69,12 @@ FRAMEWORKS = [
     Framework("spring-jpa", "java", SERVERS, (*_SPRING, "fails_after_any_error")),
     Framework("spring-jdbc", "java", SERVERS, _SPRING),
     Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks")),
-    Framework("pg", "node", ("postgres",), (*_POOL, "shows_other_connections")),
-    Framework("mysql2", "node", ("mysql", "mariadb"), (*_POOL, "shows_other_connections")),
+    Framework("pg", "node", ("postgres",), _NODE),
+    Framework("mysql2", "node", ("mysql", "mariadb"), _NODE),
+    Framework("prisma", "node", SERVERS, _NODE, sample=10),
+    Framework("drizzle", "node", SERVERS, _NODE, sample=10),
+    Framework("knex", "node", SERVERS, _NODE, sample=10),
+    Framework("typeorm", "node", SERVERS, _NODE, sample=10),
+    Framework("kysely", "node", SERVERS, _NODE, sample=10),
     Framework("rust", "rust", ALL_DATABASES, _POOL),
 ]

@@ -16,8 +16,6 @@ from interpreter import Interpreter
 from oracle import Run
 from stores import urls_by_name
 
-SAMPLE = 60
-"""The programs of each framework in the default tier."""
 PER_LANGUAGE = 2000
 """The programs of each language in the full tier."""
 MAX_FAILURES = int(os.environ.get("LEASEHOLD_TEST_MAX_FAILURES", "5"))
@@ -29,7 +27,7 @@ def seeds_of(framework: Framework) -> range:
         first, _, last = selected.partition("-")
         return range(int(first), int(last or first) + 1)
     if "LEASEHOLD_TEST_FULL" not in os.environ:
-        return range(SAMPLE)
+        return range(framework.sample)
     siblings = sum(other.language == framework.language for other in FRAMEWORKS)
     return range(-(-PER_LANGUAGE // siblings))
 

@@ -1,4 +1,4 @@
-// Runs programs on pools of `pg` or `mysql2`. README.md describes the protocol.
+// Runs programs on pools of `pg` or `mysql2`, or on an ORM. README.md describes the protocol.
 
 "use strict";
 
@@ -13,6 +13,7 @@ const { connect, setLogger } = fromPackage(".");
 const mysql = fromPackage("mysql2/promise");
 const pg = fromPackage("pg");
 
+const FRAMEWORK = process.argv[3];
 const POOL_SIZE = 3;
 const TTL = "2m";
 const WAIT = "5m";
@@ -20,26 +21,63 @@ const WAIT = "5m";
 const log = [];
 setLogger({ warn: (line) => log.push(`WARN ${line}`), error: (line) => log.push(`ERROR ${line}`) });
 
-const pools = new Map();
+const libraries = new Map();
 let client;
 
-function newPool({ dialect, host, port, user, password, database }, isolation, tenant) {
+/** Returns what `ORMS` in the package's tests takes. */
+function settingsOf({ dialect, host, port, user, password, database }, isolation, tenant) {
   const login = { host, port, user, password, database };
   if (dialect === "postgres") {
     const options = `-c search_path=${tenant} -c default_transaction_isolation=${isolation.replace(" ", "\\ ")}`;
-    return new pg.Pool({ ...login, options, max: POOL_SIZE });
+    return { dialect, login: { ...login, options }, size: POOL_SIZE, schema: tenant };
   }
-  const pool = mysql.createPool({ ...login, connectionLimit: POOL_SIZE });
-  pool.on("connection", (connection) => connection.query(`SET SESSION TRANSACTION ISOLATION LEVEL ${isolation}`));
-  return pool;
+  const setUp = `SET SESSION TRANSACTION ISOLATION LEVEL ${isolation}`;
+  return { dialect, login: { ...login, allowPublicKeyRetrieval: true }, size: POOL_SIZE, setUp };
 }
 
-function poolOf({ database, isolation }, tenant) {
-  const name = `${database.name} ${isolation} ${tenant}`;
-  if (!pools.has(name)) {
-    pools.set(name, newPool(database, isolation, tenant));
+/** Gives a driver's pool the interface of those ORMs. */
+function openDriver({ dialect, login, size, setUp }) {
+  const isPostgres = dialect === "postgres";
+  const pool = isPostgres ? new pg.Pool({ ...login, max: size }) : mysql.createPool({ ...login, connectionLimit: size });
+  pool.on("connection", (connection) => connection.query(setUp));
+  return {
+    orm: pool,
+    db: () => pool,
+    book: (tx, { receipt, payment }) =>
+      tx.query(`INSERT INTO bookings VALUES (${isPostgres ? "$1, $2" : "?, ?"})`, [receipt, payment]),
+    async sql(tx, text) {
+      const result = await tx.query(text);
+      return isPostgres ? result.rows : result[0];
+    },
+    /** As an ORM's `transaction()` on `tx` does it. */
+    async nest(tx, work) {
+      await tx.query("BEGIN");
+      try {
+        const value = await work(tx);
+        await tx.query("COMMIT");
+        return value;
+      } catch (error) {
+        await tx.query("ROLLBACK");
+        throw error;
+      }
+    },
+  };
+}
+
+async function openLibrary(settings) {
+  if (FRAMEWORK === "pg" || FRAMEWORK === "mysql2") {
+    return openDriver(settings);
   }
-  return pools.get(name);
+  const { ORMS } = await import(resolve(process.argv[2], "test/orms.mjs"));
+  return ORMS[FRAMEWORK](settings);
+}
+
+function libraryOf({ database, isolation }, tenant) {
+  const name = `${database.name} ${isolation} ${tenant}`;
+  if (!libraries.has(name)) {
+    libraries.set(name, openLibrary(settingsOf(database, isolation, tenant)));
+  }
+  return libraries.get(name);
 }
 
 class PlannedFailure extends Error {}
@@ -48,9 +86,9 @@ class PlannedFailure extends Error {}
 class Caller {
   response = null;
 
-  constructor(request) {
+  constructor(request, library) {
     this.request = request;
-    this.pool = poolOf(request, "public");
+    this.library = library;
   }
 
   async run(body, tx) {
@@ -61,13 +99,9 @@ class Caller {
     return value;
   }
 
-  async sql(tx, text, values) {
-    const connection = tx ?? this.pool;
-    if (this.request.database.dialect === "postgres") {
-      return (await connection.query(text, values)).rows;
-    }
-    const [rows] = await connection.query(text.replaceAll(/\$\d/g, "?"), values);
-    return rows;
+  /** The generator's names need no escaping. */
+  sql(tx, text) {
+    return this.library.sql(tx ?? this.library.orm, text);
   }
 
   async respond({ body }, tx) {
@@ -75,29 +109,29 @@ class Caller {
   }
 
   call({ name, body }, outer) {
-    const call = client.idempotent(name, { db: outer ?? this.pool, ttl: TTL, wait: WAIT });
+    const call = client.idempotent(name, { db: outer ?? this.library.db(), ttl: TTL, wait: WAIT });
     return call.run((_, tx) => this.run(body, tx));
   }
 
   async job({ name, body }, outer) {
-    const job = client.job(name, { key: "k", db: outer ?? this.pool, ttl: TTL });
+    const job = client.job(name, { key: "k", db: outer ?? this.library.db(), ttl: TTL });
     return (await job.run((_, tx) => this.run(body, tx))).value;
   }
 
   lock({ name, db, body }, outer) {
-    const lock = client.lock(name, db ? { db: this.pool, ttl: TTL } : { ttl: TTL });
+    const lock = client.lock(name, db ? { db: this.library.db(), ttl: TTL } : { ttl: TTL });
     return lock.run({ wait: WAIT }, (_, tx) => this.run(body, db ? tx : outer));
   }
 
   async book({ payment, receipt }, tx) {
-    await this.sql(tx, "INSERT INTO bookings VALUES ($1, $2)", [receipt, payment]);
+    await this.library.book(tx, { receipt, payment });
     return receipt;
   }
 
   async debit({ account }, tx) {
-    const [{ balance }] = await this.sql(tx, "SELECT balance FROM accounts WHERE name = $1", [account]);
+    const [{ balance }] = await this.sql(tx, `SELECT balance FROM accounts WHERE name = '${account}'`);
     await setTimeout(1);
-    await this.sql(tx, "UPDATE accounts SET balance = $1 WHERE name = $2", [balance - 1, account]);
+    await this.sql(tx, `UPDATE accounts SET balance = ${balance - 1} WHERE name = '${account}'`);
   }
 
   async read(_, tx) {
@@ -105,26 +139,21 @@ class Caller {
   }
 
   async note({ name }, tx) {
-    await this.sql(tx, "INSERT INTO notes VALUES ($1)", [name]);
+    await this.sql(tx, `INSERT INTO notes VALUES ('${name}')`);
   }
 
   note_elsewhere(step) {
     return this.note(step, undefined);
   }
 
-  tenant({ name }) {
-    this.pool = poolOf(this.request, name);
+  async tenant({ name }) {
+    this.library = await libraryOf(this.request, name);
   }
 
-  /** As an ORM's `transaction()` on `tx` does it. */
   async savepoint({ body }, tx) {
-    await this.sql(tx, "BEGIN");
     try {
-      const value = await this.run(body, tx);
-      await this.sql(tx, "COMMIT");
-      return value;
+      return await this.library.nest(tx, (inner) => this.run(body, inner));
     } catch (error) {
-      await this.sql(tx, "ROLLBACK");
       if (error instanceof PlannedFailure) {
         return null;
       }
@@ -150,7 +179,7 @@ function describe(error) {
 }
 
 async function serve(request, steps) {
-  const caller = new Caller(request);
+  const caller = new Caller(request, await libraryOf(request, "public"));
   try {
     await caller.run(steps, undefined);
     return { response: caller.response };
