@@ -1,5 +1,6 @@
 """Starts, calls and stops the instances of the applications."""
 
+import atexit
 import http.client
 import os
 import signal
@@ -23,6 +24,15 @@ def until(condition):
         time.sleep(0.1)
 
 
+def reserve_port():
+    """Keeps a port from other processes. It refuses connections until a server with SO_REUSEADDR listens on it."""
+    placeholder = socket.socket()
+    atexit.register(placeholder.close)
+    placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    placeholder.bind(("127.0.0.1", 0))
+    return placeholder.getsockname()[1]
+
+
 class Instance:
     """One instance, which keeps its address across restarts. `call` returns "done", "cancelled" or "refused"."""
 
@@ -33,8 +43,7 @@ class Instance:
         self.log = directory / f"{name}.log"
         self.starts, self.process = 0, None
         self.variables = {}
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = free.getsockname()[1]
+        self.port = reserve_port()
 
     @property
     def label(self):

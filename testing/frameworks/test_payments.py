@@ -16,7 +16,7 @@ import psycopg
 import pymysql
 import pytest
 import redis
-from instances import TIMEOUT, until
+from instances import TIMEOUT, reserve_port, until
 from payments import Django, Express, FastApi, Spring, Traffic
 from relay import Relay
 from stores import url_of, urls_by_name
@@ -69,8 +69,7 @@ def start_pgbouncer(stack):
     """Returns its URL. It has fewer connections to the server than clients, so these take turns."""
     url = urlsplit(POSTGRES)
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     (directory / "users.txt").write_text(f'"{url.username}" "{unquote(url.password)}"\n')
     (directory / "pgbouncer.ini").write_text(
         f"[databases]\n* = host={url.hostname} port={url.port}\n"
