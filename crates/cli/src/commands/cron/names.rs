@@ -90,7 +90,7 @@ fn name_of(script: &Script, text: &str, input: Option<&str>) -> String {
 }
 
 /// Replaces each release folder with `*`: `cd /app/releases/17 && ./work` becomes `cd /app/releases/* && ./work`.
-pub(super) fn without_release_folders(text: &str) -> String {
+fn without_release_folders(text: &str) -> String {
     let ends_path = |c: char| c.is_ascii_whitespace() || PATH_ENDS.contains(c);
     let mut result = String::new();
     for piece in text.split_inclusive(ends_path) {

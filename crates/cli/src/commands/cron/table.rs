@@ -16,7 +16,7 @@ use leasehold::{Code, Scheme, Zone};
 use super::clashes::Clashes;
 use super::comment::{Arguments, Comment};
 use super::line::{self, LineCommand, Parts};
-use super::names::{self, Names};
+use super::names::Names;
 use super::variables::Variables;
 use super::{Parser, fields, plain, warnings};
 use crate::context::crontab::{self, PROGRAM, Problem, problem};
@@ -157,13 +157,8 @@ impl Source {
 
     /// Describes the line with this number.
     fn describe(&self, number: usize, is_plain: bool, is_unnamed: bool) -> CrontabLine {
-        let crontab = self.name.clone().unwrap_or_else(|| {
-            let path = std::path::absolute(&self.file).unwrap_or_else(|_| self.file.clone());
-            names::without_release_folders(&path.to_string_lossy())
-        });
         CrontabLine {
-            crontab,
-            is_crontab_named: self.name.is_some(),
+            crontab: self.name.clone(),
             origin: format!("{} line {number}", self.file.display()),
             is_plain,
             has_generated_name: is_unnamed && self.name.is_some(),

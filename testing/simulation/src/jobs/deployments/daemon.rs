@@ -204,8 +204,7 @@ impl Daemon {
             link: self.link.clone(),
         };
         let in_crontab = CrontabLine {
-            crontab: if plan.is_named { CRONTAB_NAME } else { "/etc/crontab" }.to_owned(),
-            is_crontab_named: plan.is_named,
+            crontab: if plan.is_named { Some(CRONTAB_NAME.to_owned()) } else { None },
             origin: format!("/etc/crontab line {}", number + 1),
             is_plain: written.form != Form::Run,
             has_generated_name: is_generated(&name),

@@ -86,6 +86,25 @@ impl Plan {
     /// Generates the scenario of a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
+        let mut plan = Self::draw(seed);
+        if !plan.is_named {
+            plan.keep_commands_of_rescheduled_lines();
+        }
+        plan
+    }
+
+    /// Without `--name`, a line whose command and schedule both change counts as the line of another crontab.
+    fn keep_commands_of_rescheduled_lines(&mut self) {
+        let all = self.versions.concat();
+        for line in self.versions.iter_mut().flatten().filter(|line| line.form != Form::Unnamed) {
+            if all.iter().any(|other| other.program == line.program && other.schedule != line.schedule) {
+                line.release = 0;
+                line.argument = 0;
+            }
+        }
+    }
+
+    fn draw(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed).fork();
         let hour = EARLIEST_START + rng.i64(0..365) * DAY + rng.i64(0..24) * HOUR;
         let lines = vec![draw_line(0, rng), draw_line(1, rng)];

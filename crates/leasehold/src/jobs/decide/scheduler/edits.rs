@@ -32,7 +32,7 @@ pub(crate) fn carries_on(old: &ScheduledJob, new: &ScheduledJob, now: u64) -> bo
 /// Two programs may share a job's name for good, so only a recent schedule counts as an edit. A named crontab need not
 /// guess, because the store has its earlier versions.
 pub(crate) fn replaces_others(job: &ScheduledJob, in_force_for: Duration) -> bool {
-    let is_in_named_crontab = job.line.as_ref().is_some_and(|line| line.is_crontab_named);
+    let is_in_named_crontab = job.line.as_ref().is_some_and(|line| line.crontab.is_some());
     !is_in_named_crontab && in_force_for < ROLLOUT
 }
 

@@ -46,10 +46,8 @@ pub struct ScheduledJob {
 /// What a crontab adds to a job.
 #[derive(Debug, Clone, Default)]
 pub struct CrontabLine {
-    /// What all versions of the crontab have in common: its name, or else its path.
-    pub crontab: String,
-    /// Whether that is a name.
-    pub is_crontab_named: bool,
+    /// The crontab's name, if it has one.
+    pub crontab: Option<String>,
     /// The file and the number of the line, for alerts.
     pub origin: String,
     /// Whether it is an ordinary command, and not a `leasehold run`.
@@ -120,8 +118,9 @@ impl Line {
     pub(crate) fn slot(&self, at: u64, siblings: &[(Period, Zone)]) -> FixedSlot {
         let at_same_instant =
             siblings.iter().filter(|(period, zone)| period.start(timestamp(at), zone) == Some(timestamp(at)));
+        // Without a name, another command on another schedule may be a second crontab that only shares the lock.
         let only_line_of = match &self.job.line {
-            Some(line) if siblings.is_empty() => Some(digest(&line.crontab)),
+            Some(line) if siblings.is_empty() => line.crontab.as_deref().map(digest),
             Some(_) | None => None,
         };
         let task = self.job.task.as_ref().map(|task| Task {
