@@ -52,6 +52,11 @@ pub struct RunEnd {
 }
 
 impl RunEnd {
+    /// Returns whether the run was stopped before its work began. Such a run leaves no record.
+    pub(crate) fn is_stopped_before_work(&self) -> bool {
+        self.work == WorkResult::Stopped && self.took.is_none()
+    }
+
     /// Returns the end of work that took this long, under a lease that is still held.
     #[must_use]
     pub fn new(work: WorkResult, took: Duration) -> Self {

@@ -100,7 +100,7 @@ pub(crate) fn outcome(
     let is_lost = lost.is_some();
     Some(match run.work {
         WorkResult::Abandoned => return None,
-        WorkResult::Stopped if run.took.is_none() => return None,
+        _ if run.is_stopped_before_work() => return None,
         WorkResult::AtMost => Outcome::AtMost,
         _ if lost.is_some_and(|lost| lost.reason == LostReason::HeldTooLong) => Outcome::AtMost,
         WorkResult::Succeeded if is_marked || !is_lost => Outcome::Ok,

@@ -131,7 +131,12 @@ pub(crate) enum Fact {
         host: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         run: Option<RunningWork>,
+        /// The key of its marker, which the run chooses so that it can withdraw it.
+        #[serde(skip)]
+        key: String,
     },
+    /// It replaces the start of a run whose work has never begun.
+    Withdrawn,
     Succeeded(End),
     Failed(End),
     /// It stays, so that the job's history does not bring it back.
@@ -159,6 +164,10 @@ type Kind = (Discriminant<Fact>, Option<String>);
 impl Fact {
     fn kind(&self) -> Kind {
         (discriminant(self), if let Self::Failed(end) = self { end.sibling.clone() } else { None })
+    }
+
+    fn replaces(&self, kind: &Kind) -> bool {
+        *kind == self.kind() || (matches!(self, Self::Started { .. }) && *kind == Self::Withdrawn.kind())
     }
 
     pub(crate) fn dated(self, ago: Duration) -> Dated {
@@ -241,7 +250,8 @@ impl Entry {
                 self.defined = age;
                 self.first_seen = self.first_seen.max(Some(ago));
             }
-            Fact::Started { host, run } => {
+            Fact::Withdrawn => {}
+            Fact::Started { host, run, key: _ } => {
                 self.started = Some((ago, host));
                 self.last_run = run;
             }
@@ -325,8 +335,9 @@ impl Entry {
         settings: &JobSettings,
         host: &str,
         run: Option<RunningWork>,
+        key: String,
     ) -> Vec<Dated> {
-        let started = Fact::Started { host: host.to_owned(), run }.dated(Duration::ZERO);
+        let started = Fact::Started { host: host.to_owned(), run, key }.dated(Duration::ZERO);
         let change = self.definition_change(settings, Duration::ZERO);
         change.into_iter().chain(self.failure_to_keep(settings)).chain([started]).collect()
     }
@@ -431,6 +442,21 @@ pub(crate) async fn retire(client: &Leasehold, job: &LockName, known: Entry) -> 
     Write { name: Names::new(client, job)?, by: client.owner().id(), known, facts }.send(client).await
 }
 
+/// Returns a key for the marker of a fact.
+pub(crate) fn new_key() -> String {
+    format!("{:016x}", fastrand::u64(..))
+}
+
+/// Returns the marker that withdraws the start with this key. Unlike a removal, it also covers a start that arrives later.
+pub(crate) fn withdrawal(job: LockName, by: String, start_key: String) -> Marker {
+    let dated = Dated { replaces: vec![start_key], ..Fact::Withdrawn.dated(Duration::ZERO) };
+    marker(job, by, new_key(), serde_json::to_string(&dated).unwrap_or_default())
+}
+
+fn marker(name: LockName, by: String, key: String, text: String) -> Marker {
+    Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
+}
+
 /// Reads the entry of the job with this full name.
 #[derive(Debug, Clone)]
 pub(crate) struct Read(pub(crate) LockName);
@@ -456,30 +482,18 @@ impl Write {
         client.with_ledger(self).await.map(drop)
     }
 
-    fn marker(&self, name: &LockName, key: String, text: String) -> Marker {
-        Marker {
-            kind: MarkerKind::Job,
-            name: name.clone(),
-            key,
-            by: self.by.clone(),
-            text,
-            lasting: MAX_DURATION,
-            age: Duration::ZERO,
-        }
-    }
-
     /// Returns the markers of these facts, and makes each fact name those of `entry` that it replaces.
     fn markers(&self, entry: &Entry, facts: &mut [Dated]) -> Vec<Marker> {
         let is_retired = facts.iter().any(|dated| matches!(dated.fact, Fact::Retired));
-        let marker = |dated: &mut Dated| {
-            let replaced = entry.keys.iter().filter(|(kind, _)| is_retired || *kind == dated.fact.kind());
+        let to_marker = |dated: &mut Dated| {
+            let replaced = entry.keys.iter().filter(|(kind, _)| is_retired || dated.fact.replaces(kind));
             dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
             dated.namespace = self.namespace_for(&dated.fact, entry);
-            let key = format!("{:016x}", fastrand::u64(..));
+            let key = if let Fact::Started { key, .. } = &dated.fact { key.clone() } else { new_key() };
             let text = serde_json::to_string(dated);
-            self.marker(&self.name.full, key, text.unwrap_or_default())
+            marker(self.name.full.clone(), self.by.clone(), key, text.unwrap_or_default())
         };
-        facts.iter_mut().map(marker).collect()
+        facts.iter_mut().map(to_marker).collect()
     }
 
     /// Returns the namespace to store with a fact. Only a start changes it, because a reader in another namespace may
@@ -508,7 +522,7 @@ impl Write {
     /// Adds the job to the index, which changes nothing if it is there.
     pub(crate) async fn index(&self, ledger: &dyn Ledger) -> Result<()> {
         let Names { short, index, key, full: _ } = &self.name;
-        ledger.mark(&self.marker(index, key.clone(), short.to_string())).await.map(drop)
+        ledger.mark(&marker(index.clone(), self.by.clone(), key.clone(), short.to_string())).await.map(drop)
     }
 
     /// A marker that stays is harmless, and the next writer removes it.

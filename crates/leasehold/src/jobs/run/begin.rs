@@ -362,7 +362,7 @@ impl<C: Claimant> Drop for Unconfirmed<'_, C> {
     fn drop(&mut self) {
         let Some((lease, writes)) = self.held.take() else { return };
         let lease = self.claimant.abandon(lease);
-        if self.sharing != Sharing::Own || !writes.has_open_attempt() {
+        if self.sharing != Sharing::Own || !(writes.has_open_attempt() || writes.has_listed_start()) {
             return;
         }
         let client = self.client.clone();

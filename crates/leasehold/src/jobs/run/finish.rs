@@ -4,7 +4,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{OptionFuture, join, join3};
+use futures_util::future::{OptionFuture, join3};
 use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
 
 use super::record::{self, PendingRecord};
@@ -179,15 +179,21 @@ impl<L: HeldLease> Finishing<'_, L> {
     async fn store_failure(&self, settlement: Settlement) -> Option<Warning> {
         let writes = &self.run.writes;
         let withdraws = settlement.marker == MarkerChange::Withdraw && writes.marker.may_be_stored();
-        if !withdraws && writes.attempt.is_none() {
+        let unlists = self.end.is_stopped_before_work() && writes.has_listed_start();
+        if !withdraws && !unlists && writes.attempt.is_none() {
             return None;
         }
         let patience = writes.spec.patience(self.client, self.retry_for);
         let withdraw = async { if withdraws { writes.marker.withdraw(patience).await } else { None } };
         let is_loss = settlement.is_expiring || self.end.lease.is_err();
         let step = if is_loss { Step::StoreLoss } else { Step::StoreFailure };
-        let requests = Box::pin(join(withdraw, writes.store_end(patience, &|| true)));
-        let (warning, unstored) = self.lease.supervise(step, requests).await?;
+        let unlist = async {
+            if unlists {
+                writes.withdraw_listed_start(self.client).await;
+            }
+        };
+        let requests = Box::pin(join3(withdraw, writes.store_end(patience, &|| true), unlist));
+        let (warning, unstored, ()) = self.lease.supervise(step, requests).await?;
         // A standby finds that an attempt without an ending has vanished, which has the same effect as a loss.
         if settlement.end == AttemptEnd::Lost { warning } else { warning.or(unstored) }
     }

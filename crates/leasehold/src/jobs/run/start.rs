@@ -269,7 +269,7 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
             Some(enclosed) => enclosed.outer.clone(),
             None => self.writes.running_work(),
         };
-        let facts = known.on_start(settings, &owner.host, run);
+        let facts = known.on_start(settings, &owner.host, run, self.writes.adopt_listed_start());
         let name = Names::new(self.client, self.spec.name())?;
         Ok(Some(entry::Write { name, by: owner.id(), known, facts }))
     }

@@ -1,10 +1,10 @@
 //! What a run has stored under its lease. Its start adds to that, and a withdrawal or its ending settles it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join;
+use futures_util::future::join3;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Code, Error, Lost, Op, Result, StoreError, StoreErrorKind};
 
@@ -12,10 +12,12 @@ use super::spec::{RunSpec, Runner};
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::jobs::facts::attempts::{AttemptText, Count};
+use crate::jobs::facts::entry;
 use crate::jobs::facts::marker::{OwnMarker, Progress};
 use crate::jobs::facts::retry::Patience;
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, Warning};
+use crate::markers::Put;
 
 /// The markers of one run. Each is known from when the store may have it, so that a cancelled write is undone too.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub(super) struct Writes {
     pub(super) marker: OwnMarker,
     /// The marker that says what it does.
     work_marker: Mutex<Option<WorkMarker>>,
+    /// The key of its start in the list of jobs.
+    listed_start: OnceLock<String>,
     /// The work and its time limit may both end the run, from different tasks.
     end: Mutex<End>,
 }
@@ -42,7 +46,15 @@ struct End {
 impl Writes {
     pub(super) fn new(spec: Arc<RunSpec>, runner: Runner) -> Self {
         let marker = OwnMarker::default();
-        Self { spec, runner, attempt: None, marker, work_marker: Mutex::default(), end: Mutex::default() }
+        Self {
+            spec,
+            runner,
+            attempt: None,
+            marker,
+            work_marker: Mutex::default(),
+            listed_start: OnceLock::new(),
+            end: Mutex::default(),
+        }
     }
 
     /// Makes the run the attempt with this count, without storing that.
@@ -85,6 +97,27 @@ impl Writes {
         let marker = self.work_marker.lock().ignore_poison().take();
         if let Some(marker) = marker {
             marker.remove(client).await;
+        }
+    }
+
+    /// Notes that the list of jobs may have its start, and returns the key for that.
+    pub(super) fn adopt_listed_start(&self) -> String {
+        self.listed_start.get_or_init(entry::new_key).clone()
+    }
+
+    pub(super) fn has_listed_start(&self) -> bool {
+        self.listed_start.get().is_some()
+    }
+
+    /// Takes its start out of the list of jobs, which would take a start without a result for a run that has died. It makes
+    /// one request.
+    pub(super) async fn withdraw_listed_start(&self, client: &Leasehold) {
+        let (Some(key), Ok(job)) = (self.listed_start.get(), self.spec.full_name(client)) else {
+            return;
+        };
+        let withdrawal = entry::withdrawal(job, self.runner.owner.id(), key.clone());
+        if let Err(error) = client.with_ledger(Put(withdrawal)).await {
+            tracing::debug!(target: "leasehold::job", %error, "cannot withdraw the start from the list of jobs");
         }
     }
 
@@ -152,8 +185,9 @@ impl Writes {
         let retries = !self.runner.retry_for.is_zero();
         let time = if retries { client.client.shared.timeout } else { Duration::ZERO };
         let patience = self.spec.patience(client, time);
-        let (warning, unstored) =
-            join(self.marker.withdraw(patience), self.store_end(patience, &|| true)).await;
+        let unlist = Box::pin(self.withdraw_listed_start(client));
+        let (warning, unstored, ()) =
+            join3(self.marker.withdraw(patience), self.store_end(patience, &|| true), unlist).await;
         warning.or(unstored)
     }
 }

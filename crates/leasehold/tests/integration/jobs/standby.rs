@@ -1,6 +1,6 @@
 //! Standby and retries, on simulated hosts.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::time::Duration;
 
@@ -322,5 +322,38 @@ async fn a_call_that_is_cancelled_at_any_step_does_not_count_as_a_death() {
         let job = sim.until(list::read_one(&client, &World::new().config, &name("report"))).await.unwrap();
         let reason = job.unwrap().last_failure.and_then(|run| run.reason);
         assert_ne!(reason.as_deref(), Some("vanished"), "after {steps} steps");
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_is_cancelled_before_its_work_leaves_no_failure_in_the_list() {
+    let step = Duration::from_millis(10);
+    for standby in [Duration::ZERO, HOUR] {
+        for steps in 0.. {
+            let sim = Sim::new();
+            sim.delay(step);
+            let job = report(&sim, "a").standby(standby);
+            let has_begun = Cell::new(false);
+            let work = async |_: &JobRun| {
+                has_begun.set(true);
+                pending::<Result<(), ()>>().await
+            };
+            let cancelled = async {
+                tokio::select! {
+                    _ = job.run(work) => unreachable!(),
+                    () = sim.sleep(steps * step + step / 2) => {}
+                }
+            };
+            sim.until(cancelled).await;
+            if has_begun.get() {
+                break;
+            }
+            sim.until(sim.sleep(MINUTE)).await;
+            let client = sim.host("b");
+            let job =
+                sim.until(list::read_one(&client, &World::new().config, &name("report"))).await.unwrap();
+            let reason = job.and_then(|job| job.last_failure?.reason);
+            assert_eq!(reason, None, "after {steps} steps");
+        }
     }
 }

@@ -40,14 +40,7 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
         let is_true = health == Health::Failed && undone.last().is_some_and(|run| run.to + GRACE < at);
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
     }
-    // Stopping the schedulers removes nothing. Only a load without the line does.
-    let newest = job.journal.loads.iter().rfind(|load| load.from <= at);
-    let is_removed = newest.is_some_and(|load| job.line(load.version).is_none());
-    if is_generated(job.name) && is_removed {
-        Err("it counts as missed or failed after its removal")
-    } else {
-        Ok(())
-    }
+    if is_generated(job.name) { Err("it counts as missed or failed after its removal") } else { Ok(()) }
 }
 
 fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
