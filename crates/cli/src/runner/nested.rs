@@ -25,6 +25,8 @@ use crate::sys::ffi;
 /// The environment variable that lists the enclosing runs. Its format is private.
 pub(crate) const VARIABLE: &str = leasehold::jobs::CHAIN_VARIABLE;
 const VERSION: &str = "v1";
+/// How long an enclosing run may take to answer. Without its answer, the inner run fails, so this outlasts a busy host's stall.
+const OUTER_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default ports and key prefix for Redis.
 const REDIS_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
@@ -78,7 +80,7 @@ pub(crate) async fn find_outer_run(plan: &Plan, config: &Config) -> Option<Outer
             let body = json!({"name": full.as_str(), "store": store, "token": token});
             let holds = Request { line: "POST /holds", body: Some(&body) };
             // Ignore a `run` that is unresponsive, is gone or denies holding the lock.
-            match client::send(&path, holds, client::LOCAL_TIMEOUT).await {
+            match client::send(&path, holds, OUTER_RUN_TIMEOUT).await {
                 Ok(response) if response["yes"] == true => held.push((name.clone(), response)),
                 Ok(_) => missing = Some(name.clone()),
                 Err(_) => break,

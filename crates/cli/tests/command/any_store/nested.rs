@@ -21,6 +21,15 @@ fn check_17_inner_run_reuses_the_token() {
 }
 
 #[test]
+fn an_inner_run_waits_for_an_outer_run_that_has_stalled() {
+    let env = Fixture::selected().initialized();
+    let inner = "kill -STOP $OUTER; (sleep 2; kill -CONT $OUTER) & \"$LH\" run demo -- echo ran";
+    let script = "OUTER=$$ exec \"$LH\" run demo -c \"$INNER\"";
+    let output = env.shell(script).env("INNER", inner).finish();
+    assert_eq!((output.stdout.as_str(), output.exit_code()), ("ran\n", 0), "{output:?}");
+}
+
+#[test]
 fn an_inner_run_obeys_a_key_or_period_that_the_outer_run_lacks() {
     let env = Fixture::any_store();
     let run = |outer: &str, inner: &str, code: u8| {
