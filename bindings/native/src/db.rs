@@ -122,14 +122,16 @@ pub fn end(transaction: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(TRANSACTIONS.remove(transaction).is_some_and(|it| it.is_clean())))
 }
 
-/// Replies with a dialect's `done_table`, its `fence_table`, or its query for the `blockers` of a fence.
+/// Replies with a dialect's `done_table`, its `fence_table`, its `restore_limits`, or its query for the `blockers` of a fence.
 pub fn sql(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
-    Ok(Reply::done().text(match request.text().as_str() {
+    let sql = match request.text().as_str() {
         "done_table" => db::done_table(dialect),
         "fence_table" => db::fence_table(dialect),
+        "restore_limits" => &db::restore_limits(dialect).unwrap_or_default(),
         _ => db::blockers(dialect).unwrap_or_default(),
-    }))
+    };
+    Ok(Reply::done().text(sql))
 }
 
 /// Frees a worker's transactions.

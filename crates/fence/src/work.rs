@@ -32,7 +32,7 @@ pub use self::database::{Database, Dialect, Failure, Reply, Statement, Statement
 pub use self::done::{Row, RowKey, Verdict};
 pub use self::failure::Stop;
 pub use self::fence::Fence;
-pub use self::limits::Limits;
+pub use self::limits::{Limits, restore_limits};
 pub use self::lookup::RowAccess;
 pub use self::plan::{Holder, Plan};
 pub use self::sql::{Placeholders, blockers, done_table, fence_table, show_token};

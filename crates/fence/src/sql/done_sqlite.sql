@@ -5,6 +5,6 @@ CREATE TABLE IF NOT EXISTS leasehold_done (
     run        TEXT    NOT NULL,
     result     TEXT,
     expires_ms INTEGER NOT NULL,
-    PRIMARY KEY (name, slot)
+    PRIMARY KEY (name, slot),
+    UNIQUE (expires_ms, name, slot)
 );
-CREATE INDEX IF NOT EXISTS leasehold_done_expiry ON leasehold_done (expires_ms);

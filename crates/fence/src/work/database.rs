@@ -30,7 +30,7 @@ pub struct Statement {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StatementKind {
-    /// It returns rows, in which every column is text.
+    /// It returns rows, in which every column is text and has its own name.
     Query,
     /// It changes rows or settings.
     Change,

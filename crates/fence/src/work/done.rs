@@ -240,7 +240,8 @@ impl RowKey {
     ) -> Outcome<Option<Stored>, D> {
         let Writer(claimer) = claimer;
         let params = [&self.name, &self.slot, claimer, &to_ascii(result), &self.keep_ms(), run, claimer];
-        let cells = session.rows(&format!("{INSERT} {POSTGRES_STORE}, {WRITER}"), &params).await?.pop();
+        let cells =
+            session.rows(&format!("{INSERT} {POSTGRES_STORE}, {WRITER} AS writer"), &params).await?.pop();
         let Ok([Some(has_result), status, Some(writer)]) = <[_; 3]>::try_from(cells.unwrap_or_default())
         else {
             return Ok(None);

@@ -100,8 +100,18 @@ pub(super) async fn restore_wait<D: Database>(session: &mut Session<'_, D>) -> O
 
 /// Restores the session's own limits, once its transaction has ended.
 pub(super) async fn restore<D: Database>(session: &mut Session<'_, D>) -> Outcome<(), D> {
-    if session.dialect() == Dialect::MySql {
-        session.change(&format!("SET {MYSQL_RESTORE_WAIT}, {MYSQL_RESTORE_IDLE}"), &[]).await?;
+    if let Some(statement) = restore_limits(session.dialect()) {
+        session.change(&statement, &[]).await?;
     }
     Ok(())
+}
+
+/// Returns the statement that restores the session's own limits, if those of Leasehold outlast a transaction. An ORM gives
+/// its connection back at the commit, so its adapter sends this just before that.
+#[must_use]
+pub fn restore_limits(dialect: Dialect) -> Option<String> {
+    if dialect != Dialect::MySql {
+        return None;
+    }
+    Some(format!("SET {MYSQL_RESTORE_WAIT}, {MYSQL_RESTORE_IDLE}"))
 }

@@ -1,6 +1,7 @@
 //! Writes a statement for a dialect and a driver.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use super::database::Dialect;
 use crate::{mysql, postgres, sqlite};
@@ -26,11 +27,16 @@ impl Placeholders {
     }
 }
 
-/// Returns the statements that create `leasehold_done`.
+/// The table and its index as one statement, for drivers that prepare all that they run. The inner semicolons are escaped,
+/// because other programs split their SQL at each one.
+static POSTGRES_DONE_TABLE: LazyLock<String> =
+    LazyLock::new(|| format!("DO E'BEGIN\n{}END';\n", postgres::DONE_TABLE.replace(';', r"\x3B")));
+
+/// Returns the statement that creates `leasehold_done`.
 #[must_use]
 pub fn done_table(dialect: Dialect) -> &'static str {
     match dialect {
-        Dialect::Postgres => postgres::DONE_TABLE,
+        Dialect::Postgres => &POSTGRES_DONE_TABLE,
         Dialect::MySql => mysql::DONE_TABLE,
         Dialect::Sqlite => sqlite::DONE_TABLE,
     }

@@ -8,7 +8,9 @@ mod verifying;
 use std::time::Duration;
 
 use leasehold_core::Error;
-use leasehold_fence::work::{Database, Dialect, Failure, Opened, Reply, Statement, Stop};
+use leasehold_fence::work::{
+    Database, Dialect, Failure, Opened, Placeholders, Reply, Statement, Stop, done_table, sweep,
+};
 use leasehold_testbed::servers::mysql::Flavor;
 
 use self::call::{Call, Db, Keys};
@@ -43,6 +45,8 @@ async fn postgres() {
     verifying::aborted_transaction_is_refused(place, keys).await;
     verifying::later_settings_do_not_hide_the_work(place, keys).await;
     neighbours::repeats_do_not_conflict(place, keys).await;
+    sweep_deletes_in_batches_and_passes_over_a_locked_row(place).await;
+    sweep_needs_only_select_and_delete(place).await;
 }
 
 #[tokio::test]
@@ -85,6 +89,39 @@ async fn first_call_takes_five_round_trips(place: &Place, keys: &mut Keys) {
         call.work(db).await;
         call.close(db).await.unwrap();
         assert_eq!(db.sent.len(), expected, "{:#?}", db.sent);
+    }
+}
+
+async fn insert_expired_rows(db: &mut Db, count: u32) {
+    let rows = format!("SELECT 'old:' || i, 'done', '', '1', 1 FROM generate_series(1, {count}) AS i");
+    db.run(&format!("INSERT INTO leasehold_done {rows}")).await;
+}
+
+async fn sweep_deletes_in_batches_and_passes_over_a_locked_row(place: &Place) {
+    let caller = &mut Db::connect(place).await;
+    caller.run("GRANT DELETE ON leasehold_done TO locks").await;
+    sweep(caller, Placeholders::Dollar).await.unwrap();
+    insert_expired_rows(caller, 2501).await;
+    caller.run("BEGIN").await;
+    caller.run("UPDATE leasehold_done SET expires_ms = 9e15 WHERE name = 'old:2501'").await;
+    let db = &mut Db::connect(place).await;
+    assert_eq!(sweep(db, Placeholders::Dollar).await.unwrap(), 2500);
+    assert_eq!(db.sent.len(), 4 * 3, "{:#?}", db.sent);
+    caller.run("COMMIT").await;
+    assert_eq!(sweep(db, Placeholders::Dollar).await.unwrap(), 0);
+}
+
+async fn sweep_needs_only_select_and_delete(place: &Place) {
+    let db = &mut Db::connect(place).await;
+    insert_expired_rows(db, 3).await;
+    db.run("REVOKE INSERT, UPDATE ON leasehold_done FROM locks").await;
+    assert_eq!(sweep(db, Placeholders::Dollar).await.unwrap(), 3);
+}
+
+#[test]
+fn done_table_is_one_statement_also_for_a_program_that_splits_it() {
+    for dialect in [Dialect::Postgres, Dialect::MySql, Dialect::Sqlite] {
+        assert_eq!(done_table(dialect).trim().split_terminator(';').count(), 1);
     }
 }
 

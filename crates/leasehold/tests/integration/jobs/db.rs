@@ -322,7 +322,7 @@ async fn schedule_commits_each_firing() {
 #[tokio::test]
 async fn sweep_deletes_only_expired_rows() {
     let mut shop = Shop::new();
-    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 250) \
+    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500) \
                 INSERT INTO leasehold_done SELECT 'old:' || i, 'done', 'run', '{}', 1 FROM n";
     shop.connection.execute_batch(rows).unwrap();
     Leasehold::memory()
@@ -331,6 +331,7 @@ async fn sweep_deletes_only_expired_rows() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(db::sweep(&mut shop).await.unwrap().unwrap(), 250);
+    assert_eq!(db::sweep(&mut shop).await.unwrap().unwrap(), 2500);
+    assert_eq!(shop.statements.iter().filter(|sql| sql.starts_with("DELETE")).count(), 4);
     assert_eq!(db::sweep(&mut shop).await.unwrap().unwrap(), 0);
 }
