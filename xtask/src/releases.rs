@@ -16,6 +16,10 @@ const CLIENT: &str = "testing/compat/src/bin/client.rs";
 const EXPORTER: &str = "testing/compat/released/export.rs";
 /// The releases that cannot export a lease.
 const WITHOUT_EXPORT: [&str; 2] = ["45515a8", "fd507719"];
+const PAYER: &str = "testing/compat/released/pay.rs";
+const PAYERS_DATABASE: &str = "testing/compat/released/shop.rs";
+/// The releases without the option `db`.
+const WITHOUT_DB: [&str; 4] = ["45515a8", "fd507719", "344ab8f8", "858e688e"];
 
 /// Builds the release's command, and the programs of today's `testing/compat` on the release's library.
 pub(crate) fn build(workspace: &Workspace, commit: &str) -> Result<()> {
@@ -23,6 +27,9 @@ pub(crate) fn build(workspace: &Workspace, commit: &str) -> Result<()> {
     let mut args = format!("--workspace --all-features --example compat-client-{commit}");
     if !WITHOUT_EXPORT.contains(&commit) {
         args += &format!(" --example compat-export-{commit}");
+    }
+    if !WITHOUT_DB.contains(&commit) {
+        args += &format!(" --example compat-pay-{commit}");
     }
     run_cargo(workspace, commit, &args)
 }
@@ -42,6 +49,9 @@ fn run_cargo(workspace: &Workspace, commit: &str, args: &str) -> Result<()> {
     link(&cli.join("main.rs"), &cli.join(format!("bin/leasehold-{commit}.rs")))?;
     link(&root.join(CLIENT), &source.join(format!("examples/examples/compat-client-{commit}.rs")))?;
     link(&root.join(EXPORTER), &source.join(format!("examples/examples/compat-export-{commit}.rs")))?;
+    let payer = source.join(format!("examples/examples/compat-pay-{commit}"));
+    link(&root.join(PAYER), &payer.join("main.rs"))?;
+    link(&root.join(PAYERS_DATABASE), &payer.join("shop.rs"))?;
     // Cargo hashes the wrapper's path into the file names of workspace members only. Without one, a release with the
     // current version number would overwrite the current crates.
     let wrapper = source.join("env");

@@ -21,13 +21,15 @@ static LOOKUPS: Table<(String, Lookup)> = Table::new();
 /// Reads what the binding writes.
 pub(crate) fn read_description(request: &mut Request<'_>) -> Result<Description> {
     let key = request.text();
-    let options = Options {
+    let mut options = Options {
         fingerprint: request.optional_text().map(String::into_bytes),
         wait: request.duration(),
         remember: request.duration(),
         lock: request.duration().map(Setting::Ttl).into_iter().collect(),
         canonical: request.optional_text().map(String::into_bytes),
+        is_forever: request.flag(),
     };
+    options.lock.extend(request.optional_text().map(Setting::Note));
     Description::new(key, options)
 }
 

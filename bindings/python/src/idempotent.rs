@@ -20,12 +20,17 @@ use crate::process::Owned;
 /// The content of a fingerprint, and of its canonical form.
 type Fingerprints = (Option<Vec<u8>>, Option<Vec<u8>>);
 
+fn is_forever(value: &Bound<'_, PyAny>) -> bool {
+    value.extract::<&str>().is_ok_and(|text| text.trim().eq_ignore_ascii_case("forever"))
+}
+
 fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
     let mut options = Options::default();
     for (option, value) in given {
         match option.extract::<&str>()? {
             "wait" | "remember" | "ttl" | "note" if value.is_none() => {}
             "wait" => options.wait = Some(duration(&value)?),
+            "remember" if is_forever(&value) => options.is_forever = true,
             "remember" => options.remember = Some(duration(&value)?),
             "ttl" => options.lock.push(Setting::Ttl(duration(&value)?)),
             "note" => options.lock.push(Setting::Note(value.extract()?)),

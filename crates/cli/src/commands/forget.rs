@@ -31,6 +31,8 @@ Examples:
 
 /// The slot of an idempotent call, and of other work that is done only once.
 const DONE: &str = "done";
+const ROW_WITHOUT_MARKER: &str =
+    "a call with db may still be done in its database; to forget it there, use the call's own forget with db";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ForgetArgs {
@@ -141,6 +143,10 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
             format!("forgot the attempts of {name} for {slot}; {next}\n")
         } else if will_run {
             format!("{name} is not marked as done for {slot}; {next}\n")
+        } else if slot == DONE {
+            format!(
+                "{name} is not marked as done for {slot}; there was nothing to forget\n  {ROW_WITHOUT_MARKER}\n"
+            )
         } else {
             let newest = newest.map_or_else(String::new, |marker| {
                 format!(
@@ -181,8 +187,9 @@ async fn resolve(
     if is_call {
         return Ok((call, Some(done)));
     }
-    let name =
-        typed.map_err(|failure| failure.also("no idempotent call with this key has a stored result"))?;
+    let name = typed.map_err(|failure| {
+        failure.also("no idempotent call with this key has a stored result").also(ROW_WITHOUT_MARKER)
+    })?;
     Ok((name, once))
 }
 
@@ -201,9 +208,9 @@ async fn newest_marker(client: &Leasehold, name: &LockName) -> Option<Marker> {
 fn missing_period(name: &LockName, newest: Option<&Marker>, global: &Global) -> Failure {
     let Some(marker) = newest else {
         let message = format!("nothing to forget: {name} has no stored result and no marker");
-        return Failure::usage(leasehold::Code::VALUE, message).hint(
-            "it may be forgotten already, or have expired; to reset failed attempts, give their --once",
-        );
+        return Failure::usage(leasehold::Code::VALUE, message)
+            .hint("it may be forgotten already, or have expired; to reset failed attempts, give their --once")
+            .also(ROW_WITHOUT_MARKER);
     };
     let message =
         "nothing to forget: --once is not given, and neither a rule nor the list of jobs has a period";

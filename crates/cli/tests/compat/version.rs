@@ -45,6 +45,11 @@ impl Version {
     pub(crate) fn exporter(self) -> PathBuf {
         built(&format!("examples/compat-export-{}", self.name()))
     }
+
+    /// The program that makes a call with `db` with the library of a release, since 0.1.4.
+    pub(crate) fn payer(self) -> PathBuf {
+        built(&format!("examples/compat-pay-{}", self.name()))
+    }
 }
 
 fn built(name: &str) -> PathBuf {

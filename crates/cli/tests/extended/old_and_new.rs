@@ -1,5 +1,6 @@
 //! Each release and the current code share each store, as in a half-upgraded fleet.
 
+mod db;
 mod export;
 mod http;
 mod library;
@@ -85,6 +86,10 @@ fn cases(backend: &Backend) -> Vec<Case> {
         cases.extend(in_turn(store, Version::Current, release));
         if release >= Version::V0_1_3 {
             cases.extend(scheduler::cases(store, release));
+        }
+        if release >= Version::V0_1_4 {
+            let label = format!("remembered forever, {}", release.name());
+            cases.push(Case::new(label, move |sandbox| db::forever(sandbox, release)));
         }
     }
     cases

@@ -34,6 +34,8 @@ pub struct Options {
     pub wait: Option<Duration>,
     /// How long the result is kept. Defaults to 24 hours.
     pub remember: Option<Duration>,
+    /// Whether the result is kept for ever instead, which needs `db`.
+    pub is_forever: bool,
     /// The options of the key's lock. Offer [`Setting::Ttl`] and [`Setting::Note`].
     pub lock: Vec<Setting>,
 }
@@ -67,12 +69,24 @@ impl Description {
     }
 
     pub(super) fn bind(&self, client: &Leasehold) -> Idempotent {
-        let Options { fingerprint, canonical, wait, remember, lock } = &self.options;
-        let call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
-        let call = fingerprint.iter().fold(call, Idempotent::fingerprint);
-        let call = canonical.iter().fold(call, Idempotent::canonical);
-        let call = wait.iter().copied().fold(call, Idempotent::wait);
-        remember.iter().copied().fold(call, Idempotent::remember)
+        let Options { fingerprint, canonical, wait, remember, is_forever, lock } = &self.options;
+        let mut call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
+        if let Some(fingerprint) = fingerprint {
+            call = call.fingerprint(fingerprint);
+        }
+        if let Some(canonical) = canonical {
+            call = call.canonical(canonical);
+        }
+        if let Some(wait) = wait {
+            call = call.wait(*wait);
+        }
+        if let Some(remember) = remember {
+            call = call.remember(*remember);
+        }
+        if *is_forever {
+            call = call.remember_forever();
+        }
+        call
     }
 
     /// Returns the stored result (`Break`), or a run whose work this caller must do (`Continue`). Cancel safe.

@@ -62,7 +62,7 @@ impl Holder {
         let Some(Run { client, spec, .. }) = &self.run else { return Ok(None) };
         let Some(slot) = spec.slot() else { return Ok(None) };
         let name = key_text(spec.full_name(client)?.as_str())?;
-        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep: spec.marker_lifetime }))
+        Ok(Some(RowKey { name, slot: key_text(slot.key())?, keep: spec.lifetime_of_row(None) }))
     }
 
     /// Returns the text to remember for the value of finished work.

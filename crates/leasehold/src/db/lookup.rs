@@ -68,7 +68,7 @@ async fn ask(
     approach: Approach,
     since: Option<BootTime>,
 ) -> Result<Begun> {
-    let hint = Arc::new(Hint::new(approach));
+    let hint = Arc::new(Hint::new(approach, call.is_forever()));
     let reason = match Box::pin(call.begin_with(Some(&hint))).await {
         Ok(ControlFlow::Continue(run)) => return Ok(Begun::Run(run)),
         Ok(ControlFlow::Break(remembered)) => match hint.row() {

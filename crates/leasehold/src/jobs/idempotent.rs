@@ -77,6 +77,7 @@ pub struct Idempotent {
     request: Request,
     wait: Option<Duration>,
     remember: Option<Duration>,
+    is_forever: bool,
 }
 
 impl Leasehold {
@@ -101,6 +102,7 @@ impl Leasehold {
             request: Request::default(),
             wait: None,
             remember: None,
+            is_forever: false,
         }
     }
 }
@@ -128,7 +130,13 @@ impl Idempotent {
     /// Sets how long the result is kept. After that, the key runs again. Defaults to the configuration key `once_keep`,
     /// or else to 24 hours.
     pub fn remember(self, duration: Duration) -> Self {
-        Self { remember: Some(duration), ..self }
+        Self { remember: Some(duration), is_forever: false, ..self }
+    }
+
+    /// Keeps the result for ever, in the database of [`run_in`](Self::run_in). [`run`](Self::run) refuses such a call,
+    /// because a lock store is no place for permanent records.
+    pub fn remember_forever(self) -> Self {
+        Self { remember: None, is_forever: true, ..self }
     }
 
     /// Sets how long other callers are blocked if this machine dies during the work. See [`Lock::ttl`].
@@ -208,6 +216,11 @@ impl Idempotent {
 
     /// Returns the stored result, or takes the key's lock.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
+        if self.is_forever {
+            let error = ConfigError::new("a call is remembered forever only with db, which keeps its result");
+            let help = "give the call db, or remember it for a limited time, such as 30d";
+            return Err(error.code(Code::VALUE).help(help).into());
+        }
         match Box::pin(self.begin_with(None)).await? {
             ControlFlow::Continue(run) => Ok(ControlFlow::Continue(run)),
             ControlFlow::Break(remembered) => self.replay(remembered.as_deref()).map(ControlFlow::Break),
@@ -264,6 +277,10 @@ impl Idempotent {
     /// Returns how long it waits for a concurrent caller.
     pub(crate) fn resolved_wait(&self) -> Result<Duration> {
         Ok(wait_or_default(self.wait, self.job.lock.options(true)?.ttl))
+    }
+
+    pub(crate) fn is_forever(&self) -> bool {
+        self.is_forever
     }
 
     pub(crate) fn may_wait(&self) -> bool {

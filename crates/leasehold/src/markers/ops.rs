@@ -8,7 +8,7 @@ use leasehold_core::{
 };
 
 use super::persist::persist;
-use super::slot::{PeriodSlot, SlotMarker, beside_key, is_start_of, row_of, token_of};
+use super::slot::{PeriodSlot, SlotMarker, beside_key, is_row_forever, is_start_of, row_of, token_of};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::digest;
@@ -189,13 +189,14 @@ fn forgotten_rows(client: &Leasehold, name: &LockName) -> Result<LockName> {
 /// Lets the next run take the marker's row in the user's database, which nobody can reach from here.
 async fn forget_row(client: &Leasehold, marker: &Marker) -> Result<()> {
     let Some(run) = row_of(marker) else { return Ok(()) };
+    let row_lasts = if is_row_forever(marker) { MAX_DURATION } else { marker.lasting };
     let forgotten = Marker {
         kind: MarkerKind::Once,
         name: forgotten_rows(client, &marker.name)?,
         key: run,
         by: client.owner().id(),
         text: r#"{"v":1}"#.to_owned(),
-        lasting: marker.lasting.saturating_add(FORGOTTEN_MARGIN).min(MAX_DURATION),
+        lasting: row_lasts.saturating_add(FORGOTTEN_MARGIN).min(MAX_DURATION),
         age: Duration::ZERO,
     };
     client.with_ledger(Put(forgotten)).await.map(drop)

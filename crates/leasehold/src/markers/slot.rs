@@ -66,6 +66,8 @@ pub(crate) struct Stamp {
     pub(crate) remembered: Option<String>,
     /// The `run` of the work's row in the user's database, if it has one.
     pub(crate) row: Option<String>,
+    /// Whether that row is kept for ever, and so outlasts the marker.
+    pub(crate) is_row_forever: bool,
 }
 
 /// What one run writes to record that its slot is done.
@@ -162,6 +164,11 @@ pub(crate) fn remembered(marker: &Marker) -> Option<String> {
 /// Returns the `run` of the work's row in the user's database.
 pub(crate) fn row_of(marker: &Marker) -> Option<String> {
     fields(marker)["row"].as_str().map(str::to_owned)
+}
+
+/// Whether the marker's row is kept for ever.
+pub(super) fn is_row_forever(marker: &Marker) -> bool {
+    fields(marker)["row_forever"] == true
 }
 
 /// Returns when the marker's run determined its slot.
@@ -388,7 +395,7 @@ impl PeriodSlot {
 
     /// Builds the marker of one run, which lasts for `duration`.
     pub(crate) fn marker(&self, name: LockName, duration: Duration, stamp: Stamp) -> SlotMarker {
-        let Stamp { by, token, is_from_start, is_backfill, remembered, row } = stamp;
+        let Stamp { by, token, is_from_start, is_backfill, remembered, row, is_row_forever } = stamp;
         let mut text = json!({
             "v": 1, "period": self.period().to_string(), "tz": self.zone.to_string(), "token": token.get(),
             "kind": if self.spec.literal { "key" } else { "slot" }, "at_ms": self.at.as_millisecond(),
@@ -410,6 +417,9 @@ impl PeriodSlot {
         }
         if let Some(row) = row {
             text["row"] = row.into();
+        }
+        if is_row_forever {
+            text["row_forever"] = true.into();
         }
         let kind = MarkerKind::Once;
         let key = self.key.clone();

@@ -12,6 +12,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Builder::history_rules", "only the command uses it"),
     ("Election::lead_with", "a blocking closure can capture state in `lead`"),
     ("Idempotent::forget_in", "a `Database` is async"),
+    ("Idempotent::remember_forever", "it needs a `Database`"),
     ("Idempotent::run_in", "a `Database` is async"),
     ("Job::run_in", "a `Database` is async"),
     ("Job::schedule_in", "a `Database` is async"),

@@ -1,9 +1,12 @@
 //! The library's idempotent calls, and what the command shows of them.
 
+#[path = "../../../../../testing/compat/released/shop.rs"]
+mod shop;
+
 use leasehold::Code;
 use leasehold::blocking::{Idempotent, Leasehold};
-use leasehold::db::{Database, Dialect, Failure, Reply, Statement, done_table};
 
+use self::shop::Shop;
 use crate::fixture::Fixture;
 
 fn call(handle: &Idempotent, value: &str) -> leasehold::Result<String> {
@@ -116,56 +119,22 @@ fn forget_without_a_period_suggests_the_newest_marker() {
     assert!(output.stderr.contains("leasehold forget import --once-key order-17"), "{output:?}");
 }
 
-/// A user's database.
-struct Shop(rusqlite::Connection);
-
-impl Shop {
-    fn run(&self, statement: &Statement) -> rusqlite::Result<Reply> {
-        let mut prepared = self.0.prepare(&statement.sql)?;
-        let params = rusqlite::params_from_iter(&statement.params);
-        let columns = prepared.column_count();
-        if columns == 0 {
-            return prepared.execute(params).map(|count| Reply::Changed(count as u64));
-        }
-        let rows = prepared.query_map(params, |row| (0..columns).map(|at| row.get(at)).collect())?;
-        rows.collect::<Result<_, _>>().map(Reply::Rows)
-    }
-}
-
-impl Database for Shop {
-    type Error = rusqlite::Error;
-
-    fn dialect(&self) -> Dialect {
-        Dialect::Sqlite
-    }
-
-    async fn execute(&mut self, statement: &Statement) -> rusqlite::Result<Reply> {
-        self.run(statement)
-    }
-
-    fn describe(error: &rusqlite::Error) -> Failure {
-        Failure::new(None, 0, error.to_string())
-    }
-
-    fn release(&mut self, is_clean: bool) {
-        assert!(is_clean);
-    }
-}
-
 #[test]
 fn forget_lets_work_with_a_row_run_once_more_and_shows_no_name_of_its_own() {
     let env = Fixture::any_store();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let client = runtime.block_on(leasehold::Leasehold::connect(&env.url())).unwrap();
-    let mut shop = Shop(rusqlite::Connection::open_in_memory().unwrap());
-    shop.0.execute_batch(done_table(Dialect::Sqlite)).unwrap();
-    let charge = client.idempotent("charge:q8Zx1A==");
+    let mut shop = Shop::open(":memory:").unwrap();
+    // The store must then keep the record of the `forget` for decades.
+    let charge = client.idempotent("charge:q8Zx1A==").remember_forever();
     let mut call = |receipt: u32| {
         let run = charge.run_in(&mut shop, async |_, _| Ok::<_, rusqlite::Error>(receipt));
         runtime.block_on(Box::pin(run)).unwrap().unwrap()
     };
     assert_eq!([1, 2].map(&mut call), [1, 1]);
     assert_eq!(env.run(&["forget", "charge:q8Zx1A=="]).exit_code(), 0);
+    let again = env.run(&["forget", "charge:q8Zx1A=="]);
+    assert!(again.stderr.contains("use the call's own forget with db"), "{again:?}");
     for line in ["list --all", "--json list --all", "jobs"] {
         let output = env.run(&Vec::from_iter(line.split(' ')));
         assert!(output.exit_code() == 0 && !output.stdout.contains("lh:"), "{output:?}");

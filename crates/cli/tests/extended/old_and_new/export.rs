@@ -9,7 +9,10 @@ use crate::sandbox::Sandbox;
 use crate::version::Version;
 
 /// The current library runs in the test process.
-fn with_client<T>(sandbox: &Sandbox, work: impl AsyncFnOnce(&Leasehold) -> leasehold::Result<T>) -> T {
+pub(super) fn with_client<T>(
+    sandbox: &Sandbox,
+    work: impl AsyncFnOnce(&Leasehold) -> leasehold::Result<T>,
+) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let client = Leasehold::connect(&sandbox.url).await.unwrap();

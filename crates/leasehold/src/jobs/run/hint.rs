@@ -8,10 +8,16 @@ use leasehold_core::poison::IgnorePoison as _;
 
 use crate::markers;
 
+/// The lifetime of a row that is remembered for ever. Version 0.1.4 restores a marker for as long as its row lasts, so this
+/// stays below a marker's limit of 50 years.
+pub(super) const FOREVER: Duration = Duration::from_secs(49 * 365 * 24 * 3600);
+
 /// How one try of such a call asks the lock store, and which row a marker has named.
 #[derive(Debug)]
 pub(crate) struct Hint {
     pub(crate) approach: Approach,
+    /// Whether the call is remembered for ever.
+    pub(super) is_forever: bool,
     row: Mutex<Option<String>>,
 }
 
@@ -27,8 +33,8 @@ pub(crate) struct Approach {
 }
 
 impl Hint {
-    pub(crate) fn new(approach: Approach) -> Self {
-        Self { approach, row: Mutex::default() }
+    pub(crate) fn new(approach: Approach, is_forever: bool) -> Self {
+        Self { approach, is_forever, row: Mutex::default() }
     }
 
     /// Returns the `run` of the row that the last marker seen has named.

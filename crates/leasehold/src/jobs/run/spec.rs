@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Owner, Result, Token, fault};
 use serde_json::{Value, json};
 
-use super::hint::{Approach, Hint};
+use super::hint::{Approach, FOREVER, Hint};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
 use crate::config::{OnceAfter, Variables};
@@ -66,7 +66,7 @@ pub struct RunSpec {
     /// When it was requested, in wall-clock microseconds.
     pub(super) requested_at: u64,
     /// How long a marker of its slot lasts.
-    pub(crate) marker_lifetime: Duration,
+    pub(super) marker_lifetime: Duration,
     pub(super) reads_pauses: bool,
     /// The host by which the caller's attempts are known, if it does not remember them itself.
     pub(super) callers_host: Option<String>,
@@ -359,6 +359,21 @@ impl RunSpec {
         Ok(Some((Series::of(client, &self.target, slot)?, lasting)))
     }
 
+    /// Returns how long the work's row in the user's database lasts.
+    pub(crate) fn lifetime_of_row(&self, committed: Option<&Committed>) -> Duration {
+        match committed.and_then(|committed| committed.recovered_for) {
+            Some(left) => left,
+            None if self.hint.as_ref().is_some_and(|hint| hint.is_forever) => FOREVER,
+            None => self.marker_lifetime,
+        }
+    }
+
+    /// A marker ends with its row, unless a call has stored that row for ever. That may have been another call, years ago.
+    fn lifetime_of_marker(&self, committed: Option<&Committed>) -> Duration {
+        let of_row = self.lifetime_of_row(committed);
+        if self.hint.is_some() && of_row > FOREVER / 2 { of_row.min(self.marker_lifetime) } else { of_row }
+    }
+
     /// Builds the marker that says that its slot is done.
     pub(crate) fn slot_marker(
         &self,
@@ -369,8 +384,7 @@ impl RunSpec {
     ) -> Result<Option<SlotMarker>> {
         let Some(slot) = self.slot() else { return Ok(None) };
         let name = self.target.marker_name.within(client.namespace())?;
-        // The marker of an earlier run's row ends with that row.
-        let lifetime = committed.and_then(|it| it.recovered_for).unwrap_or(self.marker_lifetime);
+        let lifetime = self.lifetime_of_marker(committed);
         let stamp = self.stamp(runner, remembered, committed);
         Ok(Some(slot.marker(name, lifetime, stamp).replacing(self.overruled_row())))
     }
@@ -388,6 +402,7 @@ impl RunSpec {
             is_backfill: self.settings.policy.is_for_earlier_firing,
             remembered,
             row: committed.and_then(|committed| committed.row.clone()),
+            is_row_forever: self.lifetime_of_row(committed) > self.lifetime_of_marker(committed),
         }
     }
 

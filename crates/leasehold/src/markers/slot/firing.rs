@@ -105,6 +105,7 @@ mod tests {
             is_backfill: false,
             remembered: None,
             row: None,
+            is_row_forever: false,
         };
         let markers = done.marker(LockName::parse("a").unwrap(), done.keep(), stamp).into_markers();
         let is_done = slot.find(&markers, slot.start_micros().unwrap()).is_some();

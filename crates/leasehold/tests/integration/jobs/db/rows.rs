@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Code, Error, Idempotent, JobOutcome, JobRun, Lease, Leasehold, Op};
 
-use super::super::World;
+use super::super::{DAY, World};
 use super::{Shop, lose_markers};
 use crate::support::ledger::client_with_ledger_faults;
 use crate::support::simulated::timed;
@@ -268,4 +268,55 @@ async fn work_that_commits_by_itself_is_reported_whether_it_fails_or_not() {
     assert_eq!(logged.len(), 2, "{logged:?}");
     assert!(logged[0].starts_with("WARN an earlier run committed in the middle"), "{logged:?}");
     assert!(logged[1].starts_with("ERROR the work has committed by itself"), "{logged:?}");
+}
+
+/// Lets time pass for the lock store and for the database.
+fn pass(world: &World, shop: &Shop, time: Duration) {
+    world.clock.advance(time);
+    let age_rows = format!("UPDATE leasehold_done SET expires_ms = expires_ms - {}", time.as_millis());
+    shop.connection.execute_batch(&age_rows).unwrap();
+}
+
+#[tokio::test]
+async fn call_that_is_remembered_forever_outlasts_each_of_its_markers() {
+    let world = World::new();
+    let shop = &mut Shop::new();
+    let plain = world.client.idempotent("pay:1");
+    let forever = plain.clone().remember_forever();
+    // The later calls restore the marker from the row.
+    for (call, receipt) in [(&forever, 1), (&forever, 2), (&plain, 3)] {
+        assert_eq!(pay(call, shop, receipt).await.unwrap(), 1);
+        assert_eq!(marked(&plain).await, 1);
+        pass(&world, shop, DAY + secs(1));
+        assert!(!call.forget().await.unwrap(), "the marker has expired");
+        pass(&world, shop, 3650 * DAY);
+    }
+    assert!(forever.forget_in(shop).await.unwrap().unwrap());
+    assert_eq!(pay(&forever, shop, 4).await.unwrap(), 4);
+}
+
+#[tokio::test]
+async fn forget_of_a_call_that_is_remembered_forever_lasts_as_long_as_its_row() {
+    for is_restored in [false, true] {
+        let world = World::new();
+        let shop = &mut Shop::new();
+        let call = world.client.idempotent("pay:1").remember_forever();
+        pay(&call, shop, 1).await.unwrap();
+        if is_restored {
+            pass(&world, shop, 2 * DAY);
+            pay(&call, shop, 1).await.unwrap();
+        }
+        assert!(call.forget().await.unwrap());
+        pass(&world, shop, 3650 * DAY);
+        assert_eq!(pay(&call, shop, 2).await.unwrap(), 2);
+        assert_eq!(pay(&call, shop, 3).await.unwrap(), 2);
+    }
+}
+
+#[tokio::test]
+async fn forever_is_refused_without_db() {
+    let call = Leasehold::memory().idempotent("pay:1").remember_forever();
+    let error = call.run(async |_| Ok::<_, ()>(1)).await.unwrap_err();
+    assert!(error.to_string().contains("only with db"), "{error}");
+    assert_eq!(call.remember(DAY).run(async |_| Ok::<_, ()>(2)).await.unwrap(), Ok(2));
 }
