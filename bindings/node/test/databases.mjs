@@ -43,7 +43,7 @@ export async function postgres(t, options = {}) {
 
 function mysqlLogin(uri) {
   const { hostname: host, port, username: user, password, pathname } = new URL(uri);
-  const address = { host, port: Number(port), database: pathname.slice(1) };
+  const address = { host, port: Number(port), database: pathname.slice(1), connectTimeout: 60_000 };
   return { ...address, user, password: decodeURIComponent(password), allowPublicKeyRetrieval: true };
 }
 

@@ -458,16 +458,17 @@ function testPackage() {
 
 describe("db", { concurrency: true }, () => {
   for (const [name, open] of Object.entries(DATABASES)) {
-    describe(name, { concurrency: 1 }, () => {
-      testDriver(open);
-      // The generated applications run the ORMs on MariaDB.
-      if (!name.includes("MariaDB")) {
-        testOrms(open);
-      }
-    });
+    describe(name, { concurrency: 1 }, () => testDriver(open));
   }
   describe("on any database", { concurrency: 1 }, testPackage);
   describe("nested work on any database", { concurrency: 1 }, testNestingOnce);
   describe("statements on any database", { concurrency: 1 }, testStatementsOnce);
-  describe("ORMs on any database", { concurrency: 1 }, testOrmsOnce);
+});
+
+// Loading an ORM blocks the event loop, so these do not run beside the tests above, some of which have time limits.
+describe("db with an ORM", { concurrency: true }, () => {
+  describe("on PostgreSQL", { concurrency: 1 }, () => testOrms(postgres));
+  // The generated applications also run them on MariaDB.
+  describe("on MySQL", { concurrency: 1 }, () => testOrms(DATABASES["mysql2/promise on MySQL"]));
+  describe("on any database", { concurrency: 1 }, testOrmsOnce);
 });

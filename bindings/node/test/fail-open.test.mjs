@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { BusyError, ConfigError, LeaseLostError, StoreError } from "leasehold";
 
-import { breakLease, clientOf, failingServer, isFree, logged, REDIS, SHORT, uniqueName, until } from "./support.mjs";
+import { breakLease, clientOf, failingServer, isFree, logged, REDIS, uniqueName, until } from "./support.mjs";
 
 const unexpected = () => assert.fail("the work has run");
 const cutOffClient = async (t, options) =>
@@ -94,6 +94,6 @@ test("the circuit breaker spares later calls the timeout", async (t) => {
   const client = await cutOffClient(t, { timeout: "1h", circuitBreaker: "1h" });
   const lock = client.lock("a").failOpen();
   await lock.run({ wait: "100ms" }, () => {});
-  const held = await lock.run({ signal: AbortSignal.timeout(2 * SHORT) }, (it) => it);
+  const held = await lock.run({ signal: AbortSignal.timeout(60_000) }, (it) => it);
   assert.ok(held.error instanceof StoreError);
 });

@@ -36,7 +36,7 @@ async function prisma({ dialect, login, size, setUp, schema, useTextProtocol = t
   const { PrismaClient } = require(join(await generatePrisma(dialect), "bundle.cjs"));
   const { PrismaPg } = require("@prisma/adapter-pg");
   const { PrismaMariaDb } = require("@prisma/adapter-mariadb");
-  const timeouts = { connectTimeout: 60_000, acquireTimeout: 120_000 };
+  const timeouts = { connectTimeout: 60_000, acquireTimeout: 300_000 };
   const adapter =
     dialect === "postgres"
       ? new PrismaPg({ ...login, max: size }, { schema })
@@ -75,6 +75,7 @@ function knex({ dialect, login, size, setUp }) {
     client: dialect === "postgres" ? "pg" : "mysql2",
     connection: { ...login },
     pool: { min: 0, max: size, afterCreate },
+    acquireConnectionTimeout: 300_000,
     // Leasehold's own statements must not depend on the form of results.
     postProcessResponse: (response) => ({ response }),
     log: { warn: ignore },

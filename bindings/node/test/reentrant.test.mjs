@@ -153,9 +153,9 @@ test("an inner call that fails or is aborted leaves the outer one its lease and 
     assert.equal(outer.signal.aborted, false);
     outer.check();
   });
-  const { holders, cooldown } = await client.inspect("a");
-  assert.deepEqual(holders, []);
-  assert.ok(cooldown > 0);
+  // An aborted call may give its lease back after the outer one has.
+  await until(() => isFree(client, "a"));
+  assert.ok((await client.inspect("a")).cooldown > 0);
 });
 
 test("a writer may read, a reader may not write, and a scope takes one permit", async (t) => {

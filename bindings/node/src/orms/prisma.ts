@@ -47,7 +47,7 @@ interface PrismaRequest {
   readonly transaction?: { readonly id: unknown };
 }
 
-const LEAST_VERSION = "6.16";
+const LEAST_VERSION = "6.19";
 const DIALECTS = new Map<string, Dialect>([
   ["postgresql", "postgres"],
   ["mysql", "mysql"],
