@@ -54,8 +54,8 @@ class Server:
             self.login |= {"user": url.username, "password": unquote(url.password)}
         self._connection = self.connect()
         tables = [leasehold.done_table(self.dialect), leasehold.fence_table(self.dialect)]
-        for script in [*tables, "CREATE TABLE IF NOT EXISTS effects (id integer)"]:
-            (self._connection.executescript if name == "sqlite" else self.sql)(script)
+        for statement in [*tables, "CREATE TABLE IF NOT EXISTS effects (id integer)"]:
+            self.sql(statement)
         for table in ["leasehold_done", "leasehold_fence", "effects"]:
             self.sql(f"DELETE FROM {table}")
 

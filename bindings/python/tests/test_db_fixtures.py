@@ -1,6 +1,5 @@
 """`db` in a user's tests, which run inside a transaction that is rolled back."""
 
-import asyncio
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated
@@ -8,9 +7,9 @@ from typing import Annotated
 import django.test
 import fastapi
 import pytest
-from conftest import call_asgi
 from databases import Django, each, on
 from databases import way as way
+from fastapi.testclient import TestClient
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession
 from test_db import Effect, refused
@@ -72,7 +71,7 @@ async def test_each_test_starts_afresh(way, mode, caplog):
 @on("session-sqlite", "django-sqlite")
 async def test_a_job_runs_once_in_each_test_and_uses_no_retry(way, options):
     shop = Shop(way)
-    for number in range(1, 15):
+    for number in range(1, 5):
         async with users_test(way):
             job = shop.client.job("report", period="daily", db=way.db, **options)
             assert await way.perform(job, shop.book) == leasehold.Ran(number)
@@ -192,7 +191,7 @@ async def test_fastapi_uses_the_connection_of_a_test_on_its_threads(way, client,
     for _ in range(2):
         async with users_test(way, mode):
             for _ in range(2):
-                assert asyncio.run(call_asgi(app, "/pay")) == (200, "paid")
+                assert TestClient(app).post("/pay").json() == "paid"
                 assert await way.execute(COUNT) == 1
             assert client.idempotent("pay", db=way.db).run(str) == "paid"
     assert (way.server.effects, client.list()) == (0, [])

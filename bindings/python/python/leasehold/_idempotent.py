@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, TypedDict
+from typing import Any, ClassVar, Literal, TypedDict
 
 from leasehold import _codecs, _fingerprints, _grants, _native, _options, _transactions
 from leasehold._base import Duration, HeldOne
+from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
 from leasehold._names import Name, Named, OfParameters, adapt, arguments_for, label
@@ -29,7 +30,7 @@ class IdempotentOptions(TypedDict, total=False):
         codec: The type of a result that is not plain JSON data, or a pair of functions that convert it to such data and
             back. The default is the work's return annotation.
         wait: How long to wait for a concurrent caller. The default is twice the TTL, and at least 10 s.
-        remember: How long the result is kept. The default is 24 hours.
+        remember: How long the result is kept. The default is 24 hours. With `db`, it may be ``"forever"``.
         ttl: How long the key's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during the work.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
@@ -41,7 +42,7 @@ class IdempotentOptions(TypedDict, total=False):
     fingerprint: OfParameters[object] | object
     codec: object
     wait: Duration | None
-    remember: Duration | None
+    remember: Duration | Literal["forever"] | None
     ttl: Duration | None
     note: str | None
     db: OfParameters[object] | object
@@ -133,6 +134,15 @@ class Request:
             raise self.key.undecodable() from None
 
 
+def _refuse_forever(remember: object) -> None:
+    """The native module would find this only at the first call, long after a decorator was applied."""
+    if isinstance(remember, str) and remember.strip().lower() == "forever":
+        raise refusal(
+            '`remember="forever"` needs `db`, which keeps the result',
+            'pass `db` too, or remember the call for a limited time, such as "30d"',
+        )
+
+
 class BaseIdempotent:
     """A key and a fingerprint, each of which may depend on the arguments of a call."""
 
@@ -147,6 +157,8 @@ class BaseIdempotent:
         self._codec: object = self._options.pop("codec", None)
         _codecs.check(self._codec)
         self._db = Database.take(self._options, is_async=self._is_async)
+        if self._db is None:
+            _refuse_forever(self._options.get("remember"))
         self._named = Named(self._describe, key)
 
     def __repr__(self) -> str:
