@@ -51,6 +51,7 @@ class Framework:
 
 
 _POOL: tuple[Feature, ...] = ("tenants_without_transaction", "sends_commit")
+_DBAPI: tuple[Feature, ...] = (*_POOL, "refuses_open_reads", "refuses_open_writes")
 _SQLALCHEMY: tuple[Feature, ...] = (*_POOL, "transactions", "begins_by_itself", "refuses_open_writes")
 _SPRING: tuple[Feature, ...] = (
     "transactions",
@@ -65,7 +66,9 @@ FRAMEWORKS = [
     Framework("django", "python", ALL_DATABASES, (*_POOL, "transactions", "callbacks", "callback_transactions")),
     Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY),
     Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY),
-    Framework("dbapi", "python", ALL_DATABASES, (*_POOL, "refuses_open_reads", "refuses_open_writes")),
+    Framework("dbapi", "python", ALL_DATABASES, _DBAPI),
+    Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=10),
+    Framework("asyncpg", "python", ("postgres",), _POOL, sample=10),
     Framework("spring-jpa", "java", SERVERS, (*_SPRING, "fails_after_any_error")),
     Framework("spring-jdbc", "java", SERVERS, _SPRING),
     Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks")),

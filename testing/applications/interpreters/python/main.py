@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+import on_async_drivers
 import on_asyncio
 import on_dbapi
 import on_django
@@ -13,8 +14,10 @@ import on_sqlalchemy
 from steps import Request
 
 FRAMEWORKS: dict[str, Callable[[Request], list[dict[str, Any]]]] = {
+    "asyncpg": on_async_drivers.run_asyncpg,
     "dbapi": on_dbapi.run,
     "django": on_django.run,
+    "psycopg-asyncio": on_async_drivers.run_psycopg,
     "sqlalchemy": on_sqlalchemy.run,
     "sqlalchemy-asyncio": on_asyncio.run,
 }

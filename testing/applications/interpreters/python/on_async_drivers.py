@@ -1,0 +1,109 @@
+"""An asyncio application on asyncpg with its pool, or on psycopg with a pool of its own."""
+
+import asyncio
+import contextlib
+import re
+from abc import abstractmethod
+from typing import Any
+
+import asyncpg
+import psycopg
+from async_steps import AsyncCaller, run_in_tasks
+from steps import POOL_SIZE, PlannedFailure, Request, Step
+
+_asyncpg_pools: dict[str, asyncio.Future[Any]] = {}
+_psycopg_pools: dict[str, asyncio.Queue[Any]] = {}
+
+
+def _login(request: Request) -> dict[str, Any]:
+    return {key: value for key, value in request.database.items() if key not in ("name", "dialect")}
+
+
+async def _connect_psycopg(request: Request) -> Any:
+    login = _login(request)
+    connection = await psycopg.AsyncConnection.connect(dbname=login.pop("database"), **login)
+    await connection.set_isolation_level(psycopg.IsolationLevel[request.isolation.upper().replace(" ", "_")])
+    return connection
+
+
+class DriverCaller(AsyncCaller):
+    @abstractmethod
+    async def execute(self, statement: str, *parameters: object) -> Any:
+        """Runs a statement with numbered placeholders, and returns its rows."""
+
+    async def sql(self, statement: str) -> None:
+        await self.execute(statement)
+
+    async def tenant(self, name: str) -> None:
+        async with self.db.transaction():
+            await self.sql(f"SET search_path = {name}")
+
+    async def book(self, payment: str, receipt: str, flush: bool) -> str:
+        await self.execute("INSERT INTO bookings VALUES ($1, $2)", receipt, payment)
+        return receipt
+
+    async def debit(self, account: str, flush: bool) -> None:
+        [(balance,)] = await self.execute("SELECT balance FROM accounts WHERE name = $1", account)
+        await asyncio.sleep(0.001)
+        await self.execute("UPDATE accounts SET balance = $1 WHERE name = $2", balance - 1, account)
+
+    async def note(self, name: str) -> None:
+        await self.execute("INSERT INTO notes VALUES ($1)", name)
+
+    async def note_elsewhere(self, name: str) -> None:
+        async with await _connect_psycopg(self.request) as other:
+            await other.execute("INSERT INTO notes VALUES (%s)", [name])
+
+    async def savepoint(self, body: list[Step]) -> object:
+        with contextlib.suppress(PlannedFailure):
+            async with self.db.transaction():
+                return await self.run(body)
+        return None
+
+
+class AsyncpgCaller(DriverCaller):
+    async def serve(self, steps: list[Step]) -> None:
+        name = self.request.pool_name
+        if name not in _asyncpg_pools:
+            settings = {"default_transaction_isolation": self.request.isolation}
+            pool = asyncpg.create_pool(**_login(self.request), min_size=0, max_size=POOL_SIZE, server_settings=settings)
+            _asyncpg_pools[name] = asyncio.ensure_future(pool)
+        pool = await _asyncpg_pools[name]
+        async with pool.acquire() as self.db:
+            await self.run(steps)
+
+    async def execute(self, statement: str, *parameters: object) -> Any:
+        return await self.db.fetch(statement, *parameters)
+
+
+class PsycopgCaller(DriverCaller):
+    async def serve(self, steps: list[Step]) -> None:
+        pool = _psycopg_pools[self.request.pool_name]
+        self.db = await pool.get() or await _connect_psycopg(self.request)
+        try:
+            await self.run(steps)
+            await self.db.commit()
+        finally:
+            if self.db.closed:
+                pool.put_nowait(None)
+            else:
+                await self.db.rollback()
+                await self.tenant("public")
+                pool.put_nowait(self.db)
+
+    async def execute(self, statement: str, *parameters: object) -> Any:
+        cursor = await self.db.execute(re.sub(r"\$\d", "%s", statement), parameters)
+        return await cursor.fetchall() if cursor.description else None
+
+
+def run_asyncpg(request: Request) -> list[dict[str, Any]]:
+    return run_in_tasks(request, AsyncpgCaller)
+
+
+def run_psycopg(request: Request) -> list[dict[str, Any]]:
+    if request.pool_name not in _psycopg_pools:
+        _psycopg_pools[request.pool_name] = asyncio.Queue()
+        for _ in range(POOL_SIZE):
+            # Its first user connects.
+            _psycopg_pools[request.pool_name].put_nowait(None)
+    return run_in_tasks(request, PsycopgCaller)
