@@ -219,7 +219,7 @@ impl Idempotent {
         if self.is_forever {
             let error = ConfigError::new("a call is remembered forever only with db, which keeps its result");
             let help = "give the call db, or remember it for a limited time, such as 30d";
-            return Err(error.code(Code::VALUE).help(help).into());
+            return Err(error.code(Code::DATABASE).help(help).into());
         }
         match Box::pin(self.begin_with(None)).await? {
             ControlFlow::Continue(run) => Ok(ControlFlow::Continue(run)),
