@@ -59,7 +59,8 @@ def reads_old_balance(shape: Shape, framework: Framework) -> bool:
     """Returns whether a lock without `db` comes after MySQL's snapshot, which it cannot refresh. It must then warn."""
     has_read = shape.before.endswith("read") and _begins_before_call(shape, framework)
     # A job that joins must read its fence, to find out whether the caller's snapshot is too old.
-    has_read = has_read or (shape.has_transaction and shape.calls[0] == "job")
+    is_joined = shape.has_transaction or framework.has("always_joins")
+    has_read = has_read or (is_joined and shape.calls[0] == "job")
     has_snapshot = shape.database in ("mysql", "mariadb") and shape.isolation == "repeatable read"
     return has_read and has_snapshot and shape.calls[-1] == "plain lock"
 

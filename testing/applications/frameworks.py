@@ -16,6 +16,7 @@ Feature = Literal[
     "sends_commit",
     "only_schedules_jobs",
     "joins_only_locks",
+    "always_joins",
 ]
 """
 | feature | meaning |
@@ -30,6 +31,7 @@ Feature = Literal[
 | `shows_other_connections` | Leasehold can see that the work writes through another connection. |
 | `sends_commit` | The work can send `COMMIT` as a statement. |
 | `only_schedules_jobs` | A scheduler begins each job that runs once, so none is inside a transaction or another call. |
+| `always_joins` | The framework begins each transaction, so Leasehold cannot tell a new one from the caller's. |
 | `joins_only_locks` | A call or job inside other work has its own transaction, and cannot be given the work's. |
 """
 
@@ -53,13 +55,7 @@ class Framework:
 _POOL: tuple[Feature, ...] = ("tenants_without_transaction", "sends_commit")
 _DBAPI: tuple[Feature, ...] = (*_POOL, "refuses_open_reads", "refuses_open_writes")
 _SQLALCHEMY: tuple[Feature, ...] = (*_POOL, "transactions", "begins_by_itself", "refuses_open_writes")
-_SPRING: tuple[Feature, ...] = (
-    "transactions",
-    "callbacks",
-    "sends_commit",
-    "shows_other_connections",
-    "only_schedules_jobs",
-)
+_SPRING: tuple[Feature, ...] = ("transactions", "callbacks", "sends_commit", "shows_other_connections")
 _NODE: tuple[Feature, ...] = (*_POOL, "shows_other_connections")
 
 FRAMEWORKS = [
@@ -69,8 +65,9 @@ FRAMEWORKS = [
     Framework("dbapi", "python", ALL_DATABASES, _DBAPI),
     Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=10),
     Framework("asyncpg", "python", ("postgres",), _POOL, sample=10),
-    Framework("spring-jpa", "java", SERVERS, (*_SPRING, "fails_after_any_error")),
-    Framework("spring-jdbc", "java", SERVERS, _SPRING),
+    Framework("spring-jpa", "java", SERVERS, (*_SPRING, "only_schedules_jobs", "fails_after_any_error")),
+    Framework("spring-jdbc", "java", SERVERS, (*_SPRING, "only_schedules_jobs")),
+    Framework("spring-programmatic", "java", SERVERS, (*_SPRING, "always_joins"), sample=20),
     Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks")),
     Framework("pg", "node", ("postgres",), _NODE),
     Framework("mysql2", "node", ("mysql", "mariadb"), _NODE),
