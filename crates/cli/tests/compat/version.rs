@@ -45,14 +45,10 @@ impl Version {
     pub(crate) fn exporter(self) -> PathBuf {
         built(&format!("examples/compat-export-{}", self.name()))
     }
-
-    /// The program that makes a call with `db` with the library of a release, since 0.1.4.
-    pub(crate) fn payer(self) -> PathBuf {
-        built(&format!("examples/compat-pay-{}", self.name()))
-    }
 }
 
-fn built(name: &str) -> PathBuf {
+/// Returns a program in the target directory.
+pub(crate) fn built(name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_BIN_EXE_leasehold")).with_file_name(name);
     assert!(path.exists(), "{} is missing: run `cargo xtask extended old-and-new`", path.display());
     path

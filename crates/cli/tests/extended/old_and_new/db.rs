@@ -8,13 +8,13 @@ use leasehold::Leasehold;
 use self::shop::Shop;
 use super::export::with_client;
 use crate::sandbox::Sandbox;
-use crate::version::Version;
+use crate::version::{Version, built};
 
 /// The release finds a row that is kept for ever, and restores its marker for as long as that lasts.
 pub(super) fn forever(sandbox: &Sandbox, release: Version) {
     let file = sandbox.path("shop.db");
     let pay_with_release = || {
-        let mut command = sandbox.command(release.payer());
+        let mut command = sandbox.command(built(&format!("examples/compat-pay-{}", release.name())));
         sandbox.start(command.arg(&sandbox.name).arg(&file).arg("second")).exits(0).stdout
     };
     with_client(sandbox, async |_| {

@@ -22,7 +22,7 @@ use crate::client::ledger::AsyncLedger;
 use crate::config::period::timestamp;
 use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
 use crate::jobs::settings::JobSettings;
-use crate::markers::Transaction;
+use crate::markers::{Put, Transaction};
 
 /// The most keys that one marker names. Any others wait for a later marker.
 const MAX_REPLACED: usize = 64;
@@ -447,10 +447,12 @@ pub(crate) fn new_key() -> String {
     format!("{:016x}", fastrand::u64(..))
 }
 
-/// Returns the marker that withdraws the start with this key. Unlike a removal, it also covers a start that arrives later.
-pub(crate) fn withdrawal(job: LockName, by: String, start_key: String) -> Marker {
-    let dated = Dated { replaces: vec![start_key], ..Fact::Withdrawn.dated(Duration::ZERO) };
-    marker(job, by, new_key(), serde_json::to_string(&dated).unwrap_or_default())
+/// Withdraws the start with this key, in one request. Unlike a removal, that also covers a start that arrives later.
+pub(crate) async fn withdraw_start(client: &Leasehold, job: &LockName, start_key: &str) -> Result<()> {
+    let dated = Dated { replaces: vec![start_key.to_owned()], ..Fact::Withdrawn.dated(Duration::ZERO) };
+    let text = serde_json::to_string(&dated).unwrap_or_default();
+    let withdrawal = marker(job.within(client.namespace())?, client.owner().id(), new_key(), text);
+    client.with_ledger(Put(withdrawal)).await.map(drop)
 }
 
 fn marker(name: LockName, by: String, key: String, text: String) -> Marker {

@@ -17,7 +17,6 @@ use crate::jobs::facts::marker::{OwnMarker, Progress};
 use crate::jobs::facts::retry::Patience;
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, Warning};
-use crate::markers::Put;
 
 /// The markers of one run. Each is known from when the store may have it, so that a cancelled write is undone too.
 #[derive(Debug)]
@@ -109,14 +108,10 @@ impl Writes {
         self.listed_start.get().is_some()
     }
 
-    /// Takes its start out of the list of jobs, which would take a start without a result for a run that has died. It makes
-    /// one request.
+    /// Takes its start out of the list of jobs, which would take a start without a result for a run that has died.
     pub(super) async fn withdraw_listed_start(&self, client: &Leasehold) {
-        let (Some(key), Ok(job)) = (self.listed_start.get(), self.spec.full_name(client)) else {
-            return;
-        };
-        let withdrawal = entry::withdrawal(job, self.runner.owner.id(), key.clone());
-        if let Err(error) = client.with_ledger(Put(withdrawal)).await {
+        let Some(key) = self.listed_start.get() else { return };
+        if let Err(error) = entry::withdraw_start(client, self.spec.name(), key).await {
             tracing::debug!(target: "leasehold::job", %error, "cannot withdraw the start from the list of jobs");
         }
     }
