@@ -40,11 +40,13 @@ export class EncodedResult<T> {
   /** It is not set for a value without JSON, as with a `bigint` or a cycle. */
   readonly #json: string | undefined;
   #lossy: string | undefined;
+  #hasBigint = false;
 
   constructor(value: T) {
     this.#value = value;
     try {
       this.#json = JSON.stringify(value ?? null, (_, part: unknown) => {
+        this.#hasBigint ||= typeof part === "bigint";
         this.#lossy ??= nameIfLossy(part);
         return part;
       });
@@ -59,6 +61,9 @@ export class EncodedResult<T> {
 
   /** Returns what later callers will get too, unless that has lost data. */
   forFirstCaller(name: string): T {
+    if (this.#hasBigint) {
+      warnOnce("a bigint", () => `the result of ${name} has a bigint, which JSON cannot store; return String(id) instead`);
+    }
     if (this.#json === undefined) {
       return this.#value;
     }

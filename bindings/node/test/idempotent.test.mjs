@@ -38,6 +38,7 @@ test("a result that cannot be stored still marks the work as done", async (t) =>
     assert.equal(await client.idempotent(key).run(() => value), value);
     await assert.rejects(client.idempotent(key).run(assert.fail), ResultUnavailableError);
   }
+  assert.ok(logged.some((message) => message.includes("has a bigint")));
 });
 
 test("a large result is replayed whole", async (t) => {

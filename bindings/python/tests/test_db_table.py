@@ -1,5 +1,6 @@
 """Creating `leasehold_done`, and keeping a call in it for ever."""
 
+import contextlib
 import time
 
 import pytest
@@ -73,3 +74,12 @@ def test_forever_without_db_is_refused_before_a_function_is_decorated(word):
             client.idempotent(lambda order: f"pay:{order}", remember=word)
         with pytest.raises(ValueError, match="invalid duration"):
             client.job("report", key="k", remember="forever")
+
+
+def test_a_connection_that_was_not_entered_is_refused():
+    @contextlib.contextmanager
+    def connection():
+        yield
+
+    with refused("enter it first"):
+        Sim().client().idempotent("pay", db=connection())

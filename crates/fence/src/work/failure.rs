@@ -105,7 +105,8 @@ impl Cause {
             Self::MissingTable => (
                 format!("the database has no table {table}"),
                 format!(
-                    "add the output of `leasehold init --print {file} -s DATABASE_URL` to your migrations"
+                    "add the output of `leasehold init --print {file} -s DATABASE_URL` to your migrations, or run the \
+                     migration from the guide for your framework"
                 ),
             ),
             Self::Denied => (

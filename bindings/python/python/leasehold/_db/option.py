@@ -30,7 +30,12 @@ def _is_function(db: object) -> bool:
 
 @functools.lru_cache(maxsize=64)
 def _is_of_library(kind: type) -> bool:
-    """Some connections and sessions are callable too, and a factory's session would never reach the work."""
+    """Some connections and sessions are callable too, and a factory's session would never reach the work.
+
+    What psycopg's `pool.connection()` returns is callable as well, like every context manager of `contextlib`.
+    """
+    if kind.__module__ == "contextlib":
+        return True
     return any(base.__module__.startswith(("sqlalchemy.", "sqlite3")) for base in kind.__mro__)
 
 
@@ -69,6 +74,8 @@ def _awaiting(db: Any) -> Callable[[], Link] | None:
 
 def _unsupported(db: object, *, is_async: bool) -> Exception:
     problem = f"`db` cannot be a {type(db).__module__}.{type(db).__qualname__}"
+    if type(db).__module__ == "contextlib":
+        return refusal(problem, "enter it first, as in `with pool.connection() as db`, and pass that connection")
     if is_async and _blocking(db):
         return refusal(f"{problem} in asyncio", "use a client from `leasehold.connect()`, outside the event loop")
     if is_async:
