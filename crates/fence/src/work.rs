@@ -35,6 +35,6 @@ pub use self::fence::Fence;
 pub use self::limits::{Limits, restore_limits};
 pub use self::lookup::RowAccess;
 pub use self::plan::{Holder, Plan};
-pub use self::sql::{Placeholders, blockers, done_table, fence_table, show_token};
+pub use self::sql::{POSTGRES_PROCESS, Placeholders, blockers, done_table, fence_table, show_token};
 pub use self::sweep::sweep;
 pub use self::transaction::{Closed, Opened, Transaction};

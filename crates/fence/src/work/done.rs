@@ -6,15 +6,14 @@ use std::time::Duration;
 use leasehold_core::fault;
 
 use super::database::{Database, Dialect};
-use super::fate::{Fate, WRITER, Writer};
-use super::limits::Limits;
-use super::session::{Outcome, Session};
+use super::fate::{Fate, Writer, writer_of_row};
+use super::limits::{Limits, MYSQL_HAS_OWN_WAIT};
+use super::session::{Cells, Outcome, Session};
 
 const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
 const CLAIMED: &str = "{text}, {text}, {text}, NULL, {now} + {number}";
-const READ: &str = "\
-SELECT CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT}) FROM leasehold_done \
-WHERE name = {text} AND slot = {text}";
+const COLUMNS: &str = "CAST(run AS {TEXT}), CAST(result AS {TEXT}), CAST(expires_ms - {now} AS {TEXT})";
+const FROM_ROW: &str = "FROM leasehold_done WHERE name = {text} AND slot = {text}";
 const TAKE: &str = "\
 UPDATE leasehold_done SET run = {text}, result = NULL, expires_ms = {now} + {number} WHERE name = {text} AND slot = {text}";
 const STORE: &str = "\
@@ -83,6 +82,21 @@ pub enum Verdict {
     OtherSlot(String),
 }
 
+/// The run that claims a row.
+#[derive(Clone, Copy)]
+pub(super) struct Claimant<'a> {
+    pub(super) run: &'a str,
+    pub(super) is_joined: bool,
+}
+
+/// What [`RowKey::claim`] has learnt.
+pub(super) struct Claimed {
+    pub(super) found: Found,
+    pub(super) writer: Option<Writer>,
+    /// Whether a session of MySQL is known to wait for locks as long as it would without our limits.
+    pub(super) has_own_wait: bool,
+}
+
 /// What a claim has found.
 pub(super) enum Found {
     /// The row of this run, whose work has not finished.
@@ -107,6 +121,12 @@ impl Record {
         let left = left_ms.parse().ok().filter(|left| *left > 0).map(Duration::from_millis);
         Self { run, result, left }
     }
+
+    /// Reads the cells of [`COLUMNS`].
+    fn of_cells(cells: Cells) -> Option<Self> {
+        let Ok([Some(run), result, Some(left_ms)]) = <[_; 3]>::try_from(cells) else { return None };
+        Some(Self::new(run, result, &left_ms))
+    }
 }
 
 /// What [`RowKey::store_on_postgres`] has learnt.
@@ -121,11 +141,12 @@ impl RowKey {
     pub(super) async fn claim<D: Database>(
         &self,
         session: &mut Session<'_, D>,
-        run: &str,
+        claimant: Claimant<'_>,
         limits: Limits,
-    ) -> Outcome<(Found, Option<Writer>), D> {
+    ) -> Outcome<Claimed, D> {
+        let run = claimant.run;
         let on_conflict = match session.dialect() {
-            Dialect::Postgres => return self.claim_on_postgres(session, run, limits).await,
+            Dialect::Postgres => return self.claim_on_postgres(session, claimant, limits).await,
             Dialect::MySql => "ON DUPLICATE KEY UPDATE run = run",
             Dialect::Sqlite => "ON CONFLICT DO NOTHING",
         };
@@ -133,19 +154,29 @@ impl RowKey {
         // The count says nothing: under MySQL's CLIENT_FOUND_ROWS, a duplicate also counts as one.
         let count = session.change(&claim, &[&self.name, &self.slot, run, &self.keep_ms()]).await?;
         if fault!("db_trusts_row_count") && count == 1 {
-            return self.take(session, run, limits).await.map(|writer| (Found::Own, writer));
+            let writer = self.take(session, claimant, limits).await?;
+            return Ok(Claimed { found: Found::Own, writer, has_own_wait: false });
         }
-        let found = self.read(session).await?.map_or(Found::Free, |record| self.meaning(record, run));
-        Ok((found, None))
+        let own_wait = if session.dialect() == Dialect::MySql { MYSQL_HAS_OWN_WAIT } else { "'0'" };
+        let read =
+            format!("SELECT {COLUMNS}, {own_wait} AS own_wait {FROM_ROW}{}", read_lock(session.dialect()));
+        let mut cells = session.rows(&read, &[&self.name, &self.slot]).await?.pop().unwrap_or_default();
+        let has_own_wait = cells.pop().flatten().as_deref() == Some("1");
+        let found = Record::of_cells(cells).map_or(Found::Free, |record| self.meaning(record, run));
+        Ok(Claimed { found, writer: None, has_own_wait })
     }
 
     async fn claim_on_postgres<D: Database>(
         &self,
         session: &mut Session<'_, D>,
-        run: &str,
+        claimant: Claimant<'_>,
         limits: Limits,
-    ) -> Outcome<(Found, Option<Writer>), D> {
-        let claim = format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_CLEAR} {POSTGRES_LOCK}");
+    ) -> Outcome<Claimed, D> {
+        let run = claimant.run;
+        let writer = writer_of_row(claimant.is_joined);
+        let claim = format!(
+            "{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_CLEAR} {POSTGRES_LOCK} RETURNING {writer} AS writer"
+        );
         let params = [&self.name, &self.slot, run, &self.keep_ms()];
         let claimed = limits.upsert(session, &claim, &params, POSTGRES_FOUND).await?;
         let copy = claimed.value.unwrap_or_default();
@@ -157,7 +188,7 @@ impl RowKey {
             _ if claimed.writer.is_some() => Found::Own,
             _ => Found::Free,
         };
-        Ok((found, claimed.writer))
+        Ok(Claimed { found, writer: claimed.writer, has_own_wait: false })
     }
 
     fn meaning(&self, record: Record, own: &str) -> Found {
@@ -172,9 +203,8 @@ impl RowKey {
 
     /// Reads the row on MySQL or SQLite.
     pub(super) async fn read<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<Option<Record>, D> {
-        // A plain read would see MySQL's snapshot, which may be older than the row.
-        let is_locking = session.dialect() == Dialect::MySql && !fault!("db_reads_without_lock");
-        self.select(session, if is_locking { " FOR UPDATE" } else { "" }).await
+        let lock = read_lock(session.dialect());
+        self.select(session, lock).await
     }
 
     /// Returns the row if its work has finished and it has not expired. `lock` is the query's locking clause.
@@ -195,26 +225,25 @@ impl RowKey {
         session: &mut Session<'_, D>,
         lock: &str,
     ) -> Outcome<Option<Record>, D> {
-        let cells =
-            session.rows(&format!("{READ}{lock}"), &[&self.name, &self.slot]).await?.into_iter().next();
-        let Ok([Some(run), result, Some(left_ms)]) = <[_; 3]>::try_from(cells.unwrap_or_default()) else {
-            return Ok(None);
-        };
-        Ok(Some(Record::new(run, result, &left_ms)))
+        let read = format!("SELECT {COLUMNS} {FROM_ROW}{lock}");
+        Ok(session.rows(&read, &[&self.name, &self.slot]).await?.pop().and_then(Record::of_cells))
     }
 
-    /// Makes a claimed row that of `run`.
+    /// Makes a claimed row that of the claimant.
     pub(super) async fn take<D: Database>(
         &self,
         session: &mut Session<'_, D>,
-        run: &str,
+        claimant: Claimant<'_>,
         limits: Limits,
     ) -> Outcome<Option<Writer>, D> {
+        let Claimant { run, is_joined } = claimant;
         if session.dialect() != Dialect::Postgres {
             session.change(TAKE, &[run, &self.keep_ms(), &self.name, &self.slot]).await?;
             return Ok(None);
         }
-        let take = format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_TAKE}");
+        let writer = writer_of_row(is_joined);
+        let take =
+            format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_TAKE} RETURNING {writer} AS writer");
         let params = [&self.name, &self.slot, run, &self.keep_ms()];
         Ok(limits.upsert(session, &take, &params, "CAST(NULL AS text)").await?.writer)
     }
@@ -230,18 +259,20 @@ impl RowKey {
         Ok(session.change(STORE, &params).await? == 1)
     }
 
-    /// Stores a JSON document, if the row still is that of `run`. `claimer` has claimed it.
+    /// Stores a JSON document, if the row still is the claimant's. `first_writer` has written the claim.
     pub(super) async fn store_on_postgres<D: Database>(
         &self,
         session: &mut Session<'_, D>,
-        run: &str,
+        claimant: Claimant<'_>,
         result: &str,
-        claimer: &Writer,
+        first_writer: &Writer,
     ) -> Outcome<Option<Stored>, D> {
-        let Writer(claimer) = claimer;
-        let params = [&self.name, &self.slot, claimer, &to_ascii(result), &self.keep_ms(), run, claimer];
+        let Claimant { run, is_joined } = claimant;
+        let Writer(first) = first_writer;
+        let params = [&self.name, &self.slot, first, &to_ascii(result), &self.keep_ms(), run, first];
+        let writer = writer_of_row(is_joined);
         let cells =
-            session.rows(&format!("{INSERT} {POSTGRES_STORE}, {WRITER} AS writer"), &params).await?.pop();
+            session.rows(&format!("{INSERT} {POSTGRES_STORE}, {writer} AS writer"), &params).await?.pop();
         let Ok([Some(has_result), status, Some(writer)]) = <[_; 3]>::try_from(cells.unwrap_or_default())
         else {
             return Ok(None);
@@ -255,6 +286,11 @@ impl RowKey {
     fn keep_ms(&self) -> String {
         self.keep.as_millis().to_string()
     }
+}
+
+/// Returns the locking clause of a read. A plain read would see MySQL's snapshot, which may be older than the row.
+fn read_lock(dialect: Dialect) -> &'static str {
+    if dialect == Dialect::MySql && !fault!("db_reads_without_lock") { " FOR UPDATE" } else { "" }
 }
 
 /// Escapes a JSON document, so that no character set of a connection or a table can change it.

@@ -14,6 +14,14 @@ ELSE substring(CAST(query_to_xml('SELECT transactionid AS id FROM pg_locks WHERE
 AND transactionid IS NOT NULL ORDER BY age(transactionid) LIMIT 1', false, true, '') AS text) FROM '<id>([0-9]+)') \
 END AS bigint) - txid_current()) & 4294967295) AS text)";
 
+/// Returns the expression for the [`Writer`] of a row in `leasehold_done`.
+///
+/// A transaction of our own claims its row outside any savepoint, and commits as soon as it has stored the result. So its own
+/// id is enough, which is much quicker to plan.
+pub(super) fn writer_of_row(is_joined: bool) -> &'static str {
+    if is_joined { WRITER } else { "CAST(txid_current() AS text)" }
+}
+
 /// What has become of our writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {

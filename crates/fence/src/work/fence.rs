@@ -3,7 +3,7 @@
 use leasehold_core::{Code, ConfigError, LockName, Op, StoreError, StoreErrorKind, Token};
 
 use super::database::{Database, Dialect};
-use super::fate::Writer;
+use super::fate::{WRITER, Writer};
 use super::limits::Limits;
 use super::session::{Outcome, Session};
 use crate::{mysql, postgres, sqlite};
@@ -35,6 +35,7 @@ impl Fence {
             Dialect::Postgres => {
                 let record =
                     postgres::SHOW_TOKEN.replace("VALUES ($1, $2)", "SELECT {text}, {number} FROM limits");
+                let record = format!("{record} RETURNING {WRITER} AS writer");
                 writer =
                     limits.upsert(session, &record, &[resource, &token], "CAST(NULL AS text)").await?.writer;
                 writer.is_some()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::database::{Database, Dialect};
-use super::fate::{WRITER, Writer};
+use super::fate::Writer;
 use super::session::{Outcome, Session};
 
 /// The most that both servers accept: 2^31 milliseconds, in whole days.
@@ -14,9 +14,9 @@ const MIN_LIMIT: Duration = Duration::from_secs(1);
 /// The settings are local to the transaction, so they work behind a pooler. `OFFSET 0` makes the read come first.
 const POSTGRES_SET: &str = "\
 SELECT wait, \
-set_config('lock_timeout', CAST(LEAST(NULLIF(CAST(extract(epoch FROM CAST(wait AS interval)) * 1000 AS bigint), 0), {number}) AS text), true), \
+set_config('lock_timeout', CAST(LEAST(NULLIF(CAST(date_part('epoch', CAST(wait AS interval)) * 1000 AS bigint), 0), {number}) AS text), true), \
 set_config('idle_in_transaction_session_timeout', \
-CAST(LEAST(NULLIF(CAST(extract(epoch FROM CAST(idle AS interval)) * 1000 AS bigint), 0), {number}) AS text), true) \
+CAST(LEAST(NULLIF(CAST(date_part('epoch', CAST(idle AS interval)) * 1000 AS bigint), 0), {number}) AS text), true) \
 FROM (SELECT current_setting('lock_timeout') AS wait, \
 current_setting('idle_in_transaction_session_timeout') AS idle OFFSET 0) AS settings";
 
@@ -24,6 +24,9 @@ current_setting('idle_in_transaction_session_timeout') AS idle OFFSET 0) AS sett
 const MYSQL_SAVE: &str = "\
 SET @leasehold_wait = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED), \
 @leasehold_idle = CAST(COALESCE(@leasehold_idle, @@SESSION.wait_timeout) AS UNSIGNED)";
+/// Is 1 if the session's own wait was within our limit, as it is by default. That leaves nothing for [`restore_wait`] to do.
+pub(super) const MYSQL_HAS_OWN_WAIT: &str =
+    "CAST(@leasehold_wait = @@SESSION.innodb_lock_wait_timeout AS CHAR)";
 const MYSQL_RESTORE_WAIT: &str = "\
 SESSION innodb_lock_wait_timeout = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED)";
 const MYSQL_RESTORE_IDLE: &str = "\
@@ -50,8 +53,8 @@ pub(super) struct Upserted {
 impl Limits {
     /// Runs an upsert on PostgreSQL under both limits, and then evaluates the expression `value`, all in one statement.
     ///
-    /// The upsert must select `FROM limits`, so that those are set before it waits. The aggregate makes it end before the
-    /// user's own `lock_timeout` is restored.
+    /// The upsert must select `FROM limits`, so that those are set before it waits, and return its [`Writer`] as `writer`.
+    /// The aggregate makes it end before the user's own `lock_timeout` is restored.
     pub(super) async fn upsert<D: Database>(
         self,
         session: &mut Session<'_, D>,
@@ -60,7 +63,7 @@ impl Limits {
         value: &str,
     ) -> Outcome<Upserted, D> {
         let sql = format!(
-            "WITH limits AS ({POSTGRES_SET}), upserted AS ({upsert} RETURNING {WRITER} AS writer) \
+            "WITH limits AS ({POSTGRES_SET}), upserted AS ({upsert}) \
              SELECT writer, {value}, set_config('lock_timeout', wait, true) \
              FROM limits, (SELECT max(writer) AS writer FROM upserted) AS finished"
         );

@@ -78,6 +78,9 @@ pub fn blockers(dialect: Dialect) -> Option<&'static str> {
     }
 }
 
+/// A query for the id of PostgreSQL's process. A pooler that shares sessions has announced another id at the login.
+pub const POSTGRES_PROCESS: &str = "SELECT CAST(pg_backend_pid() AS text)";
+
 /// Fills in a template.
 ///
 /// | in the template | stands for |
@@ -91,7 +94,7 @@ pub(super) fn render(template: &str, dialect: Dialect, placeholders: Placeholder
             "CAST(? AS text)",
             "CAST(CAST(? AS text) AS bigint)",
             "text",
-            "CAST(extract(epoch FROM clock_timestamp()) * 1000 AS bigint)",
+            "CAST(date_part('epoch', clock_timestamp()) * 1000 AS bigint)",
         ),
         Dialect::MySql => (
             "CONVERT(? USING utf8mb4)",
@@ -103,10 +106,24 @@ pub(super) fn render(template: &str, dialect: Dialect, placeholders: Placeholder
             ("?", "CAST(? AS INTEGER)", "TEXT", "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)")
         }
     };
-    let sql = template.replace("{text}", text).replace("{number}", number);
-    let sql = sql.replace("{TEXT}", text_type).replace("{now}", now);
+    let words = [("text}", text), ("number}", number), ("TEXT}", text_type), ("now}", now)];
+    let mut pieces = template.split('{');
+    let mut sql = String::with_capacity(template.len() * 2);
+    sql.extend(pieces.next());
+    for piece in pieces {
+        match words.iter().find(|(word, _)| piece.starts_with(word)) {
+            Some((word, meaning)) => sql.extend([*meaning, &piece[word.len()..]]),
+            None => sql.extend(["{", piece]),
+        }
+    }
+    mark_parameters(&sql, placeholders)
+}
+
+/// Replaces each `?` with the driver's placeholder.
+fn mark_parameters(sql: &str, placeholders: Placeholders) -> String {
     let mut pieces = sql.split('?');
-    let mut rendered = pieces.next().unwrap_or_default().to_owned();
+    let mut rendered = String::with_capacity(sql.len() * 2);
+    rendered.extend(pieces.next());
     for (number, piece) in (1..).zip(pieces) {
         // Writing to a string cannot fail.
         let _ = match placeholders {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Busy, Error, Lost, fault};
 
 use super::database::{Database, Dialect, StatementKind};
-use super::done::{Found, Row, Verdict};
+use super::done::{Claimant, Claimed, Found, Row, Verdict};
 use super::failure::{Cause, Fault, Stop, unusable};
 use super::fate::{self, Fate, Writer};
 use super::limits::{self, Limits};
@@ -38,6 +38,8 @@ pub struct Transaction {
     is_begun: bool,
     /// Whether the session may have our limits.
     is_limited: bool,
+    /// Whether the last claim has shown that those limits have not shortened the session's wait for locks.
+    has_own_wait: bool,
     /// Whether a statement has failed that leaves the connection in an unknown state.
     is_damaged: bool,
     /// Whether an earlier run has left its row without a result.
@@ -66,6 +68,7 @@ impl Transaction {
             plan,
             is_begun: false,
             is_limited: false,
+            has_own_wait: false,
             is_damaged: false,
             repeats_part: false,
             may_have_committed: false,
@@ -155,7 +158,7 @@ impl Transaction {
         }
         if let Some(row) = self.claim(session, holder, limits).await? {
             if self.plan.is_joined {
-                limits::restore_wait(session).await?;
+                self.restore_wait(session).await?;
             }
             self.commit(session).await?;
             self.done_by = Some(row.run.clone());
@@ -163,7 +166,7 @@ impl Transaction {
         }
         self.check_snapshot(session).await?;
         self.pass_fences(session, limits).await?;
-        limits::restore_wait(session).await?;
+        self.restore_wait(session).await?;
         if session.dialect() != Dialect::Postgres {
             session.change(&format!("SAVEPOINT {}", self.savepoint("work")), &[]).await?;
         }
@@ -178,9 +181,11 @@ impl Transaction {
         holder: &impl Holder,
         limits: Limits,
     ) -> Outcome<Option<Row>, D> {
-        let Plan { row: Some(key), run, .. } = &mut self.plan else { return Ok(None) };
+        let Some(key) = &mut self.plan.row else { return Ok(None) };
+        let claimant = Claimant { run: &self.plan.run, is_joined: self.plan.is_joined };
         loop {
-            let (found, writer) = key.claim(session, run, limits).await?;
+            let Claimed { found, writer, has_own_wait } = key.claim(session, claimant, limits).await?;
+            self.has_own_wait = has_own_wait;
             self.writer = writer;
             self.repeats_part = matches!(found, Found::Unfinished);
             let row = match found {
@@ -194,8 +199,12 @@ impl Transaction {
                 Verdict::OtherSlot(slot) => key.slot = slot,
             }
         }
-        self.writer = key.take(session, run, limits).await?;
+        self.writer = key.take(session, claimant, limits).await?;
         Ok(None)
+    }
+
+    async fn restore_wait<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+        if self.has_own_wait { Ok(()) } else { limits::restore_wait(session).await }
     }
 
     async fn check_snapshot<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
@@ -286,8 +295,9 @@ impl Transaction {
     ///
     /// Work that has committed by itself still gets its result stored, because a retry would repeat it otherwise.
     async fn store<D: Database>(&mut self, session: &mut Session<'_, D>, result: &str) -> Outcome<Fate, D> {
-        if let (Some(key), Some(claimer)) = (&self.plan.row, &self.writer) {
-            let stored = key.store_on_postgres(session, &self.plan.run, result, claimer).await?;
+        if let (Some(key), Some(writer)) = (&self.plan.row, &self.writer) {
+            let claimant = Claimant { run: &self.plan.run, is_joined: self.plan.is_joined };
+            let stored = key.store_on_postgres(session, claimant, result, writer).await?;
             let Some(stored) = stored else { return Err(rolled_back()) };
             self.fate = Some(stored.fate);
             self.writer = Some(stored.writer);

@@ -38,7 +38,7 @@ async fn postgres() {
     let Some(place) = &Place::postgres() else { return };
     let keys = &mut Keys::default();
     check_any_database(place, keys).await;
-    first_call_takes_five_round_trips(place, keys).await;
+    first_run_takes_round_trips(place, keys, [(Kind::Call, 5), (Kind::Lock, 5), (Kind::Job, 6)]).await;
     work_has_the_callers_lock_timeout(place, keys).await;
     endings::swallowed_error_fails(place, keys).await;
     endings::commit_is_reported_after_a_failed_statement(place, keys).await;
@@ -65,16 +65,23 @@ async fn postgres_with_partitioned_tables() {
     check_any_database(place, &mut Keys::default()).await;
 }
 
+async fn check_innodb(place: &Place) {
+    let keys = &mut Keys::default();
+    check_any_database(place, keys).await;
+    first_run_takes_round_trips(place, keys, [(Kind::Call, 10), (Kind::Lock, 10), (Kind::Job, 12)]).await;
+    work_has_the_callers_wait_on_innodb(place, keys).await;
+}
+
 #[tokio::test]
 async fn mysql() {
     let Some(place) = &Place::innodb(Flavor::MySql) else { return };
-    check_any_database(place, &mut Keys::default()).await;
+    check_innodb(place).await;
 }
 
 #[tokio::test]
 async fn mariadb() {
     let Some(place) = &Place::innodb(Flavor::MariaDb) else { return };
-    check_any_database(place, &mut Keys::default()).await;
+    check_innodb(place).await;
 }
 
 #[tokio::test]
@@ -82,12 +89,14 @@ async fn sqlite() {
     check_any_database(&Place::sqlite(), &mut Keys::default()).await;
 }
 
-async fn first_call_takes_five_round_trips(place: &Place, keys: &mut Keys) {
-    for (kind, expected) in [(Kind::Call, 5), (Kind::Lock, 5), (Kind::Job, 6)] {
+/// The counts include one statement of the work.
+async fn first_run_takes_round_trips(place: &Place, keys: &mut Keys, counts: [(Kind, usize); 3]) {
+    for (kind, expected) in counts {
         let db = &mut Db::connect(place).await;
         let mut call = Call::new(kind, &keys.fresh(), false, db);
         call.work(db).await;
         call.close(db).await.unwrap();
+        call.transaction.leave(db).await;
         assert_eq!(db.sent.len(), expected, "{:#?}", db.sent);
     }
 }
@@ -135,6 +144,21 @@ async fn work_has_the_callers_lock_timeout(place: &Place, keys: &mut Keys) {
         assert_eq!(db.value(limits).await, "1h 2min");
         call.close(db).await.unwrap();
         assert_eq!(db.value(limits).await, "1h 0");
+    }
+}
+
+/// Our limit is 120 s. The driver prepares each statement once, so this also shows that none keeps an earlier setting.
+async fn work_has_the_callers_wait_on_innodb(place: &Place, keys: &mut Keys) {
+    let db = &mut Db::connect(place).await;
+    for wait in ["50", "3600", "120", "121"] {
+        db.run(&format!("SET SESSION innodb_lock_wait_timeout = {wait}")).await;
+        for kind in Kind::ALL {
+            let mut call = Call::new(kind, &keys.fresh(), false, db);
+            call.work(db).await;
+            assert_eq!(db.value("SELECT CAST(@@innodb_lock_wait_timeout AS CHAR)").await, wait);
+            call.close(db).await.unwrap();
+            call.transaction.leave(db).await;
+        }
     }
 }
 
