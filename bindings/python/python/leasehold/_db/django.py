@@ -10,9 +10,11 @@ from typing import Any
 from leasehold._db.blocking import BlockingLink, run_blocking
 from leasehold._db.django_watch import Watch
 from leasehold._db.link import Outer, despite_callbacks, lost_connection, refusal
+from leasehold._fence import Dialect
 from leasehold.errors import Busy
 
-_DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
+DIALECTS: dict[str, Dialect] = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
+"""By the connection's vendor."""
 
 
 class _Hook:
@@ -53,9 +55,9 @@ class Django(BlockingLink):
         super().__init__(connection)
         self._connection = connection
         self._atomic: Any = None
-        if connection.vendor not in _DIALECTS:
+        if connection.vendor not in DIALECTS:
             raise refusal(f"`db` does not support {connection.vendor}", "use PostgreSQL, MySQL, MariaDB or SQLite")
-        self.dialect = _DIALECTS[connection.vendor]
+        self.dialect = DIALECTS[connection.vendor]
 
     def inspect(self, outer: Outer | None) -> None:
         super().inspect(outer)

@@ -5,24 +5,24 @@ from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 from django.db.migrations import CreateModel
 from django.db.migrations.state import ProjectState
 
+from leasehold._db.django import DIALECTS
 from leasehold._db.table import done_table
-from leasehold._fence import Dialect, fence_table
+from leasehold._fence import fence_table
 
-_DIALECTS: dict[str, Dialect] = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
 _STATEMENTS = {"leasehold_done": done_table, "leasehold_fence": fence_table}
 
 
 def create_table(editor: BaseDatabaseSchemaEditor, table: str) -> None:
     """Creates a table unless it exists."""
     connection = editor.connection
-    if connection.vendor not in _DIALECTS:
+    if connection.vendor not in DIALECTS:
         raise ImproperlyConfigured(
             f"leasehold.django needs PostgreSQL, MySQL, MariaDB or SQLite, and the database {connection.alias!r} is "
             f"{connection.vendor}: make a router's allow_migrate return False there for the app label 'leasehold'"
         )
     # IF NOT EXISTS is not enough: PostgreSQL refuses CREATE INDEX if another role owns the table.
     if editor.collect_sql or table not in connection.introspection.table_names():
-        statement = _STATEMENTS[table](_DIALECTS[connection.vendor])
+        statement = _STATEMENTS[table](DIALECTS[connection.vendor])
         editor.execute(statement.strip(), params=None)
 
 
