@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
 from leasehold import _grants, _native
 from leasehold._db import owners
-from leasehold._db.link import Link, Outer, only_logged, refusal
+from leasehold._db.link import Link, Outer, refusal, run_end_steps
 from leasehold._db.pause import Pause
 from leasehold._names import Named
 from leasehold.errors import ConfigError, LeaseLost
@@ -88,7 +88,13 @@ class KeptLocks:
         self.mutex = threading.RLock()
         self.by_key: dict[_Key, _Kept] = {}
         self.by_outer: dict[Outer, list[_Kept]] = {}
-        self.changed: Future[None] = Future()
+        self._changed: Future[None] | None = None
+
+    def next_change(self) -> Future[None]:
+        """Returns the event that `settle` will set. The caller holds the mutex."""
+        if self._changed is None:
+            self._changed = Future()
+        return self._changed
 
     def follow(self, outer: Outer, link: Link) -> None:
         """Lets a transaction keep leases, and releases them after its end."""
@@ -99,15 +105,15 @@ class KeptLocks:
 
     def _drop(self, outer: Outer) -> list[_native.Lease]:
         with self.mutex:
-            ended = self.by_outer.pop(outer, [])
+            if not (ended := self.by_outer.pop(outer, None)):
+                return []
             for kept in ended:
                 kept.outers.discard(outer)
             return self.settle(ended)
 
     async def _end(self, outer: Outer, link: Link, is_committed: bool) -> None:
-        async with contextlib.AsyncExitStack() as stack:
-            for lease in self._drop(outer):
-                stack.push_async_callback(only_logged, partial(release, link, lease), is_committed)
+        if leases := self._drop(outer):
+            await run_end_steps([partial(release, link, lease) for lease in leases], is_committed)
 
     def abandon(self, outer: Outer) -> None:
         """Releases the leases of a transaction that can no longer commit, in the background."""
@@ -121,9 +127,9 @@ class KeptLocks:
             for key in kept.keys:
                 if self.by_key.get(key) is kept:
                     del self.by_key[key]
-        event = self.changed
-        self.changed = Future()
-        event.set_result(None)
+        if (event := self._changed) is not None:
+            self._changed = None
+            event.set_result(None)
         return [kept.lease for kept in unused if kept.lease is not None]
 
 
@@ -213,7 +219,7 @@ class Block:
                 self._take(found)
                 return None
             elif (left := self._time_left()) is None or left > 0:
-                return Pause(self._locks.changed, left)
+                return Pause(self._locks.next_change(), left)
             else:
                 self._has_given_up = True
             self._own = _Kept(self._keys, [self])

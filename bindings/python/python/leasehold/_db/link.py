@@ -135,12 +135,22 @@ class Outer:
         self.leases.clear()
         self.works.clear()
         self.finished.clear()
-        # The stack runs them last to first.
-        async with contextlib.AsyncExitStack() as stack:
-            for step in [*self.lease_ends, lambda _: self._give_back(self.is_clean), *self.last_statements]:
-                stack.push_async_callback(only_logged, step, is_committed)
-            self.lease_ends.clear()
-            self.last_statements.clear()
+        steps = [*self.lease_ends, lambda _: self._give_back(self.is_clean), *self.last_statements]
+        self.lease_ends.clear()
+        self.last_statements.clear()
+        await run_end_steps(steps, is_committed)
+
+
+async def run_end_steps(steps: Sequence[EndStep], is_committed: bool) -> None:
+    """Runs all the steps, last to first. Only an interrupt is raised, and only after the remaining steps."""
+    interrupts = []
+    for step in reversed(steps):
+        try:
+            await only_logged(step, is_committed)
+        except BaseException as interrupt:
+            interrupts.append(interrupt)
+    if interrupts:
+        raise interrupts.pop()
 
 
 async def only_logged(step: EndStep, is_committed: bool) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import os
 import weakref
+from concurrent.futures import Future
 from contextvars import ContextVar
 from types import FrameType
 from typing import TYPE_CHECKING
@@ -40,8 +41,7 @@ def _shared_connection() -> ConfigError:
 
 def _inherited() -> list[Work]:
     """A forked child inherits the context too, but the transactions stay its parent's."""
-    works = (reference() for reference in _entered.get())
-    return [work for work in works if work is not None and work.process == os.getpid()]
+    return [work for each in _entered.get() if (work := each()) is not None and work.process == os.getpid()]
 
 
 def around() -> list[Work]:
@@ -49,21 +49,22 @@ def around() -> list[Work]:
 
     That is work which is running, and the caller's own earlier work in a joined transaction that is still open.
     """
-    if not _entered.get():
+    if not _entered.get() or not (inherited := _inherited()):
         return []
     caller = _grants.caller()
-    return [work for work in _inherited() if work.is_running or (work.caller == caller and work.awaits_commit)]
+    return [work for work in inherited if work.is_running or (work.caller == caller and work.awaits_commit)]
 
 
 def enclosing(link: Link) -> Work | None:
     """Returns the innermost work on the link's connection that the caller acts for. Refuses anybody else."""
+    if (user := _users.get(link.id)) is None:
+        return None
     inherited = _inherited()
     parent = None
-    user = _users.get(link.id)
     while user is not None and user is not parent and user.is_running and (user in inherited or user.is_handed_on):
         parent = user
         user = _users.get(parent)
-    if parent is None and user is not None:
+    if parent is None:
         raise _shared_connection()
     return parent
 
@@ -81,20 +82,25 @@ async def claim(work: Work) -> None:
             "the work around this call has ended while the call waited for their connection",
             "await the call inside that work, or give it a connection of its own",
         )
-    earlier = [each for each in _inherited() if each.is_claimed]
-    # One piece of work is enough to stand for a joined transaction, which may have thousands.
-    joined = {each.outer: each for each in around() if not each.is_claimed}
+    if earlier := _inherited():
+        # One piece of work is enough to stand for a joined transaction, which may have thousands.
+        joined = {each.outer: each for each in around() if not each.is_claimed}
+        earlier = [*joined.values(), *(each for each in earlier if each.is_claimed)]
     work.is_claimed = True
-    _entered.set(tuple(map(weakref.ref, [*joined.values(), *earlier, work])))
+    _entered.set(tuple(map(weakref.ref, [*earlier, work])))
 
 
 async def _take_turn(parent: Work, work: Work) -> bool:
     """Returns `False` if the wait would keep the present user from finishing."""
-    thread, task = _grants.caller()
     while (user := _users.setdefault(parent, work)) is not work:
+        thread, task = _grants.caller()
         if user is parent or user.caller == (thread, task) or (user.caller[0] == thread and not work.link.is_async):
             return False
-        await work.link.pause(Pause(user.released))
+        released: Future[None] = Future()
+        user.waiters.append(released)
+        # A user that has left in the meantime may not have seen this waiter.
+        if _users.get(parent) is user:
+            await work.link.pause(Pause(released))
     return True
 
 
@@ -109,8 +115,8 @@ def release(work: Work) -> None:
     for key in (work, work.parent or work.link.id):
         if _users.get(key) is work:
             del _users[key]
-    if not work.released.done():
-        work.released.set_result(None)
+    while work.waiters:
+        work.waiters.pop(0).set_result(None)
 
 
 def is_entered_by_pool(frame: FrameType | None) -> bool:

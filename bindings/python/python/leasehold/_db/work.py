@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import NamedTuple, TypeAlias
 
@@ -27,23 +27,11 @@ class _End(NamedTuple):
 
 
 def _text(cell: object) -> str | None:
+    if cell is None or isinstance(cell, str):
+        return cell
     if isinstance(cell, bytes | bytearray | memoryview):
         return bytes(cell).decode(errors="replace")
-    return None if cell is None else str(cell)
-
-
-class _OnError:
-    """Runs a step if its block raises. An event loop would claim the generator of an `asynccontextmanager`."""
-
-    def __init__(self, step: Callable[[BaseException], Awaitable[None]]) -> None:
-        self._step = step
-
-    async def __aenter__(self) -> None:
-        pass
-
-    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if error is not None:
-            await self._step(error)
+    return str(cell)
 
 
 class _Phases:
@@ -126,7 +114,8 @@ class Work:
         self.connection: object = None
         self.block: Block | None = None
         """The block of its lock, which ends with the work."""
-        self.released: Future[None] = Future()
+        self.waiters: list[Future[None]] = []
+        """The events of those who wait for their turn on its connection."""
         self.is_claimed = False
         self.is_attached = False
         self.is_running = False
@@ -174,11 +163,11 @@ class Work:
         """
         try:
             await self._attach(native, purpose)
-            async with self._leaving_on_error():
-                end = await self._begin()
-                if end.kind == "work" and purpose == "fences":
-                    async with self._aborting_on_error():
-                        self.link.after_fence()
+            try:
+                end = await self._begin(purpose)
+            except BaseException:
+                await self._leave()
+                raise
         except BaseException:
             if end_lease is not None:
                 await only_logged(end_lease, False)
@@ -188,30 +177,46 @@ class Work:
         if end.kind == "work":
             self.is_running = True
             return None
-        async with self._leaving_on_error():
+        try:
             await self._finish()
+        except BaseException:
+            await self._leave()
+            raise
         return end.text
 
-    async def _begin(self) -> _End:
+    async def _begin(self, purpose: Purpose) -> _End:
         try:
-            return await self._phases.run("open")
+            end = await self._phases.run("open")
         except Busy as busy:
             raise self.link.explain(busy) from busy.__cause__
+        if end.kind == "work" and purpose == "fences":
+            try:
+                self.link.after_fence()
+            except BaseException as error:
+                await self._abort(error)
+                raise
+        return end
 
     async def close(self, encode: Callable[[], str | None] | None = None) -> None:
         """Commits work that has returned, or leaves that to the joined transaction. `encode` gives a call's result."""
-        async with self._leaving_on_error():
-            async with self._aborting_on_error():
-                await owners.wait_for_nested(self)
-                # The flush gives new objects their ids and defaults, which the result may show.
-                self.link.after_work()
-                json = None if encode is None else encode()
+        try:
+            await owners.wait_for_nested(self)
+            # The flush gives new objects their ids and defaults, which the result may show.
+            self.link.after_work()
+            json = None if encode is None else encode()
+        except BaseException as error:
+            await self.abort(error)
+            raise
+        try:
             self.is_running = False
             if not self.link.is_joined:
                 # The user's callbacks run inside the commit, and may need the lease or the connection.
                 self.link.after_commit = self._finish_inside_commit
             await self._phases.run("close", json)
             await self._finish()
+        except BaseException:
+            await self._leave()
+            raise
 
     async def abort(self, error: BaseException) -> None:
         """Rolls back work that has raised."""
@@ -242,10 +247,13 @@ class Work:
     async def run_alone(self, phase: str, native: _MakeNative, purpose: Purpose) -> int:
         """Runs a transaction that has one phase and no work, and returns the number that it ends with."""
         await self._attach(native, purpose)
-        async with self._leaving_on_error():
+        try:
             end = await self._phases.run(phase)
             self._commit_automatic()
             await self._succeed()
+        except BaseException:
+            await self._leave()
+            raise
         return end.number
 
     async def _attach(self, native: _MakeNative, purpose: Purpose) -> None:
@@ -272,12 +280,6 @@ class Work:
             end = await self._phases.run("abort")
             if end.text and sys.version_info >= (3, 11):
                 error.add_note(f"leasehold: {end.text}")
-
-    def _aborting_on_error(self) -> _OnError:
-        return _OnError(self._abort)
-
-    def _leaving_on_error(self) -> _OnError:
-        return _OnError(lambda _: self._leave())
 
     async def _finish_inside_commit(self) -> None:
         await self._phases.finish_after_commit()
