@@ -174,6 +174,16 @@ def test_each_payment_is_booked_exactly_once_on_other_servers(take_payments, kin
     assert take_payments(kind, database, uses_db=True) == {}
 
 
+def test_psycopg_prepares_none_of_our_statements_behind_pgbouncer(stack):
+    address = open_ledger(stack, "pgbouncer").url
+    # They share a session of the server, where the names of their prepared statements would collide.
+    connections = [stack.enter_context(psycopg.connect(address)) for _ in range(2)]
+    client = stack.enter_context(leasehold.connect("memory:"))
+    for number, connection in enumerate(connections * 20):
+        assert client.idempotent(f"pooled:{number}", db=connection).run(lambda: "paid") == "paid"
+    assert connections[0].execute("SELECT name FROM pg_prepared_statements").fetchall() == []
+
+
 @pytest.mark.parametrize("kind", DIRECTORIES)
 def test_some_go_wrong_without_db(take_payments, kind):
     wrong = take_payments(kind, "postgres", uses_db=False)

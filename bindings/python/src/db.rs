@@ -23,6 +23,7 @@ pub(crate) fn add_constants(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let blockers = DIALECTS.iter().filter_map(|(name, dialect)| Some((*name, db::blockers(*dialect)?)));
     module.add("DONE_SQL", BTreeMap::from(tables))?;
     module.add("BLOCKERS_SQL", blockers.collect::<BTreeMap<_, _>>())?;
+    module.add("PROCESS_SQL", db::POSTGRES_PROCESS)?;
     module.add("DATABASE_CODE", Code::DATABASE.to_string())
 }
 

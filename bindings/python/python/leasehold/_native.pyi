@@ -12,6 +12,7 @@ __all__ = [
     "DONE_SQL",
     "FENCE_SQL",
     "MYSQL_HIGHEST_TOKEN",
+    "PROCESS_SQL",
     "STALE_TOKEN_CODE",
     "VERSION",
     "Call",
@@ -54,6 +55,7 @@ MYSQL_HIGHEST_TOKEN: str
 DATABASE_CODE: str
 DONE_SQL: dict[str, str]
 BLOCKERS_SQL: dict[str, str]
+PROCESS_SQL: str
 
 def seconds(value: _Duration) -> float: ...
 def no_connection(name: str, waited: float) -> Exception: ...

@@ -21,8 +21,8 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Error, LockName, Result};
 use leasehold_fence::work::{self, Row, RowAccess, Stop};
 pub use leasehold_fence::work::{
-    Dialect, Failure, Placeholders, Reply, Statement, StatementKind, blockers, done_table, fence_table,
-    restore_limits,
+    Dialect, Failure, POSTGRES_PROCESS, Placeholders, Reply, Statement, StatementKind, blockers, done_table,
+    fence_table, restore_limits,
 };
 
 use self::relay::{DriverError, Relay};

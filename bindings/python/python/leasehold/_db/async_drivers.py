@@ -9,9 +9,10 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from leasehold import _native
-from leasehold._db.dbapi import check_psycopg, open_transaction
+from leasehold._db.dbapi import open_transaction
 from leasehold._db.link import Link, Outer, lost_connection, refusal
 from leasehold._db.pause import Pause
+from leasehold._db.psycopg import Preparing, check_psycopg
 
 _T = TypeVar("_T")
 
@@ -167,11 +168,16 @@ class AsyncPsycopg(_AsyncDriver):
         return psycopg.AsyncCursor(self._connection, row_factory=psycopg.rows.tuple_row)
 
     async def fetch(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
+        preparing = Preparing.of(self._connection)
         with self._suspending():
             async with self._cursor() as cursor:
-                # A prepared statement does not survive PgBouncer's transaction mode.
-                await cursor.execute(sql, parameters, prepare=False)
-                return list(await cursor.fetchall())
+                await cursor.execute(sql, parameters, prepare=preparing.option)
+                rows = list(await cursor.fetchall())
+                if preparing.count_query(self._connection):
+                    await cursor.execute(_native.PROCESS_SQL, prepare=False)
+                    (process,) = await cursor.fetchone()
+                    preparing.note_process(self._connection, process)
+                return rows
 
     async def execute(self, sql: str, parameters: Sequence[str]) -> int:
         with self._suspending():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -22,14 +23,25 @@ DIALECTS = {
 }
 """By package."""
 
+POSTGRES_IN_TRANSACTION = (1, 2, 3)
+"""The states of libpq: active, in a transaction, and in a failed one."""
+
 _MYSQL_IN_TRANSACTION = 1568
 
 
 def driver_of(connection: object) -> str | None:
     """Returns the package of a blocking connection, or `None` for anything else, such as a cursor or a pool."""
+    kind: type = type(connection)
+    if (driver := _driver_of_type(kind)) is None:
+        return None
     if not hasattr(connection, "rollback") or hasattr(connection, "__aenter__") or getattr(connection, "async_", False):
         return None
-    packages = (kind.__module__.partition(".")[0] for kind in type(connection).__mro__)
+    return driver
+
+
+@functools.lru_cache(maxsize=64)
+def _driver_of_type(kind: type) -> str | None:
+    packages = (base.__module__.partition(".")[0] for base in kind.__mro__)
     return next((package for package in packages if package in DIALECTS), None)
 
 
@@ -42,12 +54,6 @@ def open_transaction() -> ConfigError:
     )
 
 
-def check_psycopg(connection: Any) -> None:
-    """Refuses a connection of psycopg, blocking or async, that `db` cannot use."""
-    if not connection.closed and connection.pgconn.pipeline_status:
-        raise refusal("`db` does not work in psycopg's pipeline mode", "open the pipeline inside the work")
-
-
 class DbApi(BlockingLink):
     """A connection of one of the drivers."""
 
@@ -57,6 +63,8 @@ class DbApi(BlockingLink):
         self._driver = driver
         self._had_autocommit = False
         self._has_begun = False
+        self._is_left_idle = False
+        """Whether it has committed, and no statement follows that could begin another transaction."""
         self.dialect = DIALECTS[driver]
         self.placeholders = "?" if driver == "sqlite3" else "%"
 
@@ -65,8 +73,6 @@ class DbApi(BlockingLink):
         connection = self._connection
         if self._driver == "sqlite3" and getattr(connection, "autocommit", None) is False:
             raise refusal("with `autocommit=False`, sqlite3 always has an open transaction", "connect without it")
-        if self._driver == "psycopg":
-            check_psycopg(connection)
         if not self.is_joined and self._is_in_transaction():
             raise open_transaction()
 
@@ -75,9 +81,8 @@ class DbApi(BlockingLink):
         match self._driver:
             case "sqlite3":
                 return bool(self._connection.in_transaction)
-            case "psycopg" | "psycopg2":
-                # Active, in a transaction, or in a failed one.
-                return self._connection.info.transaction_status in (1, 2, 3)
+            case "psycopg2":
+                return self._connection.info.transaction_status in POSTGRES_IN_TRANSACTION
             case "pg8000":
                 return bool(self._connection._in_transaction)
         return None
@@ -101,9 +106,12 @@ class DbApi(BlockingLink):
     def _borrow(self, outer: Outer) -> None:
         if self.dialect == "mysql":
             self._check_mysql_is_idle()
-        elif self.dialect == "postgres":
+        elif self._is_in_transaction():
+            # Another thread has begun it during the wait for the lease.
+            raise open_transaction()
+        elif self.dialect == "postgres" and self._connection.autocommit:
             # The driver then begins by itself, with the isolation level that the user has set on the connection.
-            self._had_autocommit = self._connection.autocommit
+            self._had_autocommit = True
             self._connection.autocommit = False
 
     def _check_mysql_is_idle(self) -> None:
@@ -121,8 +129,8 @@ class DbApi(BlockingLink):
         is_restored = False
         try:
             if is_clean:
-                # A statement after the commit may have begun another transaction.
-                self._connection.rollback()
+                if not self._is_left_idle:
+                    self._connection.rollback()
                 if self._had_autocommit:
                     self._connection.autocommit = True
                 is_restored = True
@@ -138,8 +146,6 @@ class DbApi(BlockingLink):
         """Returns a cursor that gives tuples, whatever the connection's default is."""
         driver = sys.modules[self._driver]
         match self._driver:
-            case "psycopg":
-                return driver.Cursor(self._connection, row_factory=driver.rows.tuple_row)
             case "psycopg2":
                 return self._connection.cursor(cursor_factory=driver.extensions.cursor)
             case "pymysql" | "MySQLdb":
@@ -149,27 +155,26 @@ class DbApi(BlockingLink):
             cursor.row_factory = None
         return cursor
 
-    def _execute(self, cursor: Any, sql: str, parameters: Sequence[str]) -> None:
-        # A prepared statement does not survive PgBouncer's transaction mode.
-        cursor.execute(sql, tuple(parameters), **({"prepare": False} if self._driver == "psycopg" else {}))
-
     def query(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
         with contextlib.closing(self._cursor()) as cursor:
-            self._execute(cursor, sql, parameters)
+            cursor.execute(sql, tuple(parameters))
             return list(cursor.fetchall())
 
     def change(self, sql: str, parameters: Sequence[str]) -> int:
         with contextlib.closing(self._cursor()) as cursor:
-            self._execute(cursor, sql, parameters)
+            cursor.execute(sql, tuple(parameters))
             return int(cursor.rowcount)
 
     def begin(self, sql: str) -> None:
+        self._is_left_idle = False
         if self.is_joined or self.dialect != "postgres":
             self.change(sql, ())
         self._has_begun = True
 
     def commit(self, sql: str) -> None:
         self._end(sql, self._connection.commit)
+        # Nested work reads its row back after the commit.
+        self._is_left_idle = self.outer is not None and not self.outer.last_statements
 
     def rollback(self, sql: str) -> None:
         try:

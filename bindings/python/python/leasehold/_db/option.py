@@ -14,6 +14,7 @@ from leasehold._db.async_drivers import Asyncpg, AsyncPsycopg
 from leasehold._db.dbapi import DbApi, driver_of
 from leasehold._db.django import Django
 from leasehold._db.link import Link, refusal
+from leasehold._db.psycopg import Psycopg
 from leasehold._db.session import link_of_session
 from leasehold._db.sqlalchemy import Core
 from leasehold._fence import is_instance
@@ -40,6 +41,10 @@ def _is_of_library(kind: type) -> bool:
 
 
 def _blocking(db: Any) -> Callable[[], Link] | None:
+    if (driver := driver_of(db)) == "psycopg":
+        return lambda: Psycopg(db)
+    if driver is not None:
+        return lambda: DbApi(db, driver)
     versions.check(db)
     if is_instance(db, "sqlalchemy.orm", "scoped_session"):
         return lambda: link_of_session(db(), None)
@@ -51,8 +56,6 @@ def _blocking(db: Any) -> Callable[[], Link] | None:
         db, "django.db.backends.base.base", "BaseDatabaseWrapper"
     ):
         return lambda: Django(db)
-    if (driver := driver_of(db)) is not None:
-        return lambda: DbApi(db, driver)
     return None
 
 
