@@ -35,14 +35,19 @@ pub fn excess_with_headroom<T>(records: &[T], kind: impl Fn(&T) -> Option<Record
 /// Returns the SQL statement that removes the [`excess`] of one lock from `table`. Both parameters are the lock's name.
 #[must_use]
 pub fn trim_statement(table: &str) -> String {
-    let kept = MAX_RECORDS - NEWEST_RECORDS;
+    let excess = excess_query(table, "?");
     // MySQL needs the derived tables, and the outer test of the name in order to use the index.
+    format!("DELETE FROM {table} WHERE name = ? AND id IN (SELECT id FROM ({excess}) excess)")
+}
+
+/// Returns the SQL query for the ids of the [`excess`] in `table`. `name` is an SQL expression for the lock's name.
+#[must_use]
+pub fn excess_query(table: &str, name: &str) -> String {
+    let kept = MAX_RECORDS - NEWEST_RECORDS;
     format!(
-        "DELETE FROM {table} WHERE name = ? AND id IN (SELECT id FROM (
-           SELECT id FROM (
-             SELECT id, kind FROM {table} WHERE name = ? ORDER BY id DESC LIMIT {MAX_RECORDS} OFFSET {NEWEST_RECORDS}
-           ) older ORDER BY kind = 'skip', id DESC LIMIT {MAX_RECORDS} OFFSET {kept}
-         ) excess)"
+        "SELECT id FROM (
+           SELECT id, kind FROM {table} WHERE name = {name} ORDER BY id DESC LIMIT {MAX_RECORDS} OFFSET {NEWEST_RECORDS}
+         ) older ORDER BY kind = 'skip', id DESC LIMIT {MAX_RECORDS} OFFSET {kept}"
     )
 }
 

@@ -7,10 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, GateSql, Hosts, ListenCallback, Pace, Result, Shortcuts, Statement};
+use leasehold_sql::{
+    Database, Dialect, GateSql, Hosts, LedgerSql, ListenCallback, Pace, Result, Shortcuts, Statement,
+};
 
 use crate::conn::{Connector, PostgresLink};
-use crate::dialect::{CHANNEL, DIALECT, GATE, RELAXED_COMMIT, SHORTCUTS};
+use crate::dialect::{CHANNEL, DIALECT, GATE, LEDGER, RELAXED_COMMIT, SHORTCUTS};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
@@ -29,6 +31,7 @@ impl Database for Postgres {
     type Connection = PostgresLink;
 
     const DIALECT: Dialect = DIALECT;
+    const LEDGER: Option<LedgerSql> = Some(LEDGER);
     const SHORTCUTS: Option<Shortcuts> = Some(SHORTCUTS);
     const GATE: Option<GateSql> = Some(GATE);
     const RELAXED_COMMIT: Option<&'static str> = Some(RELAXED_COMMIT);

@@ -1,6 +1,6 @@
 //! PostgreSQL's SQL dialect.
 
-use leasehold_sql::{Dialect, GateSql, Migration, ShedlockSql, Shortcuts};
+use leasehold_sql::{Dialect, GateSql, LedgerSql, Migration, ShedlockSql, Shortcuts};
 
 /// The prefix of a notification channel's name. The listener id follows it.
 pub(crate) const CHANNEL: &str = "leasehold_";
@@ -44,6 +44,17 @@ pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
                   set_config('lock_timeout', '1000', true)
            FROM {t}name WHERE name = $1 FOR UPDATE",
     durable: durable!(),
+};
+
+pub(crate) const LEDGER: LedgerSql = LedgerSql {
+    lock_names: include_str!("ledger/lock_names.sql"),
+    list_markers: include_str!("ledger/list_markers.sql"),
+    read_marker: include_str!("ledger/read_marker.sql"),
+    reserve_marker: include_str!("ledger/reserve_marker.sql"),
+    remove_marker: include_str!("ledger/remove_marker.sql"),
+    put_marker: include_str!("ledger/put_marker.sql"),
+    append_record: include_str!("ledger/append_record.sql"),
+    trim_records: include_str!("ledger/trim_records.sql"),
 };
 
 pub(crate) const DIALECT: Dialect = Dialect {

@@ -20,9 +20,10 @@ use self::migrate::FirstReads;
 use self::pipeline::Pipelines;
 use self::pool::{Pool, PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
+use crate::schema::arrays::{ArrayQueries, arrays};
 use crate::schema::queries::Queries;
 use crate::schema::shedlock::Shedlock;
-use crate::schema::statement::{Row, Statement};
+use crate::schema::statement::{Row, Statement, Value};
 use crate::schema::sweep::SweepQueries;
 
 /// The delay before retrying after a conflict.
@@ -37,6 +38,8 @@ const TEST_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Client<D: Database> {
     pub(crate) pool: Arc<Pool<D>>,
     pub(crate) queries: Queries,
+    /// If the database has these, they replace the queries for markers and for new records.
+    pub(crate) arrays: Option<ArrayQueries>,
     pub(crate) sweeps: SweepQueries,
     /// The statements for ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<Shedlock>,
@@ -51,6 +54,7 @@ impl<D: Database> Client<D> {
     pub(crate) fn new(database: D, clock: Clock) -> Self {
         Self {
             queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
+            arrays: D::LEDGER.map(|sql| ArrayQueries::new(&sql, &D::DIALECT, database.tables())),
             sweeps: SweepQueries::new(&D::DIALECT, database.tables()),
             shedlock: database
                 .shedlock()
@@ -59,7 +63,7 @@ impl<D: Database> Client<D> {
             clock,
             migrated: OnceCell::new(),
             first_reads: FirstReads::default(),
-            pipelines: Pipelines::default(),
+            pipelines: Pipelines::new(),
         }
     }
 
@@ -127,9 +131,15 @@ impl<D: Database> Client<D> {
     }
 
     /// Returns the statements that lock these queues against other writers. The order prevents deadlocks.
-    pub(crate) fn lock_name_rows(&self, names: &BTreeSet<&LockName>) -> impl Iterator<Item = Statement> {
+    pub(crate) fn lock_name_rows(&self, names: &BTreeSet<&LockName>) -> Vec<Statement> {
+        let values = || names.iter().map(|name| Value::from(name.as_str()));
+        if let Some(queries) = &self.arrays
+            && !names.is_empty()
+        {
+            return vec![Statement::new(&queries.lock_names, arrays(values().map(|name| [name])))];
+        }
         let take = [&self.queries.insert_locks, &self.queries.lock_rows];
-        take.into_iter().filter_map(|text| text.of_each(names.iter().map(|name| name.as_str().into())))
+        take.into_iter().filter_map(|text| text.of_each(values())).collect()
     }
 
     /// Runs `writes` and commits.

@@ -1,45 +1,44 @@
 //! The ledger: markers and records, stored alongside claims.
 
 pub(crate) mod combined;
+mod parts;
 
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS, MAX_RECORD_BYTES};
+use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS};
 use leasehold_core::store_support::trial_marker;
 use leasehold_core::{
     BootTime, Clock, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Removal,
 };
 
+use self::parts::Parts;
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::conn::pipeline::Kind;
 use crate::error::{Failure, Result};
-use crate::schema::queries::Queries;
+use crate::schema::arrays::Part;
 use crate::schema::rows::{micros, number};
-use crate::schema::statement::{Row, Statement, Value};
+use crate::schema::statement::{Row, Statement};
 use crate::schema::sweep::PAGE;
-
-/// The number of statements that create a marker. The second returns the one that was there.
-const PUT_STATEMENTS: usize = 3;
 
 /// The response to a transaction.
 struct Written {
-    /// The rows of each statement.
+    /// The rows of each part.
     results: Vec<Vec<Row>>,
     /// When the first attempt began, if an earlier attempt than the last may have committed.
     repeated_since: Option<BootTime>,
 }
 
 impl Written {
-    fn take_row(&mut self, statement: usize) -> Option<Row> {
-        self.results.get_mut(statement)?.pop()
+    fn take_row(&mut self, part: usize) -> Option<Row> {
+        self.results.get_mut(part)?.pop()
     }
 
-    /// Returns the outcome of a marker whose [statements](put_statements) began at this index.
+    /// Returns the outcome of a [new marker](Parts::put_marker) whose result has this index.
     fn outcome(&mut self, index: usize, marker: &Marker) -> Result<MarkerOutcome> {
-        let Some(existing) = self.take_row(index + 1) else { return Ok(MarkerOutcome::Made) };
+        let Some(existing) = self.take_row(index) else { return Ok(MarkerOutcome::Made) };
         let existing = decode_marker(existing, marker.kind, &marker.name)?;
         // An equal marker that this owner made less than a round trip before the call passes for this one.
         let is_own = (&existing.by, &existing.text) == (&marker.by, &marker.text)
@@ -53,12 +52,12 @@ async fn write<D: Database>(
     client: &Arc<Client<D>>,
     kind: Kind,
     names: &[LockName],
-    statements: Vec<Statement>,
+    parts: Vec<Part>,
 ) -> Result<Written> {
     let started = Clock::system().now();
     let deadline = client.retry_deadline().await?;
     let mut repeated_since = None;
-    let mut response = client.send(kind, names, statements.clone()).await.flatten();
+    let mut response = client.send(kind, names, parts.clone()).await.flatten();
     loop {
         let failure = match response {
             Ok(results) => return Ok(Written { results, repeated_since }),
@@ -68,35 +67,20 @@ async fn write<D: Database>(
         let was_blocked = failure.is_row_lock();
         deadline.sleep_or_fail(if repeated_since.is_some() { failure.unknown() } else { failure }).await?;
         response = if was_blocked {
-            client.send_apart(kind, names, statements.clone()).await.flatten()
+            client.send_apart(kind, names, parts.clone()).await.flatten()
         } else {
-            client.send(kind, names, statements.clone()).await.flatten()
+            client.send(kind, names, parts.clone()).await.flatten()
         };
     }
-}
-
-fn marker_id(kind: MarkerKind, name: &LockName, key: &str) -> Vec<Value> {
-    vec![kind.word().into(), name.as_str().into(), key.into()]
-}
-
-fn put_statements(queries: &Queries, marker: &Marker) -> Result<[Statement; PUT_STATEMENTS]> {
-    let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
-    Failure::check_limit(text.len(), MAX_MARKER_BYTES, "bytes in a marker")?;
-    let id = marker_id(*kind, name, key);
-    let values = [&id[..], &[by.into(), text.into(), micros(*lasting)], &id[..]].concat();
-    Ok([
-        Statement::new(&queries.delete_expired_marker, id.clone()),
-        Statement::new(&queries.lock_marker, id),
-        Statement::new(&queries.put_marker, values),
-    ])
 }
 
 pub(crate) async fn put_marker<D: Database>(
     client: &Arc<Client<D>>,
     marker: &Marker,
 ) -> Result<MarkerOutcome> {
-    let statements = put_statements(&client.queries, marker)?.into();
-    write(client, Kind::Write, slice::from_ref(&marker.name), statements).await?.outcome(0, marker)
+    let mut parts = Parts::new(client);
+    let existing = parts.put_marker(marker)?;
+    write(client, Kind::Write, slice::from_ref(&marker.name), parts.all).await?.outcome(existing, marker)
 }
 
 pub(crate) async fn change_markers<D: Database>(
@@ -104,39 +88,29 @@ pub(crate) async fn change_markers<D: Database>(
     removals: &[Removal],
     markers: &[Marker],
 ) -> Result<Vec<MarkerOutcome>> {
-    let queries = &client.queries;
-    let remove = |Removal { kind, name, key, text, .. }: &Removal| {
-        let mut values = marker_id(*kind, name, key);
-        values.extend(text.as_ref().map(Value::from));
-        Statement::new(
-            if text.is_some() { &queries.delete_marker_with_text } else { &queries.delete_marker },
-            values,
-        )
-    };
-    let mut statements: Vec<_> = removals.iter().map(remove).collect();
-    for marker in markers {
-        statements.extend(put_statements(queries, marker)?);
+    let mut parts = Parts::new(client);
+    for removal in removals {
+        parts.remove_marker(removal);
     }
-    if statements.is_empty() {
+    let indexes = markers.iter().map(|marker| parts.put_marker(marker)).collect::<Result<Vec<_>>>()?;
+    if parts.all.is_empty() {
         return Ok(Vec::new());
     }
     let names = removals.iter().map(|removal| &removal.name).chain(markers.iter().map(|marker| &marker.name));
-    let mut written = write(client, Kind::Write, &Vec::from_iter(names.cloned()), statements).await?;
-    let indexes = (removals.len()..).step_by(PUT_STATEMENTS);
-    indexes.zip(markers).map(|(index, marker)| written.outcome(index, marker)).collect()
+    let mut written = write(client, Kind::Write, &Vec::from_iter(names.cloned()), parts.all).await?;
+    indexes.into_iter().zip(markers).map(|(index, marker)| written.outcome(index, marker)).collect()
 }
 
 /// Inserts a row of each marker's size, and rolls that back. No other request has their keys, so it waits for none.
 pub(crate) async fn make_room<D: Database>(client: &Arc<Client<D>>, markers: &[Marker]) -> Result<()> {
-    let mut statements = Vec::new();
-    for marker in markers {
-        let [_, _, insert] = put_statements(&client.queries, &trial_marker(marker, fastrand::usize(..)))?;
-        statements.push(insert);
-    }
-    if statements.is_empty() {
+    if markers.is_empty() {
         return Ok(());
     }
-    write(client, Kind::Trial, &[], statements).await.map(drop)
+    let mut parts = Parts::new(client);
+    for marker in markers {
+        parts.insert_marker(&trial_marker(marker, fastrand::usize(..)))?;
+    }
+    write(client, Kind::Trial, &[], parts.all).await.map(drop)
 }
 
 pub(crate) async fn remove_marker<D: Database>(
@@ -145,25 +119,15 @@ pub(crate) async fn remove_marker<D: Database>(
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let texts = [&client.queries.has_marker, &client.queries.delete_marker];
-    let statements = texts.map(|text| Statement::new(text, marker_id(kind, name, key))).into();
-    Ok(write(client, Kind::Write, slice::from_ref(name), statements).await?.take_row(0).is_some())
+    let mut parts = Parts::new(client);
+    let found = parts.take_marker(kind, name, key);
+    Ok(write(client, Kind::Write, slice::from_ref(name), parts.all).await?.take_row(found).is_some())
 }
 
 pub(crate) async fn append_record<D: Database>(client: &Arc<Client<D>>, record: &Record) -> Result<RecordId> {
-    let Record { kind, name, by, text, age: _ } = record;
-    Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
-    let queries = &client.queries;
-    let statements = vec![
-        Statement::new(&queries.lock_records, Vec::new()),
-        Statement::new(
-            &queries.put_record,
-            vec![kind.word().into(), name.as_str().into(), by.into(), text.into()],
-        ),
-        Statement::new(&queries.last_record_id, Vec::new()),
-        Statement::new(&queries.trim_records, vec![name.as_str().into(); 2]),
-    ];
-    let row = write(client, Kind::Append, slice::from_ref(name), statements).await?.take_row(2);
+    let mut parts = Parts::new(client);
+    let id = parts.append_record(record)?;
+    let row = write(client, Kind::Append, slice::from_ref(&record.name), parts.all).await?.take_row(id);
     Ok(RecordId(row.ok_or_else(|| Failure::invalid_data("a record has no id"))?.count()?))
 }
 
@@ -172,8 +136,9 @@ pub(crate) async fn markers<D: Database>(
     kind: MarkerKind,
     name: &LockName,
 ) -> Result<Vec<Marker>> {
-    let values = vec![kind.word().into(), name.as_str().into()];
-    let rows = client.read(Statement::new(&client.queries.list_markers, values)).await?;
+    let mut parts = Parts::new(client);
+    let found = parts.list_markers(kind, name);
+    let rows = client.read_all(parts.all).await?.swap_remove(found);
     Failure::check_limit(rows.len(), MAX_MARKERS, "markers of one lock")?;
     rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
@@ -185,7 +150,9 @@ pub(crate) async fn marker<D: Database>(
     name: &LockName,
     key: &str,
 ) -> Result<Vec<Marker>> {
-    let rows = client.read(Statement::new(&client.queries.read_marker, marker_id(kind, name, key))).await?;
+    let mut parts = Parts::new(client);
+    let found = parts.read_marker(kind, name, key);
+    let rows = client.read_all(parts.all).await?.swap_remove(found);
     rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
 
@@ -240,7 +207,7 @@ pub(crate) async fn remove_records<D: Database>(
             .map(|(name, age)| Statement::new(text, vec![name.as_str().into(), micros(*age)]))
             .collect()
     };
-    let counts = client.read_all(&of_each(&client.sweeps.count_records)).await?;
+    let counts = client.read_all(of_each(&client.sweeps.count_records)).await?;
     if !dry_run {
         client.write(of_each(&client.sweeps.delete_records)).await?;
     }

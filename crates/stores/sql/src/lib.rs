@@ -50,6 +50,8 @@ pub use conn::pace::Pace;
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
 #[doc(hidden)]
+pub use schema::arrays::LedgerSql;
+#[doc(hidden)]
 pub use schema::dialect::GateSql;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};
 #[doc(hidden)]

@@ -1,5 +1,6 @@
 //! The tables, the SQL that reads and writes them, and the encoding of their rows. Nothing here does I/O.
 
+pub(crate) mod arrays;
 pub(crate) mod dialect;
 pub(crate) mod queries;
 pub(crate) mod rows;

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod advisory;
+mod arrays;
 mod deployments;
 mod faults;
 mod gate;

@@ -11,6 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::conn::hosts::Hosts;
 use crate::conn::pace::Pace;
 use crate::error::{Failure, Result};
+use crate::schema::arrays::LedgerSql;
 use crate::schema::dialect::{Dialect, GateSql};
 use crate::schema::shortcuts::{Shortcuts, SingleShortcuts};
 use crate::schema::statement::{Row, Statement};
@@ -47,6 +48,10 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS). Not a stable interface.
     #[doc(hidden)]
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = None;
+
+    /// Statements that serve many requests to the ledger at once. Not a stable interface.
+    #[doc(hidden)]
+    const LEDGER: Option<LedgerSql> = None;
 
     /// The statements that keep waiters from crowding a lock's row. Not a stable interface.
     #[doc(hidden)]

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 /// Maximum requests per transaction. More would hold row locks for too long.
 pub(crate) const MAX_BATCH: usize = 64;
 /// How long a batch waits for the previous one before it starts anyway.
-const MAX_BATCH_WAIT: Duration = Duration::from_millis(20);
+pub(super) const MAX_BATCH_WAIT: Duration = Duration::from_millis(20);
 /// Maximum batches in flight. It matches the pool size.
 const MAX_IN_FLIGHT: usize = 6;
 

@@ -10,6 +10,7 @@ use crate::conn::Client;
 use crate::conn::database::{Connection as _, Database};
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
+use crate::schema::arrays::{Part, Plan};
 use crate::schema::dialect::Dialect;
 use crate::schema::statement::{Row, Statement};
 use crate::schema::{split_statements, version_insert};
@@ -20,7 +21,7 @@ const ADMINISTRATOR_HELP: &str =
     "have an administrator run the output of `leasehold init --print schema.sql` for this store";
 
 /// The queries of one caller, and the channel for their rows.
-type Read = (Vec<Statement>, oneshot::Sender<Vec<Vec<Row>>>);
+type Read = (Vec<Part>, oneshot::Sender<Vec<Vec<Row>>>);
 
 /// The reads that wait for the first connection. They travel with the check of the schema.
 #[derive(Debug, Default)]
@@ -49,10 +50,7 @@ impl<D: Database> Client<D> {
     }
 
     /// Ensures that the tables exist. Returns the rows of each query if it could be sent with that check.
-    pub(super) async fn read_with_schema_check(
-        &self,
-        queries: &[Statement],
-    ) -> Result<Option<Vec<Vec<Row>>>> {
+    pub(super) async fn read_with_schema_check(&self, queries: &[Part]) -> Result<Option<Vec<Vec<Row>>>> {
         if self.has_connected() {
             return Ok(None);
         }
@@ -70,8 +68,9 @@ impl<D: Database> Client<D> {
         let mut conn = self.pool.checkout_first().await?;
         let reads = std::mem::take(&mut *self.first_reads.0.lock().ignore_poison());
         let mut batch = vec![Statement::new(&self.queries.schema_version, Vec::new())];
-        batch.extend(reads.iter().flat_map(|(queries, _)| queries.iter().cloned()));
-        let (mut results, version) = match conn.run(&batch).await {
+        let (plan, statements) = Plan::of(reads.iter().flat_map(|(queries, _)| queries));
+        batch.extend(statements);
+        let (results, version) = match conn.run(&batch).await {
             Ok(results) => {
                 let mut results = results.into_iter();
                 let version = Self::decode_version(results.next().unwrap_or_default());
@@ -97,9 +96,10 @@ impl<D: Database> Client<D> {
                 return self.migrate().await;
             }
         }
-        if let Some(results) = &mut results {
+        if let Some(results) = results {
+            let mut results = plan.split(results)?.into_iter();
             for (queries, reply) in reads {
-                drop(reply.send(results.take(queries.len()).collect()));
+                drop(reply.send(results.by_ref().take(queries.len()).collect()));
             }
         }
         Ok(())

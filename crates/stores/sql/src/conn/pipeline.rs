@@ -1,7 +1,8 @@
 //! Requests of one round trip. Those that start together share it, on one connection.
 //!
 //! Requests that wait for no row form one pipeline. A connection that can be [shared](crate::Connection::share) sends each
-//! of them as it arrives, and on any other they are merged into one batch.
+//! of them as it arrives, and on any other they are merged into one batch. Those that arrive together also share their
+//! [array statements](crate::schema::arrays).
 //!
 //! The writes to the ledger form another pipeline, and share a transaction with its commit. A batch that the server
 //! refuses, or that waits a second for a row, is split up. So a locked row delays other locks no longer than that.
@@ -18,14 +19,15 @@ use leasehold_core::store_support::row_limits::MAX_MARKER_BYTES;
 use leasehold_core::{LockName, StoreErrorKind};
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::Sleep;
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::lane::MAX_BATCH;
+use crate::conn::lane::{MAX_BATCH, MAX_BATCH_WAIT};
 use crate::conn::pool::{PooledConnection, Priority};
 use crate::error::{Failure, Recovery, Result};
+use crate::schema::arrays::{Part, Plan};
 use crate::schema::statement::{Row, Statement, Value};
 
 /// How long a pipeline accepts requests at most. One that is slow to respond may be stuck.
@@ -34,6 +36,8 @@ const MAX_OPEN: Duration = Duration::from_millis(50);
 /// missed a merged batch would lose a whole round trip.
 const LINGER_FROM: Duration = Duration::from_millis(10);
 const LINGER: Duration = Duration::from_millis(1);
+/// While this many transactions of writes are in flight, further writes wait to form a larger batch.
+const USUAL_COMMITS: usize = 2;
 
 /// What a request does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,25 +68,25 @@ struct Call {
     /// The locks that it concerns. A [write](Kind::Write) locks their rows before its statements run.
     names: Vec<LockName>,
     /// It is not empty.
-    statements: Vec<Statement>,
+    parts: Vec<Part>,
     reply: oneshot::Sender<Response>,
 }
 
 impl Call {
     /// Returns a request, and the future of its response. Dropping that gives the request up.
-    fn new(
-        kind: Kind,
-        names: Vec<LockName>,
-        statements: Vec<Statement>,
-    ) -> (Self, impl Future<Output = Response>) {
+    fn new(kind: Kind, names: Vec<LockName>, parts: Vec<Part>) -> (Self, impl Future<Output = Response>) {
         let (reply, response) = oneshot::channel();
         let response = async { response.await.unwrap_or_else(|_| Err(Failure::shut_down())) };
-        (Self { kind, names, statements, reply }, response)
+        (Self { kind, names, parts, reply }, response)
     }
 
     fn text_bytes(&self) -> usize {
-        let values = self.statements.iter().flat_map(|statement| &statement.values);
+        let values = self.parts.iter().flat_map(Part::values);
         values.map(|value| if let Value::Text(Some(text)) = value { text.len() } else { 0 }).sum()
+    }
+
+    fn merges_with(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.parts.iter().chain(&other.parts).all(Part::is_item)
     }
 
     fn fail(self, mut failure: Failure, was_reused: bool) {
@@ -100,34 +104,46 @@ impl Call {
 }
 
 /// The newest pipeline of each sort, which may still accept requests.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Pipelines {
     commits: Mutex<Option<UnboundedSender<Call>>>,
     others: Mutex<Option<UnboundedSender<Call>>>,
+    commit_turns: Semaphore,
+}
+
+impl Pipelines {
+    pub(super) fn new() -> Self {
+        Self {
+            commits: Mutex::default(),
+            others: Mutex::default(),
+            commit_turns: Semaphore::new(USUAL_COMMITS),
+        }
+    }
+
+    /// Returns `None` if the transactions in flight are slow. The next then starts alongside them.
+    async fn commit_turn(&self) -> Option<SemaphorePermit<'_>> {
+        tokio::time::timeout(MAX_BATCH_WAIT, self.commit_turns.acquire()).await.ok()?.ok()
+    }
 }
 
 impl<D: Database> Client<D> {
     /// Runs a read-only query, with retries, and returns its rows.
-    pub(crate) async fn read(self: &Arc<Self>, query: Statement) -> Result<Vec<Row>> {
-        Ok(self.read_all(&[query]).await?.into_iter().flatten().collect())
+    pub(crate) async fn read(self: &Arc<Self>, query: impl Into<Part>) -> Result<Vec<Row>> {
+        Ok(self.read_all(vec![query.into()]).await?.into_iter().flatten().collect())
     }
 
     /// Runs read-only queries, with retries, and returns the rows of each.
-    pub(crate) async fn read_all(self: &Arc<Self>, queries: &[Statement]) -> Result<Vec<Vec<Row>>> {
-        if let Some(rows) = self.read_with_schema_check(queries).await? {
+    pub(crate) async fn read_all(self: &Arc<Self>, queries: Vec<impl Into<Part>>) -> Result<Vec<Vec<Row>>> {
+        let queries: Vec<Part> = queries.into_iter().map(Into::into).collect();
+        if let Some(rows) = self.read_with_schema_check(&queries).await? {
             return Ok(rows);
         }
-        self.retry(|| async { self.send(Kind::Read, &[], queries.to_vec()).await.flatten() }).await
+        self.retry(|| async { self.send(Kind::Read, &[], queries.clone()).await.flatten() }).await
     }
 
     /// Sends a request once. A write first locks the rows of the `names`. The tables must have been checked.
-    pub(crate) async fn send(
-        self: &Arc<Self>,
-        kind: Kind,
-        names: &[LockName],
-        statements: Vec<Statement>,
-    ) -> Response {
-        let (call, response) = Call::new(kind, names.to_vec(), statements);
+    pub(crate) async fn send(self: &Arc<Self>, kind: Kind, names: &[LockName], parts: Vec<Part>) -> Response {
+        let (call, response) = Call::new(kind, names.to_vec(), parts);
         self.enqueue(call);
         response.await
     }
@@ -137,15 +153,15 @@ impl<D: Database> Client<D> {
         self: &Arc<Self>,
         kind: Kind,
         names: &[LockName],
-        statements: Vec<Statement>,
+        parts: Vec<Part>,
     ) -> Response {
-        let (call, response) = Call::new(kind, names.to_vec(), statements);
+        let (call, response) = Call::new(kind, names.to_vec(), parts);
         self.send_alone(call);
         response.await
     }
 
     fn enqueue(self: &Arc<Self>, call: Call) {
-        let Pipelines { commits, others } = &self.pipelines;
+        let Pipelines { commits, others, .. } = &self.pipelines;
         let mut newest = if call.kind.is_committed() { commits } else { others }.lock().ignore_poison();
         let refused = match &*newest {
             Some(pipeline) => pipeline.send(call),
@@ -180,6 +196,8 @@ impl<D: Database> Client<D> {
     /// Serves one pipeline. It has a task of its own, so that a caller that gives up cancels no other's request.
     async fn serve(self: &Arc<Self>, mut calls: Vec<Call>, mut queue: UnboundedReceiver<Call>) {
         let mut closing = pin!(tokio::time::sleep(MAX_OPEN));
+        let may_grow = calls[0].kind.is_committed() && !queue.is_closed();
+        let _turn = if may_grow { self.pipelines.commit_turn().await } else { None };
         take_arrived(&mut queue, &mut calls);
         let is_urgent = calls.iter().any(|call| call.kind == Kind::Release);
         let conn = tokio::select! {
@@ -239,15 +257,21 @@ impl<D: Database> Client<D> {
         mut queue: UnboundedReceiver<Call>,
         mut closing: Pin<&mut Sleep>,
     ) {
-        let run = |shared: Option<_>, call| async move { self.run(&mut shared?, vec![call]).await };
+        let run = |shared: Option<_>, calls| async move { self.run(&mut shared?, calls).await };
         let mut running: FuturesUnordered<_> =
-            calls.into_iter().map(|call| run(conn.share(), call)).collect();
+            into_batches(calls).into_iter().map(|batch| run(conn.share(), batch)).collect();
         let mut is_reusable = true;
         loop {
             tokio::select! {
                 biased;
                 Some(call) = queue.recv() => {
-                    if self.pool.has_idle() { self.send_alone(call) } else { running.push(run(conn.share(), call)) }
+                    let mut calls = vec![call];
+                    take_arrived(&mut queue, &mut calls);
+                    if self.pool.has_idle() {
+                        self.start(calls, unbounded_channel().1);
+                    } else {
+                        running.extend(into_batches(calls).into_iter().map(|batch| run(conn.share(), batch)));
+                    }
                 }
                 ended = running.next() => {
                     let Some(succeeded) = ended else { break };
@@ -290,14 +314,17 @@ impl<D: Database> Client<D> {
     async fn run(self: &Arc<Self>, conn: &mut PooledConnection<'_, D>, mut calls: Vec<Call>) -> Option<()> {
         calls.retain(|call| !call.reply.is_closed());
         let Some(last) = calls.last().map(|call| call.kind) else { return Some(()) };
-        let batch = self.batch_of(&calls);
-        let first_result = batch.iter().position(|it| Arc::ptr_eq(&it.text, &calls[0].statements[0].text))?;
+        let (plan, statements) = Plan::of(calls.iter().flat_map(|call| &call.parts));
+        let first = statements.first()?.text.clone();
+        let batch = self.batch_of(&calls, statements);
+        let first_result = batch.iter().position(|it| Arc::ptr_eq(&it.text, &first))?;
         let idle_time = conn.idle_time();
         let send = async {
             if last == Kind::Append {
                 self.test_if_idle(conn).await?;
             }
-            conn.run_once(&batch).await
+            let results = conn.run_once(&batch).await?;
+            plan.split(results.into_iter().skip(first_result)).map_err(Failure::unknown)
         };
         let result = tokio::select! {
             biased;
@@ -306,9 +333,9 @@ impl<D: Database> Client<D> {
         };
         match result {
             Ok(results) => {
-                let mut results = results.into_iter().skip(first_result);
-                for Call { kind: _, names: _, statements, reply } in calls {
-                    drop(reply.send(Ok(Ok(results.by_ref().take(statements.len()).collect()))));
+                let mut results = results.into_iter();
+                for Call { kind: _, names: _, parts, reply } in calls {
+                    drop(reply.send(Ok(Ok(results.by_ref().take(parts.len()).collect()))));
                 }
                 return Some(());
             }
@@ -322,22 +349,34 @@ impl<D: Database> Client<D> {
     }
 
     /// Returns the statements of these requests, within the transaction that they need.
-    fn batch_of(&self, calls: &[Call]) -> Vec<Statement> {
-        let statements = calls.iter().flat_map(|call| call.statements.iter().cloned());
+    fn batch_of(&self, calls: &[Call], statements: Vec<Statement>) -> Vec<Statement> {
         if calls.iter().any(|call| call.kind.is_committed()) {
             let names: BTreeSet<_> =
                 calls.iter().filter(|call| call.kind == Kind::Write).flat_map(|call| &call.names).collect();
-            let body = self.with_commit(self.lock_name_rows(&names).chain(statements).collect(), Vec::new());
+            let mut body = self.lock_name_rows(&names);
+            body.extend(self.with_commit(statements, Vec::new()));
             let body =
                 if has_several_locks(calls) { self.pool.database.with_short_lock_waits(body) } else { body };
-            [self.begin(), body].concat()
+            self.begin().into_iter().chain(body).collect()
         } else if calls.iter().any(|call| call.kind == Kind::Trial) {
             let rollback = self.queries.rollback.iter().map(|text| Statement::new(text, Vec::new()));
             self.begin().into_iter().chain(statements).chain(rollback).collect()
         } else {
-            statements.collect()
+            statements
         }
     }
+}
+
+/// Groups the requests for a shared connection. Those of one kind that can share their statements form a batch.
+fn into_batches(calls: Vec<Call>) -> Vec<Vec<Call>> {
+    let mut batches: Vec<Vec<Call>> = Vec::new();
+    for call in calls {
+        match batches.iter_mut().rfind(|batch| batch[0].merges_with(&call)) {
+            Some(batch) if batch.len() < MAX_BATCH => batch.push(call),
+            Some(_) | None => batches.push(vec![call]),
+        }
+    }
+    batches
 }
 
 /// Returns whether some of the requests could be held up by a row that they do not need.
@@ -349,7 +388,7 @@ fn has_several_locks(calls: &[Call]) -> bool {
 fn concerns_all(failure: &Failure, calls: &[Call]) -> bool {
     let is_blocked =
         failure.recovery() == Recovery::Again && !failure.is_unknown() && has_several_locks(calls);
-    failure.kind() == StoreErrorKind::Unavailable && !is_blocked
+    failure.is_unknown() || failure.kind() == StoreErrorKind::Unavailable && !is_blocked
 }
 
 fn take_arrived(queue: &mut UnboundedReceiver<Call>, calls: &mut Vec<Call>) {

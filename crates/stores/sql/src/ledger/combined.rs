@@ -8,7 +8,8 @@ use std::time::Duration;
 use leasehold_core::{Claim, ClaimId, LockName, Marker, MarkerOutcome, UnlessMarked};
 use tokio::sync::oneshot;
 
-use super::{decode_marker, marker_id, put_statements, write};
+use super::parts::Parts;
+use super::{decode_marker, write};
 use crate::conn::database::Database;
 use crate::conn::lane::{Lane, MAX_BATCH};
 use crate::conn::pipeline::Kind;
@@ -16,8 +17,9 @@ use crate::conn::pool::Priority;
 use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
 use crate::ops::shortcuts::{Pause, ShortcutState, Statements, granted_status};
+use crate::schema::arrays::Plan;
 use crate::schema::rows::decode_token;
-use crate::schema::statement::{Row, Statement, Value};
+use crate::schema::statement::{Row, Statement};
 
 /// How long claims are declined after the server has refused a batch of them. Each refusal costs a connection.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -38,6 +40,16 @@ struct Job {
     reply: oneshot::Sender<Result<UnlessMarked>>,
 }
 
+/// The transaction of a batch. Its first parts read the marker of each claim.
+struct Transaction {
+    statements: Vec<Statement>,
+    /// The index of the plan's first statement.
+    first_result: usize,
+    plan: Plan,
+    /// The parts that return grants.
+    grants: Vec<usize>,
+}
+
 impl<D: Database> MarkedClaims<D> {
     pub(crate) fn new(context: Arc<Context<D>>) -> Arc<Self> {
         Arc::new(Self { context, lane: Lane::default(), pause: Pause::default() })
@@ -55,8 +67,10 @@ impl<D: Database> MarkedClaims<D> {
         client.pool.keep_connection(true);
         // These statements write the lock's row and wait for it, even if they grant nothing.
         if let Statements::Single(_) = shortcuts.statements {
-            let any_claim = Statement::new(&client.queries.any_claim, vec![claim.name.as_str().into()]);
-            let mut results = client.read_all(&[self.read(marker), any_claim]).await?;
+            let mut parts = Parts::new(client);
+            parts.read_marker(marker.kind, &marker.name, &marker.key);
+            parts.push(Statement::new(&client.queries.any_claim, vec![claim.name.as_str().into()]));
+            let mut results = client.read_all(parts.all).await?;
             let is_busy = results.pop().is_some_and(|rows| !rows.is_empty());
             match found(results.pop().and_then(|mut rows| rows.pop()), marker)? {
                 UnlessMarked::Declined if !is_busy => {}
@@ -106,11 +120,11 @@ impl<D: Database> MarkedClaims<D> {
         batch.retain(|job| !job.reply.is_closed());
         let firsts: BTreeMap<_, _> = batch.iter().rev().map(|job| (&job.claim.name, job)).collect();
         let jobs: Vec<&Job> = firsts.into_values().collect();
-        let Some((statements, granting)) = self.statements(shortcuts, &jobs) else {
+        let Some(transaction) = self.transaction(shortcuts, &jobs) else {
             conn.recycle();
             return Ok(BTreeMap::new());
         };
-        let result = conn.run_once(&statements).await;
+        let result = conn.run_once(&transaction.statements).await;
         conn.recycle();
         let results = match result {
             Ok(results) => results,
@@ -122,18 +136,16 @@ impl<D: Database> MarkedClaims<D> {
                 return Ok(BTreeMap::new());
             }
         };
-        let mut markers = Vec::new();
+        let results = results.into_iter().skip(transaction.first_result);
+        let mut results = transaction.plan.split(results).map_err(Failure::unknown)?;
         let mut tokens = HashMap::new();
-        for (statement, mut rows) in statements.iter().zip(results) {
-            if Arc::ptr_eq(&statement.text, &client.queries.read_marker) {
-                markers.push(rows.pop());
-            } else if Arc::ptr_eq(&statement.text, &granting) {
-                for mut row in rows {
-                    let name = row.text().map_err(Failure::unknown)?;
-                    tokens.insert(name, row.int().and_then(decode_token).map_err(Failure::unknown)?);
-                }
+        for grant in transaction.grants {
+            for mut row in std::mem::take(&mut results[grant]) {
+                let name = row.text().map_err(Failure::unknown)?;
+                tokens.insert(name, row.int().and_then(decode_token).map_err(Failure::unknown)?);
             }
         }
+        let markers = results.into_iter().map(|mut rows| rows.pop());
         let respond = |(Job { claim, marker, .. }, row): (&Job, _)| {
             let granted = tokens.get(claim.name.as_str()).map(|token| granted_status(claim, *token));
             (
@@ -144,46 +156,40 @@ impl<D: Database> MarkedClaims<D> {
         Ok(jobs.into_iter().zip(markers).map(respond).collect())
     }
 
-    /// Returns the transaction for claims with distinct and sorted names, and the text of the statements that return grants.
-    fn statements(&self, shortcuts: &ShortcutState, jobs: &[&Job]) -> Option<(Vec<Statement>, Arc<str>)> {
+    /// Returns the transaction for claims with distinct and sorted names.
+    fn transaction(&self, shortcuts: &ShortcutState, jobs: &[&Job]) -> Option<Transaction> {
         let client = &self.context.client;
-        let mut body = Vec::new();
-        let reads = jobs.iter().map(|job| self.read(&job.marker));
+        let mut parts = Parts::new(client);
+        for Job { marker, .. } in jobs {
+            parts.read_marker(marker.kind, &marker.name, &marker.key);
+        }
+        let mut grants = Vec::new();
         match &shortcuts.statements {
             Statements::Batched(queries) => {
-                body.extend(reads);
-                body.push(
-                    queries.grant_unless_marked(jobs.iter().map(|job| &job.claim), &jobs.first()?.marker),
-                );
+                let claims = jobs.iter().map(|job| &job.claim);
+                grants.push(parts.push(queries.grant_unless_marked(claims, &jobs.first()?.marker)));
             }
             Statements::Single(queries) => {
-                body.extend(
-                    client.lock_name_rows(&jobs.iter().map(|job| &job.claim.name).collect()).chain(reads),
-                );
-                body.extend(jobs.iter().flat_map(|job| queries.grant_unless_marked(&job.claim, &job.marker)));
+                for Job { claim, marker, .. } in jobs {
+                    grants.push(parts.push_all(queries.grant_unless_marked(claim, marker)));
+                }
             }
         }
-        let granting = body.last()?.text.clone();
-        body.extend(jobs.iter().map(|job| self.reserve(job)));
+        for Job { claim, marker, .. } in jobs {
+            parts.reserve_marker(marker, claim.id);
+        }
+        let (plan, body) = Plan::of(&parts.all);
+        let first = body.first()?.text.clone();
         let mut body = client.with_commit(body, Vec::new());
         if let Statements::Single(_) = shortcuts.statements {
-            body = client.pool.database.with_short_lock_waits(body);
+            let mut locked = client.lock_name_rows(&jobs.iter().map(|job| &job.claim.name).collect());
+            locked.extend(body);
+            body = client.pool.database.with_short_lock_waits(locked);
         }
-        Some(([client.begin(), body].concat(), granting))
-    }
-
-    fn read(&self, Marker { kind, name, key, .. }: &Marker) -> Statement {
-        Statement::new(&self.context.client.queries.read_marker, marker_id(*kind, name, key))
-    }
-
-    /// An expired row keeps the room, until the marker replaces it or a sweep removes it.
-    fn reserve(&self, Job { claim, marker, .. }: &Job) -> Statement {
-        let Marker { kind, name, key, by, text, .. } = marker;
-        let filler = "-".repeat(text.len());
-        let mut values: Vec<Value> = vec![kind.word().into(), key.into(), by.into(), (&filler).into()];
-        values.extend([name.as_str().into(), claim.id.to_bytes().into()]);
-        values.extend(marker_id(*kind, name, key));
-        Statement::new(&self.context.client.queries.reserve_marker, values)
+        let mut statements = client.begin();
+        statements.extend(body);
+        let first_result = statements.iter().position(|it| Arc::ptr_eq(&it.text, &first))?;
+        Some(Transaction { statements, first_result, plan, grants })
     }
 }
 
@@ -217,15 +223,15 @@ pub(crate) async fn mark_and_release<D: Database>(
     let Some(shortcuts) = context.usable_shortcuts() else {
         return Ok((super::put_marker(client, marker).await?, false));
     };
-    let mut statements = Vec::from(put_statements(&client.queries, marker)?);
-    match &shortcuts.statements {
-        Statements::Batched(queries) => statements.push(queries.release([(name, id, false)].into_iter())),
-        Statements::Single(queries) => statements.extend(queries.release(name, id, false)),
-    }
-    let last = statements.len() - 1;
-    let mut written = write(client, Kind::Write, slice::from_ref(name), statements).await?;
-    let outcome = written.outcome(0, marker).map_err(Failure::unknown)?;
-    let Some(mut row) = written.take_row(last) else {
+    let mut parts = Parts::new(client);
+    let existing = parts.put_marker(marker)?;
+    let released = match &shortcuts.statements {
+        Statements::Batched(queries) => parts.push(queries.release_item(name, id)),
+        Statements::Single(queries) => parts.push_all(queries.release(name, id, false)),
+    };
+    let mut written = write(client, Kind::Write, slice::from_ref(name), parts.all).await?;
+    let outcome = written.outcome(existing, marker).map_err(Failure::unknown)?;
+    let Some(mut row) = written.take_row(released) else {
         let is_certain = written.repeated_since.is_none();
         let uncertain = || Failure::disconnected("the reply to the release was lost").unknown();
         return if is_certain { Ok((outcome, false)) } else { Err(uncertain()) };

@@ -38,7 +38,7 @@ impl<D: Database> Context<D> {
             self.client.pool.keep_connection(false);
         }
         if is_granted
-            && kind == ClaimKind::Woken
+            && (kind == ClaimKind::Woken || claim.succeeds.is_some())
             && let Some(shortcuts) = &self.shortcuts
         {
             shortcuts.note_lease(claim.id);

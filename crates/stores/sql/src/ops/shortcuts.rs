@@ -63,7 +63,7 @@ pub(crate) struct ShortcutState {
     pub(crate) statements: Statements,
     pub(crate) contended: ContendedLocks,
     /// The leases whose releases are never settled, but worth a statement too: anchored ones that a statement has
-    /// granted, and those that were granted after a wait.
+    /// granted, and those that were granted after a wait or taken over.
     unsettled: Mutex<HashSet<ClaimId>>,
     pause: Pause,
     /// Set once transactions are known to work.
@@ -166,7 +166,7 @@ impl<D: Database> Context<D> {
             }
             (Statements::Batched(queries), Request::Release { .. }) => {
                 let statement = queries.release(each.map(|it| (it.name(), it.id(), !it.is_settled())));
-                let result = self.client.send(Kind::Release, &[], vec![statement]).await?;
+                let result = self.client.send(Kind::Release, &[], vec![statement.into()]).await?;
                 self.rows_of(shortcuts, None, result, 0)?
             }
             (Statements::Single(queries), _) if requests.len() == 1 => {

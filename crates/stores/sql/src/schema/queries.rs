@@ -20,6 +20,14 @@ const MARKER_COLUMNS: &str = "kind, name, mark_key, made_by, body, made, until_a
 const TEXT_COLUMNS: &str = "id ear host login program tag turn note shut_host shut_login shut_program shut_tag shut_note \
                             made_by";
 
+/// Returns the columns that are read of a marker, and the server's time. A text that is too long is null.
+pub(super) fn marker_columns() -> String {
+    let made_by = select_list("", "made_by", &["made_by"]);
+    format!(
+        "mark_key, {made_by}, CASE WHEN octet_length(body) <= {MAX_MARKER_BYTES} THEN body END, made, until_at, {{now}}"
+    )
+}
+
 #[derive(Debug)]
 pub(crate) struct Queries {
     pub(crate) begin: Vec<Arc<str>>,
@@ -86,10 +94,7 @@ impl Queries {
         };
         let cooldown = select_list("n.", COOLDOWN_COLUMNS, &texts);
         let made_by = select_list("", "made_by", &texts);
-        let marker = format!(
-            "SELECT mark_key, {made_by}, CASE WHEN octet_length(body) <= {MAX_MARKER_BYTES} THEN body END,
-                    made, until_at, {{now}} FROM {{t}}mark WHERE kind = ? AND name = ?"
-        );
+        let marker = format!("SELECT {} FROM {{t}}mark WHERE kind = ? AND name = ?", marker_columns());
         let one_marker = "FROM {t}mark WHERE kind = ? AND name = ? AND mark_key = ?";
         let lock_rows = format!(
             "SELECT n.name, n.version, n.last_token, n.used, {cooldown} FROM {{t}}name n

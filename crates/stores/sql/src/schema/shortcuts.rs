@@ -1,6 +1,5 @@
 //! Statements that decide the most common requests on the server, in one round trip.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use leasehold_core::store_support::row_limits::MAX_QUEUE_ENTRIES;
@@ -8,6 +7,7 @@ use leasehold_core::{
     Claim, ClaimId, LONG_WAIT, LockMode, LockName, Marker, TOMBSTONE_TTL, Token, WAITER_TTL,
 };
 
+use crate::schema::arrays::{ArrayQuery, Part, Step, arrays};
 use crate::schema::dialect::Dialect;
 use crate::schema::rows::{encode_policy, micros, number};
 use crate::schema::statement::{Statement, Value};
@@ -163,7 +163,7 @@ fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
 pub(crate) struct ShortcutQueries {
     grant: Arc<str>,
     grant_unless_marked: Arc<str>,
-    release: Arc<str>,
+    release: Arc<ArrayQuery>,
     join: Arc<str>,
     take_turn: Arc<str>,
     begin: Arc<str>,
@@ -178,7 +178,11 @@ impl ShortcutQueries {
         Self {
             grant: expand(sql.grant),
             grant_unless_marked: expand(&sql.grant.replace("{unmarked}", UNMARKED)),
-            release: expand(sql.release),
+            release: Arc::new(ArrayQuery {
+                step: Step::Release,
+                text: expand(sql.release),
+                first: Some(listener_id.into()),
+            }),
             join: expand(sql.join),
             take_turn: expand(sql.take_turn),
             begin: expand(sql.begin),
@@ -207,11 +211,13 @@ impl ShortcutQueries {
         &self,
         leases: impl Iterator<Item = (&'a LockName, ClaimId, bool)>,
     ) -> Statement {
-        let values = |(name, id, needs_tombstone): (&LockName, _, bool)| {
-            let [name, id] = lease_values(name, id);
-            [name, id, i64::from(needs_tombstone).into()]
-        };
-        self.statement(&self.release, arrays(leases.map(values)))
+        self.release
+            .statement(leases.map(|(name, id, needs_tombstone)| release_values(name, id, needs_tombstone)))
+    }
+
+    /// Returns the release of a settled lease, which shares its statement with the others of a batch.
+    pub(crate) fn release_item(&self, name: &LockName, id: ClaimId) -> Part {
+        self.release.item(release_values(name, id, false).into())
     }
 
     pub(crate) fn join(&self, claim: &Claim) -> [Statement; 4] {
@@ -253,6 +259,11 @@ fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {
     [name.as_str().into(), id.to_bytes().into()]
 }
 
+fn release_values(name: &LockName, id: ClaimId, needs_tombstone: bool) -> [Value; 3] {
+    let [name, id] = lease_values(name, id);
+    [name, id, i64::from(needs_tombstone).into()]
+}
+
 /// Returns the name, the id, the TTL, the number of tokens, the highest token seen and the deadline.
 fn turn_values(claim: &Claim) -> [Value; 6] {
     let [name, id, .., ttl, _delay, _at_least, _note, tokens, seen, not_after] = claim_values(claim);
@@ -284,38 +295,4 @@ fn claim_values(claim: &Claim) -> [Value; 18] {
         seen.map_or(0, Token::as_i64).into(),
         number(not_after.map_or(u64::MAX, |last| last.as_micros())),
     ]
-}
-
-/// Encodes each column of at least one row as the text of an array.
-fn arrays<const N: usize>(rows: impl Iterator<Item = [Value; N]>) -> [Value; N] {
-    let mut columns: [String; N] = std::array::from_fn(|_| String::new());
-    for row in rows {
-        for (text, value) in columns.iter_mut().zip(row) {
-            text.push(if text.is_empty() { '{' } else { ',' });
-            push_element(text, &value);
-        }
-    }
-    columns.map(|text| Value::Text(Some(text + "}")))
-}
-
-fn push_element(text: &mut String, value: &Value) {
-    match value {
-        Value::Int(None) | Value::Text(None) => text.push_str("NULL"),
-        Value::Int(Some(number)) => _ = write!(text, "{number}"),
-        Value::Text(Some(plain)) => {
-            text.push('"');
-            for character in plain.chars() {
-                if matches!(character, '"' | '\\') {
-                    text.push('\\');
-                }
-                text.push(character);
-            }
-            text.push('"');
-        }
-        Value::Bytes(bytes) => {
-            text.push_str(r"\\x");
-            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-            text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
-        }
-    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::{Failure, Result};
 
 /// A statement parameter.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Value {
     /// A nullable 64-bit integer.
     Int(Option<i64>),
@@ -177,6 +177,12 @@ impl Row {
             }
             _ => Err(Failure::invalid_data("a claim has no id")),
         }
+    }
+
+    /// Removes the last column, and returns it if it is a position.
+    pub(crate) fn take_position(&mut self) -> Option<usize> {
+        let Cell::Int(position) = self.0.next_back()? else { return None };
+        usize::try_from(position).ok()
     }
 
     /// Reads the next column as a nullable claim id.

@@ -20,7 +20,7 @@ pub(crate) async fn read_queue<D: Database>(
     client.ensure_schema().await?;
     let look = || client.shedlock.iter().map(|table| table.look(name));
     let batch: Vec<_> = look().chain([rows::read_statement(&client.queries, name)]).chain(look()).collect();
-    let results = client.read_all(&batch).await.map_err(|failure| client.explain_missing_table(failure))?;
+    let results = client.read_all(batch).await.map_err(|failure| client.explain_missing_table(failure))?;
     let mut results = results.into_iter();
     let before = ShedlockRow::read(client.shedlock.as_ref().and_then(|_| results.next()), name)?;
     let mut loaded = rows::load(results.next().unwrap_or_default())?;
