@@ -35,6 +35,12 @@ pub trait Combined: Send + Sync {
     ///
     /// As for an unknown outcome.
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)>;
+
+    /// Returns whether a blocking caller may send these requests through the store's [`Direct`](crate::Direct) instead.
+    /// The default is `false`, so that a store which wraps another sees them all.
+    fn allows_direct(&self) -> bool {
+        false
+    }
 }
 
 /// The result of [`Combined::claim_unless_marked`].

@@ -3,7 +3,9 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use crate::{Claim, ClaimId, Grant, LockName, Release, Result, ServerTime};
+use crate::{
+    Claim, ClaimId, Grant, LockName, Marker, MarkerOutcome, Release, Result, ServerTime, UnlessMarked,
+};
 
 /// The result of [`Direct::start_claim`] and [`Direct::start_release`], which are no longer called.
 pub type DirectReply<T> = Pin<Box<dyn Future<Output = Option<Result<T>>> + Send>>;
@@ -22,6 +24,30 @@ pub trait Direct: Send + Sync {
     /// Releases a lease, like [`Store::release_settled`](crate::Store::release_settled). Blocks for at most about
     /// `timeout`.
     fn release(&self, name: &LockName, id: ClaimId, timeout: Duration) -> Option<Result<Release>>;
+
+    /// Like [`Combined::claim_unless_marked`](crate::Combined::claim_unless_marked), if
+    /// [that allows it](crate::Combined::allows_direct). Blocks for at most about `timeout`. The default returns `None`.
+    fn claim_with_marker(
+        &self,
+        claim: &Claim,
+        marker: &Marker,
+        timeout: Duration,
+    ) -> Option<Result<UnlessMarked>> {
+        let _ = (claim, marker, timeout);
+        None
+    }
+
+    /// Like [`Combined::mark_and_release`](crate::Combined::mark_and_release), if
+    /// [that allows it](crate::Combined::allows_direct). Blocks for at most about `timeout`. The default returns `None`.
+    fn release_with_marker(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+        timeout: Duration,
+    ) -> Option<Result<(MarkerOutcome, bool)>> {
+        let _ = (marker, id, timeout);
+        None
+    }
 
     /// No longer called: requests of async callers go through the engine. The default returns `None`.
     fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {

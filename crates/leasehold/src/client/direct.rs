@@ -4,15 +4,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Direct, LockDelay, LockName, Op, Release, ReleaseMode, Result};
+use leasehold_core::{
+    BootTime, Claim, ClaimId, ClaimStatus, Combined, Direct, Grant, LockDelay, LockName, Marker, Op, Release,
+    ReleaseMode, Result, ServerTime, State, UnlessMarked,
+};
 use tokio::sync::oneshot;
 
 use crate::client::Client;
 use crate::engine::context::cleanup::Ending;
+use crate::engine::ops::combined::{self, MarkedRelease};
 use crate::engine::ops::deliver::Granted;
 use crate::engine::ops::driver::FirstAttempt;
 use crate::engine::ops::{acquire, renew};
+use crate::engine::options::Validity;
 use crate::engine::shared::inbox;
+use crate::engine::shared::marker_check::{Finding, MarkerCheck};
 use crate::engine::shared::paths::Path;
 use crate::engine::shared::waiter::{Admitted, Offer, Waiter};
 use crate::engine::state::LeaseInner;
@@ -20,6 +26,16 @@ use crate::engine::{errors, panics};
 
 /// The longest that a direct request blocks. It is short, because the caller's own deadlines do not run meanwhile.
 const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What has become of a direct claim.
+enum Claimed {
+    /// It had no effect, and must go through the engine.
+    Unsent,
+    Granted(Grant, Option<ServerTime>),
+    /// A combined request has found its marker, or was declined.
+    Refused,
+    Unknown,
+}
 
 impl Client {
     /// Sends one request. `None` means that it had no effect.
@@ -29,13 +45,25 @@ impl Client {
         name: &LockName,
         send: impl FnOnce(&dyn Direct, Duration) -> Option<Result<T>>,
     ) -> Option<Result<T>> {
-        let direct = self.store.direct()?;
         let sent = self.clock().now();
-        let response = panics::contain(|| send(direct, TIMEOUT.min(self.shared.timeout)));
-        let response =
-            response.unwrap_or_else(|| Some(Err(errors::call_panicked(op, Some(name), &self.store_name))))?;
+        let response = self.send_unreported(op, name, send)?;
         self.shared.report_request(op, Some(name), sent, response.as_ref().err());
         Some(response)
+    }
+
+    fn send_unreported<T>(
+        &self,
+        op: Op,
+        name: &LockName,
+        send: impl FnOnce(&dyn Direct, Duration) -> Option<Result<T>>,
+    ) -> Option<Result<T>> {
+        let direct = self.store.direct()?;
+        let response = panics::contain(|| send(direct, TIMEOUT.min(self.shared.timeout)));
+        response.unwrap_or_else(|| Some(Err(errors::call_panicked(op, Some(name), &self.store_name))))
+    }
+
+    fn may_combine_directly(&self) -> bool {
+        self.store.combined().is_some_and(Combined::allows_direct)
     }
 
     fn direct_claim(&self, waiter: &Waiter) -> Option<Claim> {
@@ -46,8 +74,11 @@ impl Client {
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
-        let is_combined = waiter.combined_check().is_some();
-        if !can_block || !is_plain || is_combined || waiter.is_set() || !options.allows_direct_claim() {
+        let is_allowed = match waiter.combined_check() {
+            Some(_) => options.allows_fresh_claim() && self.may_combine_directly(),
+            None => options.allows_direct_claim(),
+        };
+        if !can_block || !is_plain || !is_allowed || waiter.is_set() {
             return None;
         }
         let claim = Claim { not_after: claims.not_after(), ..claims.new_claim(options).ok()? };
@@ -59,12 +90,20 @@ impl Client {
         let Some(claim) = self.direct_claim(&waiter) else { return Some(waiter) };
         let shared = &self.shared;
         let sent = self.clock().now();
-        let Some(response) =
-            self.send_direct(Op::Claim, &claim.name, |direct, timeout| direct.claim(&claim, timeout))
-        else {
-            return Some(waiter);
+        let response = match waiter.combined_check() {
+            Some(check) => self.claim_with_marker(&claim, check, sent),
+            None => self.claim_alone(&claim),
         };
-        match response.ok().and_then(|(grant, at)| Granted::at_once(shared, &claim, sent, grant, Some(at))) {
+        let granted = match response {
+            Claimed::Unsent => return Some(waiter),
+            Claimed::Refused => {
+                waiter.reply.fail(combined::busy(&claim.name));
+                return None;
+            }
+            Claimed::Granted(grant, at) => Granted::at_once(shared, &claim, sent, grant, at),
+            Claimed::Unknown => None,
+        };
+        match granted {
             Some(granted) => self.deliver(&waiter, &granted),
             None => {
                 // With so short a timeout, a failure must not count as the only attempt of a short wait.
@@ -74,6 +113,34 @@ impl Client {
             }
         }
         None
+    }
+
+    fn claim_alone(&self, claim: &Claim) -> Claimed {
+        match self.send_direct(Op::Claim, &claim.name, |direct, timeout| direct.claim(claim, timeout)) {
+            None => Claimed::Unsent,
+            Some(Ok((grant, at))) => Claimed::Granted(grant, Some(at)),
+            Some(Err(_)) => Claimed::Unknown,
+        }
+    }
+
+    fn claim_with_marker(&self, claim: &Claim, check: &MarkerCheck, sent: BootTime) -> Claimed {
+        let send = |direct: &dyn Direct, timeout| direct.claim_with_marker(claim, &check.planned, timeout);
+        let Some(response) = self.send_unreported(Op::Claim, &claim.name, send) else {
+            return Claimed::Unsent;
+        };
+        combined::report_claim(&self.shared, &claim.name, sent, &response);
+        match response {
+            Ok(UnlessMarked::Granted(ClaimStatus { state: State::Granted(grant), server_time, .. })) => {
+                check.report(Finding::Unmarked(grant.token));
+                Claimed::Granted(grant, server_time)
+            }
+            Ok(UnlessMarked::Marked(marker)) => {
+                check.report(Finding::Marked(marker));
+                Claimed::Refused
+            }
+            Ok(UnlessMarked::Granted(_)) | Err(_) => Claimed::Unknown,
+            Ok(_) => Claimed::Refused,
+        }
     }
 
     fn deliver(&self, waiter: &Waiter, granted: &Granted) {
@@ -120,5 +187,38 @@ impl Client {
             }
         }
         Some(response)
+    }
+
+    /// Ends a lease for its holder, if its marker and its release can be sent from this thread.
+    ///
+    /// Nothing renews it during that request. If it expired before its marker arrived, another caller would repeat the work,
+    /// so a lease whose renewal is nearly due is left to the engine.
+    pub(crate) fn end_for_direct_marker(&self, lease: &Arc<LeaseInner>) -> Option<Ending> {
+        if !self.may_combine_directly() {
+            return None;
+        }
+        let answered_by = self.clock().now().after(TIMEOUT);
+        let renewal = self.shared.inbox.remove_if(lease, |renewal| {
+            answered_by < Validity { sent: renewal.sent, ttl: renewal.granted }.renew_at()
+        })?;
+        Some(Ending::new(lease.clone(), renewal, &self.shared))
+    }
+
+    /// Sends a marker and the release of its lease from this thread.
+    pub(crate) fn release_with_marker(&self, ending: Ending, marker: Marker, channels: MarkedRelease) {
+        let mut first = None;
+        if ending.lost.is_none() {
+            first = self.send_direct(Op::Release, &marker.name, |direct, timeout| {
+                direct.release_with_marker(&marker, ending.renewal.claim_id, timeout)
+            });
+        }
+        if let Some(Ok((outcome, true))) = first {
+            ending.finish(&self.shared, true);
+            drop(channels.marked.send(Ok(outcome)));
+            drop(channels.released.send(Ok(())));
+        } else {
+            // A closed client drops the channels, which tells the caller.
+            drop(self.call(move |engine| combined::release_ended(engine, ending, marker, first, channels)));
+        }
     }
 }

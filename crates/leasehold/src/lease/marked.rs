@@ -31,6 +31,7 @@ impl Lease {
     pub(crate) fn mark_and_release(
         &mut self,
         marker: Marker,
+        may_block: bool,
     ) -> Option<impl Future<Output = Option<Result<MarkerOutcome>>> + use<>> {
         let claim = &self.shared.terms.claim;
         let is_plain = claim.turn == QueuePolicy::Now
@@ -48,8 +49,12 @@ impl Lease {
         let (holds_back, may_release) = oneshot::channel();
         let (reply, released) = oneshot::channel();
         let channels = MarkedRelease { marked, may_release, released: reply };
-        let lease = self.shared.clone();
-        self.client.call(move |engine| combined::release(engine, lease, marker, channels)).ok()?;
+        if may_block && let Some(ending) = self.client.end_for_direct_marker(&self.shared) {
+            self.client.release_with_marker(ending, marker, channels);
+        } else {
+            let lease = self.shared.clone();
+            self.client.call(move |engine| combined::release(engine, lease, marker, channels)).ok()?;
+        }
         self.released = true;
         self.extras().early_end = Some(EarlyEnd { holds_back, released });
         Some(async move { outcome.await.ok() })

@@ -10,6 +10,7 @@ mod adapters;
 mod bank;
 mod combined;
 mod contention;
+mod direct_calls;
 mod every_store;
 mod faults;
 mod former_names;

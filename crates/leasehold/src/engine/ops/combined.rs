@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leasehold_core::{
-    Busy, Claim, Combined, Error, Lost, LostReason, Marker, MarkerOutcome, Op, Release, ReleaseMode, Renew,
-    Result, State, StoreErrorKind, UnlessMarked,
+    BootTime, Busy, Claim, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op, Release,
+    ReleaseMode, Renew, Result, State, StoreErrorKind, UnlessMarked,
 };
 use tokio::sync::oneshot;
 
@@ -18,6 +18,7 @@ use crate::engine::context::cleanup::Ending;
 use crate::engine::ops::driver::FirstAttempt;
 use crate::engine::ops::{acquire, renew};
 use crate::engine::options::Validity;
+use crate::engine::shared::Shared;
 use crate::engine::shared::marker_check::{Finding, MarkerCheck};
 use crate::engine::shared::waiter::Admitted;
 use crate::engine::state::LeaseInner;
@@ -27,7 +28,7 @@ use crate::engine::state::LeaseInner;
 pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerCheck) -> Option<FirstAttempt> {
     let options = waiter.options();
     let is_simple = options.allows_fresh_claim() && !acquire::may_follow_release(engine, waiter);
-    let busy = || Error::Busy(Box::new(Busy::unknown(options.name.clone(), None)));
+    let busy = || busy(&options.name);
     let (Some(store), Ok(claim)) =
         (engine.store.combined().filter(|_| is_simple), acquire::new_claim(engine, options))
     else {
@@ -79,10 +80,24 @@ async fn send_claim(
     if response.is_ok() {
         engine.latency.record(*sent, engine.clock.now());
     }
+    report_claim(&engine.shared, &claim.name, *sent, &response);
+    response
+}
+
+/// Returns the error of an acquire whose request has found the marker, or was declined.
+pub(crate) fn busy(name: &LockName) -> Error {
+    Error::Busy(Box::new(Busy::unknown(name.clone(), None)))
+}
+
+pub(crate) fn report_claim(
+    shared: &Shared,
+    name: &LockName,
+    sent: BootTime,
+    response: &Result<UnlessMarked>,
+) {
     // A request that has only read must not bring a sweep nearer.
     let op = if matches!(response, Ok(UnlessMarked::Granted(_)) | Err(_)) { Op::Claim } else { Op::Ledger };
-    engine.shared.report_request(op, name, *sent, response.as_ref().err());
-    response
+    shared.report_request(op, Some(name), sent, response.as_ref().err());
 }
 
 fn is_refusal(error: &Error) -> bool {
@@ -103,12 +118,23 @@ pub(crate) struct MarkedRelease {
 /// Ends a lease for its holder, and sends its release together with a marker. If the store does not release it, the claim
 /// is renewed until the caller is done with the marker.
 pub(crate) fn release(engine: &Rc<Engine>, lease: Arc<LeaseInner>, marker: Marker, channels: MarkedRelease) {
+    match engine.watchdog.remove(&lease) {
+        Some(renewal) => {
+            release_ended(engine, Ending::new(lease, renewal, &engine.shared), marker, None, channels)
+        }
+        None => drop(channels.released.send(Err(Lost::new(LostReason::Released).into()))),
+    }
+}
+
+/// Like [`release`], for a lease that has ended. `first` is the response to an attempt on a direct connection.
+pub(crate) fn release_ended(
+    engine: &Rc<Engine>,
+    mut ending: Ending,
+    marker: Marker,
+    first: Option<Result<(MarkerOutcome, bool)>>,
+    channels: MarkedRelease,
+) {
     let MarkedRelease { marked, may_release, released } = channels;
-    let Some(renewal) = engine.watchdog.remove(&lease) else {
-        drop(released.send(Err(Lost::new(LostReason::Released).into())));
-        return;
-    };
-    let mut ending = Ending::new(lease, renewal, &engine.shared);
     let owned = engine.clone();
     engine.spawn_until_exit(async move {
         let engine = owned;
@@ -120,9 +146,13 @@ pub(crate) fn release(engine: &Rc<Engine>, lease: Arc<LeaseInner>, marker: Marke
                 drop(may_release.await);
                 return Some(false);
             };
-            let request = store.mark_and_release(&marker, ending.renewal.claim_id);
-            let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
-            let response = engine.in_turn(Urgency::Result, request).await;
+            let response = if let Some(response) = first {
+                response
+            } else {
+                let request = store.mark_and_release(&marker, ending.renewal.claim_id);
+                let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
+                engine.in_turn(Urgency::Result, request).await
+            };
             drop(marked.send(response.clone().map(|(outcome, _)| outcome)));
             match response {
                 Ok((_, is_released)) => Some(is_released),

@@ -48,8 +48,17 @@ impl Inbox {
 
     /// Removes a lease, unless the watchdog has taken it over.
     pub(crate) fn remove(&self, lease: &LeaseInner) -> Option<RenewalState> {
+        self.remove_if(lease, |_| true)
+    }
+
+    /// Like [`remove`](Self::remove), for a lease that meets a condition.
+    pub(crate) fn remove_if(
+        &self,
+        lease: &LeaseInner,
+        condition: impl Fn(&RenewalState) -> bool,
+    ) -> Option<RenewalState> {
         let leases = &mut self.lock().leases;
-        let index = leases.iter().rposition(|(other, _)| other.id == lease.id)?;
+        let index = leases.iter().rposition(|(other, renewal)| other.id == lease.id && condition(renewal))?;
         Some(leases.swap_remove(index).1)
     }
 

@@ -4,8 +4,9 @@ use std::sync::Once;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{OptionFuture, join3};
+use futures_util::future::{OptionFuture, join3, join4};
 use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
+use tokio::sync::oneshot;
 
 use super::record::{self, PendingRecord};
 use super::started::{FollowUp, Started};
@@ -222,7 +223,11 @@ impl<L: HeldLease> Finishing<'_, L> {
             goes_on
         };
         let patience = spec.patience(client, limit);
-        let combined = Box::pin(self.send_combined(marker.clone(), settlement)).shared();
+        // Only its response is shared. A shared future has a waker of its own, which would hide that the caller may block.
+        let (respond, response) = oneshot::channel();
+        let send =
+            Box::pin(self.send_combined(marker.clone(), settlement)).map(|sent| drop(respond.send(sent)));
+        let combined = response.map(Result::unwrap_or_default).shared();
         let written = self.write_with_result(marker, combined.clone(), patience, &may_retry);
         // Once the marker says that the slot is done, the ending of the attempt may be missing.
         let is_needed = || may_retry() && run.writes.marker.progress() == Progress::Writing;
@@ -239,7 +244,7 @@ impl<L: HeldLease> Finishing<'_, L> {
                 Box::pin(self.mark_firing()).await;
             }
         };
-        join3(written, end, firing).await.0
+        join4(send, written, end, firing).await.1
     }
 
     fn slot_marker(&self, remembered: Option<String>) -> Result<Option<SlotMarker>> {

@@ -14,6 +14,7 @@ use super::finish::HeldLease;
 use super::spec::RunSpec;
 use crate::client::Leasehold;
 use crate::config::Wait;
+use crate::engine::state::caller::is_blocking_caller;
 use crate::lease::Lease;
 use crate::primitives::mutex::Lock;
 
@@ -152,7 +153,8 @@ impl HeldLease for OwnLeases {
     }
 
     async fn mark_and_release(&self, marker: Marker) -> Option<Result<MarkerOutcome>> {
-        let outcome = self.leases.lock().ignore_poison().first_mut()?.mark_and_release(marker)?;
+        let may_block = is_blocking_caller().await;
+        let outcome = self.leases.lock().ignore_poison().first_mut()?.mark_and_release(marker, may_block)?;
         outcome.await
     }
 

@@ -16,8 +16,8 @@ use crate::schema::keys::KeyRule;
 use crate::schema::reply::number;
 use crate::schema::script::Script;
 
-/// The limit on a reply. Those of grants and releases have a few bytes.
-const MAX_REPLY_BYTES: u64 = 64 << 10;
+/// The limit on a reply. The longest is a marker with a result of 64 KiB, which escaping may make several times as long.
+const MAX_REPLY_BYTES: u64 = 1 << 20;
 
 /// An open socket that has logged in.
 pub(crate) struct Socket {

@@ -1,15 +1,18 @@
 //! The requests that concern a lock and one of its markers, whose keys are in one slot.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use leasehold_core::{Claim, ClaimId, Combined, Marker, MarkerOutcome, Op, Result, UnlessMarked};
-use redis::Value;
+use redis::{Cmd, Value};
 
 use super::{marker_args, outcome_of, parse_reply};
+use crate::conn::blocking::Socket;
 use crate::conn::router::Attempt;
 use crate::error::{self, Failure};
 use crate::ops::Context;
 use crate::schema::claim::{ClaimReply, append_fast_path, is_fast_path};
-use crate::schema::keys::{Keys, hex_digits};
+use crate::schema::keys::{KeyRule, Keys, hex_digits};
 use crate::schema::reply::Reply;
 use crate::schema::script::{CLAIM_UNLESS_MARKED, MARK_AND_RELEASE};
 
@@ -19,24 +22,44 @@ impl Context {
         attempt: &Attempt,
         claim: &Claim,
         keys: &Keys,
-        Marker { kind, name, key, .. }: &Marker,
+        marker: &Marker,
     ) -> error::Result<UnlessMarked> {
         attempt.node.link.check_restart_delay(&attempt.conn)?;
         let rule = attempt.key_rule().await?;
-        let mut call = CLAIM_UNLESS_MARKED.call(5, 5 * keys.base.len() + 400);
-        keys.append_to(&mut call);
-        keys.append_tombstone(claim.id, &mut call);
-        call.arg(keys.token_counter(rule)).arg(keys.markers(kind.word()));
-        append_fast_path(claim, true, &mut call);
-        call.arg(key);
-        Ok(match attempt.run(&CLAIM_UNLESS_MARKED, &call).await? {
-            Value::Nil => UnlessMarked::Declined,
-            value @ Value::Array(_) => parse_reply(*kind, name, key, Reply::new(value)?)?
-                .map_or(UnlessMarked::Declined, |marker| UnlessMarked::Marked(Box::new(marker))),
-            token => ClaimReply::parse(claim, keys, token)
-                .map_err(Failure::unknown)?
-                .map_or(UnlessMarked::Declined, |reply| UnlessMarked::Granted(reply.into_status(claim, 0))),
-        })
+        let reply = attempt.run(&CLAIM_UNLESS_MARKED, &claim_call(claim, keys, marker, rule)).await?;
+        parse_claim(claim, keys, marker, reply)
+    }
+
+    /// Sends [`Combined::claim_unless_marked`] on the socket of a blocking caller.
+    pub(crate) fn claim_with_marker_on(
+        &self,
+        socket: &mut Socket,
+        claim: &Claim,
+        marker: &Marker,
+        timeout: Duration,
+    ) -> error::Result<Option<UnlessMarked>> {
+        let Ok(keys) = self.keys(&claim.name) else { return Ok(None) };
+        let call = claim_call(claim, &keys, marker, socket.rule);
+        let found = parse_claim(claim, &keys, marker, socket.run(&CLAIM_UNLESS_MARKED, &call, timeout)?)?;
+        if matches!(found, UnlessMarked::Granted(_)) {
+            self.confirm_on(socket)?;
+        }
+        Ok(Some(found))
+    }
+
+    /// Sends [`Combined::mark_and_release`] on the socket of a blocking caller.
+    pub(crate) fn release_with_marker_on(
+        &self,
+        socket: &mut Socket,
+        marker: &Marker,
+        id: ClaimId,
+        timeout: Duration,
+    ) -> error::Result<Option<(MarkerOutcome, bool)>> {
+        let Ok(keys) = self.keys(&marker.name) else { return Ok(None) };
+        let call = MARK_AND_RELEASE.call_with(&release_keys(&keys, marker), &release_args(marker, id));
+        let reply = socket.run(&MARK_AND_RELEASE, &call, timeout)?;
+        self.confirm_on(socket)?;
+        parse_release(marker, reply).map(Some).map_err(Failure::unknown)
     }
 }
 
@@ -46,6 +69,7 @@ impl Combined for Context {
         if !is_fast_path(claim) {
             return Ok(UnlessMarked::Declined);
         }
+        self.open_direct_if_wanted();
         let keys = self.keys(&claim.name)?;
         let to_error = self.error_for(Op::Claim, Some(&claim.name));
         let mut route = self.router.route(keys.plain());
@@ -64,18 +88,56 @@ impl Combined for Context {
     }
 
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
-        let Marker { kind, name, key, .. } = marker;
-        let keys = self.keys(name)?;
-        let all = [keys.markers(kind.word()), keys.plain().to_owned(), keys.index()];
-        let mut args = marker_args(marker).to_vec();
-        args.push(hex_digits(id).to_vec());
+        let all = release_keys(&self.keys(&marker.name)?, marker);
+        let args = release_args(marker, id);
         let request = async {
-            let (attempt, value) = self.router.run_routed(&MARK_AND_RELEASE, &all, &args).await?;
+            let (attempt, reply) = self.router.run_routed(&MARK_AND_RELEASE, &all, &args).await?;
             self.await_replicas(&attempt).await?;
-            let mut reply = Reply::new(value)?;
-            let is_released = reply.number()? == 1;
-            Ok::<_, Failure>((outcome_of(parse_reply(*kind, name, key, reply)?), is_released))
+            parse_release(marker, reply)
         };
-        request.await.map_err(self.marker_error(name, &all[0]))
+        request.await.map_err(self.marker_error(&marker.name, &all[0]))
     }
+
+    fn allows_direct(&self) -> bool {
+        true
+    }
+}
+
+fn claim_call(claim: &Claim, keys: &Keys, Marker { kind, key, .. }: &Marker, rule: KeyRule) -> Cmd {
+    let mut call = CLAIM_UNLESS_MARKED.call(5, 5 * keys.base.len() + 400);
+    keys.append_to(&mut call);
+    keys.append_tombstone(claim.id, &mut call);
+    call.arg(keys.token_counter(rule)).arg(keys.markers(kind.word()));
+    append_fast_path(claim, true, &mut call);
+    call.arg(key);
+    call
+}
+
+fn parse_claim(claim: &Claim, keys: &Keys, marker: &Marker, reply: Value) -> error::Result<UnlessMarked> {
+    let Marker { kind, name, key, .. } = marker;
+    Ok(match reply {
+        Value::Nil => UnlessMarked::Declined,
+        value @ Value::Array(_) => parse_reply(*kind, name, key, Reply::new(value)?)?
+            .map_or(UnlessMarked::Declined, |marker| UnlessMarked::Marked(Box::new(marker))),
+        token => ClaimReply::parse(claim, keys, token)
+            .map_err(Failure::unknown)?
+            .map_or(UnlessMarked::Declined, |reply| UnlessMarked::Granted(reply.into_status(claim, 0))),
+    })
+}
+
+fn release_keys(keys: &Keys, marker: &Marker) -> [String; 3] {
+    [keys.markers(marker.kind.word()), keys.plain().to_owned(), keys.index()]
+}
+
+fn release_args(marker: &Marker, id: ClaimId) -> Vec<Vec<u8>> {
+    marker_args(marker).into_iter().chain([hex_digits(id).to_vec()]).collect()
+}
+
+fn parse_release(
+    Marker { kind, name, key, .. }: &Marker,
+    reply: Value,
+) -> error::Result<(MarkerOutcome, bool)> {
+    let mut reply = Reply::new(reply)?;
+    let is_released = reply.number()? == 1;
+    Ok((outcome_of(parse_reply(*kind, name, key, reply)?), is_released))
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Direct, Grant, LockName, Op, Release, Result, ServerTime};
+use leasehold_core::{
+    Claim, ClaimId, Direct, Grant, LockName, Marker, MarkerOutcome, Op, Release, Result, ServerTime,
+    UnlessMarked,
+};
 use redis::{Cmd, Value};
 
 use super::Context;
@@ -54,15 +57,20 @@ impl Context {
         let Some(call) = self.encoder(socket.rule).claims(&[claim]) else { return Ok(None) };
         let reply = BatchReply::of_claims(socket.run(call.script, &call.command, timeout)?);
         let grant = reply.map_err(error::Failure::unknown)?.grant_of(1, claim);
-        let required = self.settings.min_replicas;
-        // The engine repeats an unconfirmed claim, and undoes it if the replicas fail again.
-        if grant.is_some()
-            && required > 0
-            && !socket.wait_for_replicas(required).map_err(error::Failure::unknown)?
-        {
-            return Err(too_few_replicas(required).unknown());
+        if grant.is_some() {
+            self.confirm_on(socket)?;
         }
         Ok(grant)
+    }
+
+    /// Fails unless `min_replicas` replicas confirm the socket's last write. The engine then repeats the request, and undoes
+    /// a claim if they fail again.
+    pub(crate) fn confirm_on(&self, socket: &mut Socket) -> error::Result<()> {
+        let required = self.settings.min_replicas;
+        if required > 0 && !socket.wait_for_replicas(required).map_err(error::Failure::unknown)? {
+            return Err(too_few_replicas(required).unknown());
+        }
+        Ok(())
     }
 
     fn release_on(
@@ -103,5 +111,33 @@ impl Direct for Context {
         let released =
             self.with_socket(|socket| self.release_on(socket, name, id, timeout.min(self.settings.timeout)))?;
         Some(released.map_err(self.error_for(Op::Release, Some(name))))
+    }
+
+    fn claim_with_marker(
+        &self,
+        claim: &Claim,
+        marker: &Marker,
+        timeout: Duration,
+    ) -> Option<Result<UnlessMarked>> {
+        if !self.allows_combined() || !is_fast_path(claim) {
+            return None;
+        }
+        let timeout = timeout.min(self.settings.timeout);
+        let found = self.with_socket(|socket| self.claim_with_marker_on(socket, claim, marker, timeout))?;
+        Some(found.map_err(self.error_for(Op::Claim, Some(&claim.name))))
+    }
+
+    fn release_with_marker(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+        timeout: Duration,
+    ) -> Option<Result<(MarkerOutcome, bool)>> {
+        if !self.allows_combined() {
+            return None;
+        }
+        let timeout = timeout.min(self.settings.timeout);
+        let marked = self.with_socket(|socket| self.release_with_marker_on(socket, marker, id, timeout))?;
+        Some(marked.map_err(self.error_for(Op::Ledger, Some(&marker.name))))
     }
 }
