@@ -11,6 +11,7 @@ pub(crate) mod login;
 pub(crate) mod prune;
 pub(crate) mod schedulers;
 pub(crate) mod shared_read;
+mod together;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -319,11 +320,11 @@ impl Client {
         work: impl FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, T> + Send + 'static,
     ) -> Result<T> {
         let (reply, response) = oneshot::channel();
-        self.send(Command::Run(Box::new(move |engine| {
+        self.start_work(Box::new(move |engine| {
             let work = work(engine);
             // The caller may have been cancelled.
             async move { drop(reply.send(work.await)) }.boxed_local()
-        })))?;
+        }))?;
         response.await.map_err(|_| errors::client_closed())
     }
 

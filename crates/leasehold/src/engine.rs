@@ -23,7 +23,7 @@ pub(crate) mod state;
 pub(crate) mod thread;
 
 pub(crate) use self::context::Engine;
-pub(crate) use self::thread::command::{Command, Handle};
+pub(crate) use self::thread::command::{Command, Handle, Work};
 
 #[cfg(test)]
 mod tests {

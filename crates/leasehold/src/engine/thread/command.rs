@@ -38,7 +38,7 @@ pub(crate) enum Command {
     /// Calls a function on the engine's thread, in order with the other commands.
     Call(Call),
     /// Runs any other work as a task on the engine's thread.
-    Run(Box<dyn FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, ()> + Send>),
+    Run(Work),
     /// Finishes pending work, closes the store and shuts down.
     Close {
         /// How long to wait for releases to be acknowledged.
@@ -48,6 +48,7 @@ pub(crate) enum Command {
 }
 
 pub(crate) type Call = Box<dyn FnOnce(&Rc<Engine>) + Send>;
+pub(crate) type Work = Box<dyn FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, ()> + Send>;
 
 /// The channel for sending commands to the engine.
 pub(crate) type Handle = mpsc::UnboundedSender<Command>;

@@ -1,5 +1,7 @@
 //! Reads, in one round trip, all that decides whether a run may start.
 
+use std::pin::pin;
+
 use futures_util::future::{join3, try_join4};
 use leasehold_core::{LockName, Marker, MarkerKind, Result, Token};
 
@@ -77,7 +79,8 @@ impl Facts {
             };
             Box::pin(Self::of_other_runs(client, target, slot, &lock, scope)).await
         };
-        let (pauses, markers, facts) = join3(read_pauses(client, target, scope), markers, other_runs).await;
+        let reads = join3(read_pauses(client, target, scope), markers, other_runs);
+        let (pauses, markers, facts) = client.client.together(pin!(reads)).await;
         let pauses = pauses?;
         let markers = markers?;
         let mut facts = facts?;

@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::ops::ControlFlow;
+use std::pin::pin;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join3;
@@ -63,7 +64,10 @@ pub(super) async fn start(
     let spec = &*writes.spec.clone();
     let mut starting = Starting { client, spec, writes, is_held, entry: None };
     let read = standby.read(client, LockState::Own(starting.writes.runner.token.get()));
-    let (facts, entry, prepared) = join3(read, starting.read_entry(), Box::pin(starting.prepare())).await;
+    let (facts, entry, prepared) = {
+        let requests = pin!(join3(read, starting.read_entry(), Box::pin(starting.prepare())));
+        client.client.together(requests).await
+    };
     let facts = facts?;
     starting.entry = entry;
     let mut findings = Findings {

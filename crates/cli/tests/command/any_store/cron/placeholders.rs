@@ -212,3 +212,25 @@ fn a_firing_of_three_schedulers_costs_one_login_and_few_commits() {
     println!("logins and commits: {costs:?}");
     assert!(costs.iter().any(|(logins, commits)| *logins == 1 && *commits <= 8), "{costs:?}");
 }
+
+/// A sweep, or a scheduler that looks again at a slow run, may add to any one firing.
+#[test]
+#[cfg_attr(xtask, alone, without(redis, mariadb, mysql))]
+fn a_firing_and_its_scheduler_send_few_statements() {
+    let Some(server) = or_skip(Postgres::default().line("log_statement = all").start()) else { return };
+    let env = Fixture::with_server(Kind::Postgres, server).initialized();
+    env.write("crontab", "*/2 * * * * * leasehold run report -- true\n");
+    let scheduler = Scheduler::start(&env, &[]);
+    let mut counts = Vec::new();
+    let has_cheap_firing = wait::within(wait::TIMEOUT, || {
+        let log = env.server().log();
+        // A firing lasts from one claim of the scheduler to the next.
+        let firings =
+            log.split("-- Grants each claim").skip(1).filter(|it| it.contains("-- Appends records"));
+        counts = firings.map(|firing| firing.matches("LOG:  execute ").count()).collect();
+        counts.pop();
+        counts.iter().any(|count| (1..=60).contains(count))
+    });
+    scheduler.stop();
+    assert!(has_cheap_firing, "statements of each firing: {counts:?}");
+}
