@@ -163,8 +163,14 @@ impl History {
     /// Builds the summary from a lock's most recent records, given oldest first.
     #[must_use]
     pub fn of(records: &[(RecordId, Record)]) -> Self {
+        let texts: Vec<_> = records.iter().map(|(_, record)| RecordText::of(record)).collect();
+        Self::of_parsed(records, &texts)
+    }
+
+    /// Like [`of`](Self::of), given the parsed text of each record.
+    pub(crate) fn of_parsed(records: &[(RecordId, Record)], texts: &[RecordText]) -> Self {
         let texts: Vec<_> =
-            records.iter().map(|(id, record)| (*id, record, RecordText::of(record))).collect();
+            records.iter().zip(texts).map(|((id, record), text)| (*id, record, text)).collect();
         let embedded = texts
             .iter()
             .rev()

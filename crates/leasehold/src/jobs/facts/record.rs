@@ -171,30 +171,32 @@ impl NewRecord {
         }
     }
 
-    /// Returns the newest records, including this one if it is written.
+    /// Returns the history, including this record if it is written.
     async fn write_history(
         &self,
         ledger: &dyn Ledger,
         records: Result<Vec<(RecordId, Record)>>,
         other_period: Option<bool>,
-    ) -> Result<Vec<(RecordId, Record)>> {
+    ) -> Result<History> {
         let Self { name, by, text, after, .. } = self;
         let mut records = records?;
         if !self.settings.writes_history {
-            return Ok(records);
+            return Ok(History::of(&records));
         }
+        let mut texts: Vec<_> = records.iter().map(|(_, record)| RecordText::of(record)).collect();
         let is_repeat = after.get().is_some();
         let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
         let is_own = |record: &Record| {
             record.kind == self.kind() && record.by == *by && RecordText::of(record).token == text.token
         };
         if !is_repeat || !records.iter().any(|(id, record)| *id > after && is_own(record)) {
-            let so_far = Some(History::of(&records).summary());
+            let so_far = Some(History::of_parsed(&records, &texts).summary());
             let text = RecordText { so_far, other_period, ..text.clone() };
             let record = text.record(self.kind(), name.full.clone(), by.clone());
             records.push((ledger.record(&record).await?, record));
+            texts.push(text);
         }
-        Ok(records)
+        Ok(History::of_parsed(&records, &texts))
     }
 
     async fn write_list(&self, ledger: &dyn Ledger, known: Result<Entry>) -> Result<Option<Entry>> {
@@ -217,9 +219,9 @@ impl AsyncLedger<Recorded> for NewRecord {
             let known = entry.map(|markers| Entry::of(&markers));
             let is_other = known.as_ref().is_ok_and(|entry| entry.counts(&self.settings) != Counts::Fully);
             let other_period = (is_other && self.text.slot.is_some()).then_some(true);
-            let (records, entry) =
+            let (history, entry) =
                 join(self.write_history(ledger, records, other_period), self.write_list(ledger, known)).await;
-            let history = History::of(&records?);
+            let history = history?;
             match entry {
                 Err(error) if may_pass(&error) => Err(error),
                 // A user with an older version's permissions. Readers of the list find the job in the history.
