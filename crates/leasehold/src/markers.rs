@@ -22,3 +22,8 @@ pub(crate) use slot::{
 pub use slot::{PeriodSlot, is_alias, token_of};
 pub use spec::OnceSpec;
 pub(crate) use transaction::Transaction;
+
+/// Returns a random key for a marker.
+pub(crate) fn new_key() -> String {
+    format!("{:016x}", fastrand::u64(..))
+}

@@ -107,7 +107,7 @@ pub(super) async fn write(
     let marker = Marker {
         kind: MarkerKind::Job,
         name: full_name(client)?,
-        key: format!("{:016x}", fastrand::u64(..)),
+        key: markers::new_key(),
         by: client.owner().id(),
         text: serde_json::to_string(&bookmark).unwrap_or_default(),
         lasting: LIFETIME,

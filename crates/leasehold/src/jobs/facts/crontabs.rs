@@ -77,11 +77,6 @@ fn parse(marker: &Marker) -> Text {
     serde_json::from_str(&marker.text).unwrap_or_default()
 }
 
-/// Returns a key for a load or a heartbeat.
-pub(crate) fn new_key() -> String {
-    format!("{:016x}", fastrand::u64(..))
-}
-
 /// The markers of one named crontab.
 pub(crate) struct StoredCrontab<'a> {
     client: &'a Leasehold,

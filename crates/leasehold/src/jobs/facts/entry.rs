@@ -22,7 +22,7 @@ use crate::client::ledger::AsyncLedger;
 use crate::config::period::timestamp;
 use crate::history::{EndedRun, History, RecordText, digest, micros, millis};
 use crate::jobs::settings::JobSettings;
-use crate::markers::{Put, Transaction};
+use crate::markers::{Put, Transaction, new_key};
 
 /// The most keys that one marker names. Any others wait for a later marker.
 const MAX_REPLACED: usize = 64;
@@ -440,11 +440,6 @@ pub(crate) async fn try_read(client: &Leasehold, job: &LockName) -> Result<Entry
 pub(crate) async fn retire(client: &Leasehold, job: &LockName, known: Entry) -> Result<()> {
     let facts = vec![Fact::Retired.dated(Duration::ZERO)];
     Write { name: Names::new(client, job)?, by: client.owner().id(), known, facts }.send(client).await
-}
-
-/// Returns a key for the marker of a fact.
-pub(crate) fn new_key() -> String {
-    format!("{:016x}", fastrand::u64(..))
 }
 
 /// Withdraws the start with this key, in one request. Unlike a removal, that also covers a start that arrives later.

@@ -17,6 +17,7 @@ use crate::jobs::facts::marker::{OwnMarker, Progress};
 use crate::jobs::facts::retry::Patience;
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, Warning};
+use crate::markers::new_key;
 
 /// The markers of one run. Each is known from when the store may have it, so that a cancelled write is undone too.
 #[derive(Debug)]
@@ -101,7 +102,7 @@ impl Writes {
 
     /// Notes that the list of jobs may have its start, and returns the key for that.
     pub(super) fn adopt_listed_start(&self) -> String {
-        self.listed_start.get_or_init(entry::new_key).clone()
+        self.listed_start.get_or_init(new_key).clone()
     }
 
     pub(super) fn has_listed_start(&self) -> bool {

@@ -20,6 +20,7 @@ use crate::jobs::facts::entry;
 use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::Schedules;
+use crate::markers::new_key;
 
 /// A keeper without lines gives up after this many failed rounds, because its store may be gone for good.
 const MAX_FAILURES_WITHOUT_LINES: u32 = 30;
@@ -64,7 +65,7 @@ impl Keeper {
         state.version = crontabs::version_of(&lines);
         state.lines = Arc::new(lines);
         state.is_file_empty = is_file_empty;
-        state.load_id = crontabs::new_key();
+        state.load_id = new_key();
         state.announced_at = None;
         state.ended_loads.clear();
     }
@@ -196,7 +197,7 @@ impl Keeper {
     async fn beat(&self, client: &Leasehold, stored: &StoredCrontab<'_>) -> Result<Versions> {
         let has_leaving_lines = self.state().leaving.iter().any(|(line, _)| line.is_generated);
         let version = self.state().version.clone();
-        let heartbeat = Heartbeat { key: crontabs::new_key(), version, has_leaving_lines };
+        let heartbeat = Heartbeat { key: new_key(), version, has_leaving_lines };
         let earlier = self.state().heartbeats.clone();
         self.note_heartbeat(&heartbeat);
         stored.add_heartbeat(&heartbeat, HEARTBEAT_LIFETIME).await?;
@@ -250,7 +251,7 @@ impl Keeper {
         let id = self.state().load_id.clone();
         stored.add_load(&id, &lines, announced_at.map_or(Duration::ZERO, |at| now.since(at))).await?;
         self.state().announced_at.get_or_insert(now);
-        self.state().load_id = crontabs::new_key();
+        self.state().load_id = new_key();
         stored.read().await
     }
 
