@@ -143,10 +143,6 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
             format!("forgot the attempts of {name} for {slot}; {next}\n")
         } else if will_run {
             format!("{name} is not marked as done for {slot}; {next}\n")
-        } else if slot == DONE {
-            format!(
-                "{name} is not marked as done for {slot}; there was nothing to forget\n  {ROW_WITHOUT_MARKER}\n"
-            )
         } else {
             let newest = newest.map_or_else(String::new, |marker| {
                 format!(
@@ -154,7 +150,8 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
                     sanitize(&marker.key)
                 )
             });
-            format!("{name} is not marked as done for {slot}; there was nothing to forget\n{newest}")
+            let row = if slot == DONE { format!("  {ROW_WITHOUT_MARKER}\n") } else { String::new() };
+            format!("{name} is not marked as done for {slot}; there was nothing to forget\n{newest}{row}")
         });
     }
     connect::close(client, store.timeout.value, printer).await;

@@ -59,6 +59,8 @@ fn run_warns_if_the_script_acquired_the_lock_in_another_store_on_sqlite() {
 fn forget_names_a_marker_of_another_period_on_sqlite() {
     let store = Fixture::sqlite();
     assert_eq!(store.run(&["run", "a", "--once-key", "order-17", "--", "true"]).code, Some(0));
-    let forget = store.run(&["forget", "a", "--once", "daily"]);
-    assert!(forget.stdout.contains("its newest marker is order-17"), "{forget:?}");
+    for once in ["daily", "done"] {
+        let forget = store.run(&["forget", "a", "--once", once]);
+        assert!(forget.stdout.contains("its newest marker is order-17"), "{forget:?}");
+    }
 }
