@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: benchmarks Leasehold and other libraries, and writes `docs/bench`.
 
+use std::path::Path;
 use std::process::Command;
 
 use crate::Result;
@@ -12,8 +13,8 @@ const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-p
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
-/// The peers need Go, npm, a JDK and Maven. If `BENCH_BASELINE` is the path of another build of `leasehold-bench`, the
-/// `handoff` parts also compare with its library, and `cron-burst` with the `leasehold` beside it.
+/// The peers need Go, npm, a JDK and Maven. If `BENCH_BASELINE` is the path of `leasehold-bench` in another
+/// checkout, that build is also measured, with its own command and packages.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, or groups such as `trips`; writes no page without --publish
@@ -22,13 +23,13 @@ pub(crate) struct Args {
     /// Replaces the results of these parts in the page, and keeps the others
     #[arg(long, requires = "only")]
     publish: bool,
-    /// Rounds per implementation
-    #[arg(long, value_name = "N", default_value_t = 5)]
+    /// Rounds per implementation, shared among three starts of its process
+    #[arg(long, value_name = "N", default_value_t = 6)]
     rounds: u32,
-    /// Length of a round, in milliseconds
+    /// Shortest length of a round, in milliseconds
     #[arg(long, value_name = "N", default_value_t = 1000)]
     millis: u32,
-    /// The longest warm-up of a JVM, in seconds
+    /// The longest warm-up of each start of a JVM, in seconds
     #[arg(long, value_name = "N", default_value_t = 120)]
     jvm_warm_up: u32,
 }
@@ -46,7 +47,11 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         if args.only.is_empty() || args.publish {
             // No figure depends on the seed.
             let about: Vec<_> = job.conditions.split(", ").filter(|it| !it.starts_with("seed ")).collect();
-            command.args(["--out", SPEED, "--about", &format!("{}, `release` profile", about.join(", "))]);
+            let mut about = format!("{}, `release` profile", about.join(", "));
+            if let Some(baseline) = std::env::var_os("BENCH_BASELINE") {
+                about = format!("{about}, with {} as the baseline", commit_of(&job.root().join(baseline))?);
+            }
+            command.args(["--out", SPEED, "--about", &about]);
         }
         if !args.only.is_empty() {
             command.args(["--only", &args.only.join(",")]);
@@ -54,4 +59,15 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         job.run(&mut command)
     };
     run_job("bench", "The speed of Leasehold and other libraries", (None, None, &args.only), work)
+}
+
+/// Returns the commit of the checkout that contains a program.
+fn commit_of(program: &Path) -> Result<String> {
+    let mut git = Command::new("git");
+    git.arg("-C").arg(program.with_file_name(""));
+    let output = git.args(["describe", "--always", "--dirty= and changes"]).output()?;
+    if !output.status.success() {
+        return Err("the page must name the baseline's commit; build it in a `git worktree`".into());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -9,6 +9,7 @@ import asyncio
 import functools
 import itertools
 import json
+import secrets
 import sys
 import time
 from collections.abc import Callable
@@ -25,8 +26,10 @@ import leasehold.redis
 
 TTL_SECONDS = 30
 MAX_THREADS = 64
+# No other process may have used a key, because a repeat is not a first call.
+PROCESS = secrets.token_hex(4)
 # Unlike a generator, this can be shared by threads.
-NAMES = map("order:{}".format, itertools.count())
+NAMES = map(f"order:{PROCESS}:{{}}".format, itertools.count())
 
 
 def report(latencies: list[float], begun: float) -> None:
@@ -81,7 +84,7 @@ def with_insert(subject: str, locks_url: str, data_url: str) -> Callable[..., ob
     connection = psycopg.connect(data_url)
 
     def book(key: str) -> dict[str, str]:
-        connection.execute("INSERT INTO payment VALUES (%s)", [f"{subject}:{key}"])
+        connection.execute("INSERT INTO payment VALUES (%s)", [key])
         return {"receipt": key}
 
     def book_and_commit(key: str) -> dict[str, str]:
@@ -92,6 +95,20 @@ def with_insert(subject: str, locks_url: str, data_url: str) -> Callable[..., ob
     if subject == "inserts-db":
         return locks.idempotent(lambda key: key, db=connection)(book)
     return locks.idempotent(lambda key: key)(book_and_commit)
+
+
+def with_unique_constraint(data_url: str) -> Callable[..., object]:
+    """Returns a call that commits one row, unless the primary key shows that it is a repeat."""
+    import psycopg
+
+    connection = psycopg.connect(data_url)
+
+    def book(key: str) -> dict[str, str]:
+        connection.execute("INSERT INTO payment VALUES (%s) ON CONFLICT DO NOTHING", [key])
+        connection.commit()
+        return {"receipt": key}
+
+    return book
 
 
 def serve_calls(call: Callable[..., object]) -> None:
@@ -147,6 +164,8 @@ elif subject == "calls":
     serve_calls(leasehold.connect(url).idempotent(lambda key: key)(charge))
 elif subject in ("inserts", "inserts-db"):
     serve_calls(with_insert(subject, *url.split()))
+elif subject == "unique":
+    serve_calls(with_unique_constraint(url.split()[1]))
 elif subject == "powertools":
     serve_calls(with_powertools(url))
 else:

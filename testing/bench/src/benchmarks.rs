@@ -11,12 +11,14 @@ mod listing;
 mod redis;
 mod renewals;
 mod speed;
+mod statements;
 mod stores;
 mod trips;
 
 use leasehold::Clock;
 use leasehold_harness::BoxError;
 
+use crate::builds::Build;
 use crate::report::{Outcome, Row, tables};
 pub use crate::runner::Budget;
 
@@ -26,6 +28,7 @@ type Measure = fn(Budget) -> Rows;
 /// The parts, in the order of the page.
 const PARTS: &[(&str, Measure)] = &[
     ("redis", redis::plain),
+    ("redisson", redis::redisson),
     ("fenced", redis::fenced),
     ("unbatched", redis::unbatched),
     ("tls", redis::tls),
@@ -70,12 +73,15 @@ const PARTS: &[(&str, Measure)] = &[
     ("speed-db", speed::db),
     ("speed-calls", speed::calls),
     ("speed-shedlock", speed::shedlock),
+    ("speed-shedlock-slow", speed::shedlock_slow),
     ("calls-redis", calls::redis),
     ("calls-postgres", calls::postgres),
     ("calls-mysql", calls::mysql),
     ("commits-calls", commits::calls),
     ("commits-duplicates", commits::duplicates),
     ("commits-cron", commits::cron),
+    ("statements-calls", statements::calls),
+    ("statements-cron", statements::cron),
     ("listing", listing::rows),
     ("http", costs::http),
     ("held", costs::held),
@@ -113,13 +119,14 @@ fn select(only: &[String]) -> Result<Vec<(&'static str, Measure)>, BoxError> {
 ///
 /// # Errors
 ///
-/// Returns an error if a name is unknown.
+/// Returns an error if a name is unknown, or the baseline is missing.
 pub fn measure(budget: Budget, only: &[String], about: &str) -> Result<Vec<Outcome>, BoxError> {
+    if Build::has_baseline() {
+        Build::Baseline.bench()?;
+    }
     let mut outcomes = Vec::new();
     let clock = Clock::system();
-    let Budget { rounds, millis, warm_up: _, jvm_warm_up } = budget;
-    let source =
-        format!("{about}; {rounds} rounds of {millis} ms, and JVM warm-ups of at most {jvm_warm_up} s");
+    let source = format!("{about}; {}", budget.describe());
     for (part, measure) in select(only)? {
         println!("== {part}");
         let begun = clock.now();

@@ -5,6 +5,7 @@
 //! language. Its CPU use is measured from outside.
 
 pub mod benchmarks;
+mod builds;
 mod delay;
 mod durable;
 pub mod heap;
@@ -17,5 +18,6 @@ pub mod report;
 mod resp;
 mod round;
 mod runner;
+mod schedule;
 pub mod subjects;
 mod usage;

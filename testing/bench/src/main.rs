@@ -14,13 +14,13 @@ use leasehold_harness::BoxError;
 struct Arguments {
     #[command(subcommand)]
     mode: Option<Mode>,
-    /// Rounds per subject, interleaved with the other subjects
-    #[arg(long, default_value = "5")]
+    /// Rounds per subject, shared among three starts of its process
+    #[arg(long, default_value = "6")]
     rounds: NonZeroUsize,
-    /// Length of a round, in milliseconds
+    /// Shortest length of a round, in milliseconds
     #[arg(long, default_value_t = 1000)]
     millis: u64,
-    /// The longest warm-up of a JVM, in seconds
+    /// The longest warm-up of each start of a JVM, in seconds
     #[arg(long, default_value_t = 120)]
     jvm_warm_up: u32,
     /// Measures only these parts

@@ -78,18 +78,21 @@ pub(crate) struct Measured {
     /// The medians of the rounds.
     pub(crate) metrics: Metrics,
     pub(crate) rounds: Vec<Metrics>,
+    /// The results of the same subject in the baseline.
+    pub(crate) baseline: Option<Box<Self>>,
 }
 
 impl Measured {
     pub(crate) fn new(name: &'static str, rounds: Vec<Metrics>) -> Self {
-        Self { name, metrics: Metrics::median(&rounds), rounds }
+        Self { name, metrics: Metrics::median(&rounds), rounds, baseline: None }
     }
 }
 
 impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Metrics { rate, p50, p99, client, wake_ups, server, scripts, waits, .. } = self.metrics;
-        write!(f, "{}: {rate:.0} locks/s, p50 {p50:.0} µs, p99 {p99:.0} µs; ", self.name)?;
+        write!(f, "{}: {rate:.0} locks/s for {:.2} s, ", self.name, self.metrics.seconds())?;
+        write!(f, "p50 {p50:.0} µs, p99 {p99:.0} µs; ")?;
         write!(f, "per lock: client {client:.1} µs, {wake_ups:.2} wake-ups")?;
         if server > 0.0 {
             write!(f, ", Redis {server:.1} µs, {scripts:.3} scripts, {waits:.3} WAITs")?;
@@ -100,8 +103,11 @@ impl fmt::Display for Measured {
 
 /// Returns the median, or zero if there are no values.
 pub(crate) fn median(mut all: Vec<f64>) -> f64 {
+    if all.is_empty() {
+        return 0.0;
+    }
     all.sort_by(f64::total_cmp);
-    all.get(all.len() / 2).copied().unwrap_or_default()
+    f64::midpoint(all[(all.len() - 1) / 2], all[all.len() / 2])
 }
 
 /// Formats a number with only its significant digits.
@@ -127,6 +133,11 @@ mod tests {
         let median = Metrics::median(&[round(10.0), round(0.1), round(11.0), round(12.0), round(9.0)]);
         assert_eq!((median.rate, median.p50), (10.0, 0.1));
         assert_eq!(Metrics::median(&[]), Metrics::default());
+    }
+
+    #[test]
+    fn the_median_of_an_even_number_favours_neither_side() {
+        assert_eq!(median(vec![9.0, 1.0, 2.0, 4.0]), 3.0);
     }
 
     #[test]

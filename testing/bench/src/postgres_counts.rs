@@ -30,6 +30,13 @@ pub(crate) fn logins(server: &Server) -> f64 {
     server.log().matches("connection authorized: user=locks ").count() as f64
 }
 
+/// Returns the statements of the store's user so far, including `BEGIN` and `COMMIT`. The server must have the
+/// extension `pg_stat_statements`.
+pub(crate) fn statements(server: &Server) -> Result<f64, BoxError> {
+    let sql = "SELECT coalesce(sum(calls), 0) FROM pg_stat_statements WHERE userid = 'locks'::regrole";
+    Ok(postgres::query(server, sql)?.parse()?)
+}
+
 /// Returns the rows that the store's user receives or changes during `work`. The server must have loaded
 /// `pg_stat_statements`.
 pub(crate) fn rows(server: &Server, work: impl FnOnce() -> Result<(), BoxError>) -> Result<f64, BoxError> {

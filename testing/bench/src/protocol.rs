@@ -21,9 +21,12 @@ pub struct RoundRequest {
     pub hold_ms: u64,
     /// Whether to count allocations, which adds overhead.
     pub counts: bool,
-    /// The store of this round, if it is not the one that the subject began with. Only Java's firings support it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub url: Option<String>,
+    /// The lowest ID for the new names of a Rust subject, so that a restarted process repeats none.
+    #[serde(default)]
+    pub first_id: u64,
+    /// Whether Java's firings compare ShedLock providers with equal pools, rather than Leasehold's jobs with ShedLock.
+    #[serde(default)]
+    pub providers: bool,
 }
 
 impl RoundRequest {
@@ -38,7 +41,8 @@ impl RoundRequest {
             baton: None,
             hold_ms: 0,
             counts: false,
-            url: None,
+            first_id: 0,
+            providers: false,
         }
     }
 

@@ -24,7 +24,7 @@ const RESULTS: &str = "results.json";
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Outcome {
     pub(crate) part: String,
-    /// The commit, the date, the machine and the rounds.
+    /// The commit, the date, the machine and the method.
     pub(crate) source: String,
     pub(crate) rows: Vec<Row>,
 }
@@ -65,13 +65,19 @@ fn sources(outcomes: &[&Outcome], parts: &[&str]) -> String {
     groups.sort_by_key(|(_, parts)| std::cmp::Reverse(parts.len()));
     let mut lines = String::new();
     for (index, (source, parts)) in groups.iter().enumerate() {
-        let subject = if index == 0 { "Measured at".to_owned() } else { format!("`{}`:", parts.join(",")) };
-        lines.push_str(&format!("{subject} {source}.\n"));
+        let subject = if groups.len() == 1 {
+            "Measured".to_owned()
+        } else if index == 0 {
+            "- Parts that this list does not name: measured".to_owned()
+        } else {
+            format!("- `{}`: measured", parts.join("`, `"))
+        };
+        lines.push_str(&format!("{subject} at {source}.\n"));
     }
     let mut missing = parts.to_vec();
     missing.retain(|part| outcomes.iter().all(|outcome| outcome.part != *part));
     if !missing.is_empty() {
-        lines.push_str(&format!("Still not measured: `{}`.\n", missing.join(",")));
+        lines.push_str(&format!("\nStill not measured: `{}`.\n", missing.join(",")));
     }
     lines
 }
@@ -139,6 +145,24 @@ mod tests {
     }
 
     #[test]
+    fn a_ratio_is_the_median_of_paired_rounds() {
+        // The machine's speed halves in the middle of the second round. The medians alone would say 1.60.
+        let round = |rate| Metrics { rate, ..Metrics::default() };
+        let ours = Measured::new("ours", [160.0, 160.0, 80.0].map(round).to_vec());
+        let theirs = Measured::new("theirs", [200.0, 100.0, 100.0].map(round).to_vec());
+        let row = Row::rate("", &ours, &theirs);
+        assert_eq!(row.cells[2..5], ["160", "100", "**0.80** (0.80–1.60)"]);
+        assert_eq!(row.speedup, Some(0.8));
+    }
+
+    #[test]
+    fn a_baseline_gets_a_row_after_the_peers() {
+        let ours = Measured { baseline: Some(Box::new(side(50.0))), ..side(200.0) };
+        let rows = Row::against(Row::rate, "", &ours, [&side(100.0)]);
+        assert_eq!(rows.iter().map(|row| row.speedup).collect::<Vec<_>>(), [Some(2.0), Some(4.0)]);
+    }
+
+    #[test]
     fn publishing_replaces_only_the_parts_that_ran() {
         let folder = tempfile::tempdir().unwrap();
         let page = folder.path().join("README.md");
@@ -153,7 +177,7 @@ mod tests {
         assert!(text.ends_with("| `c` |\n\n## Method\n\nKept.\n"), "{text}");
 
         let text = published(&[outcome("b", "new", &rate(400.0))]);
-        assert!(text.contains("Measured at old.\n`b`: new.\n"), "{text}");
+        assert!(text.contains("does not name: measured at old.\n- `b`: measured at new.\n"), "{text}");
         assert!(
             text.contains("| 3.00 | 2.00 / 2.00 | `a` |\n| Redis | rslock | 400 | 100 | 4.00 |"),
             "{text}"

@@ -34,9 +34,16 @@ pub(crate) trait LockClient: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
+/// The ID of the next new name.
+static ORDERS: AtomicU64 = AtomicU64::new(0);
+
+/// Skips the new names with a lower ID.
+pub(crate) fn skip_names_before(id: u64) {
+    ORDERS.fetch_max(id, Ordering::Relaxed);
+}
+
 /// Returns a name that this process has not used yet.
 pub(crate) fn new_name() -> String {
-    static ORDERS: AtomicU64 = AtomicU64::new(0);
     format!("order:{}", ORDERS.fetch_add(1, Ordering::Relaxed))
 }
 

@@ -10,6 +10,7 @@ mod peers;
 mod polling;
 mod replay;
 mod semaphore;
+mod sql_writes;
 mod sqlite;
 mod third_party;
 mod two_writes;
@@ -24,11 +25,9 @@ use leasehold_harness::BoxError;
 use tokio::runtime::{Builder, Runtime};
 
 use self::library::{Library, Style};
+use crate::builds::Build;
 use crate::protocol::{RoundRequest, RoundResult};
-use crate::round::{LockClient, run_round};
-
-/// The environment variable with the path of another build of this program.
-pub(crate) const BASELINE_VARIABLE: &str = "BENCH_BASELINE";
+use crate::round::{LockClient, run_round, skip_names_before};
 
 /// A lock implementation to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +36,8 @@ pub(crate) struct Subject {
     pub(crate) name: &'static str,
     /// The program that runs it.
     program: Program,
+    /// The build of Leasehold that the program uses.
+    pub(crate) build: Build,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,22 +58,22 @@ enum Program {
     JavaContenders(&'static str),
     /// The Java binding's locks or jobs.
     JavaBinding(&'static str),
-    /// Leasehold in the executable that [`BASELINE_VARIABLE`] names.
-    Baseline,
+}
+
+const fn subject(name: &'static str, program: Program) -> Subject {
+    Subject { name, program, build: Build::Current }
 }
 
 const fn multi_thread(name: &'static str, what: &'static str) -> Subject {
-    Subject { name, program: Program::MultiThread(what) }
+    subject(name, Program::MultiThread(what))
 }
 
 const fn one_thread(name: &'static str, what: &'static str) -> Subject {
-    Subject { name, program: Program::OneThread(what) }
+    subject(name, Program::OneThread(what))
 }
 
 /// Leasehold.
 pub(crate) const LEASEHOLD: Subject = multi_thread("Leasehold", "ours");
-/// Leasehold, in another build of this program.
-pub(crate) const BASELINE: Subject = Subject { name: "the baseline", program: Program::Baseline };
 /// The commands of one Leasehold lock on Redis, sent for every lock without batching.
 pub(crate) const LEASEHOLD_UNBATCHED: Subject = multi_thread("Leasehold, not batched", "replay");
 /// Leasehold with strict FIFO order.
@@ -95,106 +96,102 @@ pub(crate) const SEMAPHORE: Subject = multi_thread("Leasehold", "semaphore");
 /// Acquire and release requests to `leasehold serve`.
 pub(crate) const HTTP: Subject = one_thread("HTTP client", "http");
 /// The Python package, on one thread.
-pub(crate) const PYTHON_BLOCKING: Subject =
-    Subject { name: "Leasehold", program: Program::Python("blocking") };
+pub(crate) const PYTHON_BLOCKING: Subject = subject("Leasehold", Program::Python("blocking"));
 /// The Python package, with asyncio.
-pub(crate) const PYTHON_ASYNCIO: Subject = Subject { name: "Leasehold", program: Program::Python("asyncio") };
+pub(crate) const PYTHON_ASYNCIO: Subject = subject("Leasehold", Program::Python("asyncio"));
 /// The Python package's first idempotent calls.
-pub(crate) const PYTHON_CALLS: Subject = Subject { name: "Leasehold", program: Program::Python("calls") };
+pub(crate) const PYTHON_CALLS: Subject = subject("Leasehold", Program::Python("calls"));
 /// The Python package's first idempotent calls, which insert a row with `db`.
-pub(crate) const PYTHON_INSERTS_WITH_DB: Subject =
-    Subject { name: "Leasehold", program: Program::Python("inserts-db") };
+pub(crate) const PYTHON_INSERTS_WITH_DB: Subject = subject("Leasehold", Program::Python("inserts-db"));
 /// The same calls, with a transaction of their own.
-pub(crate) const PYTHON_INSERTS: Subject =
-    Subject { name: "without db", program: Program::Python("inserts") };
+pub(crate) const PYTHON_INSERTS: Subject = subject("without db", Program::Python("inserts"));
 /// The Python package's replacement for the lock of redis-py, on one thread.
-pub(crate) const PYTHON_REDIS_LOCK: Subject =
-    Subject { name: "leasehold.redis.Lock", program: Program::Python("replacement") };
+pub(crate) const PYTHON_REDIS_LOCK: Subject = subject("leasehold.redis.Lock", Program::Python("replacement"));
 /// The replacement that also has the meaning of redis-py's lock, on one thread.
-pub(crate) const PYTHON_COMPAT_LOCK: Subject =
-    Subject { name: "CompatLock", program: Program::Python("compat") };
+pub(crate) const PYTHON_COMPAT_LOCK: Subject = subject("CompatLock", Program::Python("compat"));
 /// The Java binding's reentrant lock.
-pub(crate) const JAVA: Subject = Subject { name: "Leasehold", program: Program::JavaBinding("locks") };
+pub(crate) const JAVA: Subject = subject("Leasehold", Program::JavaBinding("locks"));
 /// The same, for a URL with Redisson's layout.
 pub(crate) const JAVA_REDISSON_LAYOUT: Subject =
-    Subject { name: "Leasehold, layout=redisson", program: Program::JavaBinding("locks") };
-/// Firings of the Java binding's jobs.
-pub(crate) const JAVA_FIRINGS: Subject = Subject { name: "Leasehold", program: Program::JavaBinding("jobs") };
+    subject("Leasehold, layout=redisson", Program::JavaBinding("locks"));
+/// Firings of the Java binding's jobs, or under its ShedLock provider.
+pub(crate) const JAVA_FIRINGS: Subject = subject("Leasehold", Program::JavaBinding("jobs"));
 /// The Node.js package.
-pub(crate) const NODE: Subject = Subject { name: "Leasehold", program: Program::Node("leasehold") };
+pub(crate) const NODE: Subject = subject("Leasehold", Program::Node("leasehold"));
 
 /// The crate `rslock`.
 pub(crate) const RSLOCK: Subject = multi_thread("rslock", "rslock");
 /// The Go module redsync, on go-redis.
-pub(crate) const REDSYNC: Subject = Subject { name: "redsync", program: Program::Go("redsync") };
+pub(crate) const REDSYNC: Subject = subject("redsync", Program::Go("redsync"));
 /// The lock of the Go module rueidis.
-pub(crate) const RUEIDISLOCK: Subject = Subject { name: "rueidislock", program: Program::Go("rueidislock") };
+pub(crate) const RUEIDISLOCK: Subject = subject("rueidislock", Program::Go("rueidislock"));
 /// The lock of redis-py, on one thread.
-pub(crate) const REDIS_PY: Subject = Subject { name: "redis-py", program: Program::Python("redis-py") };
+pub(crate) const REDIS_PY: Subject = subject("redis-py", Program::Python("redis-py"));
 /// The lock of redis-py, with asyncio.
-pub(crate) const REDIS_PY_ASYNCIO: Subject =
-    Subject { name: "redis-py", program: Program::Python("redis-py-asyncio") };
+pub(crate) const REDIS_PY_ASYNCIO: Subject = subject("redis-py", Program::Python("redis-py-asyncio"));
 /// First calls of an idempotent function of Powertools for AWS Lambda.
-pub(crate) const POWERTOOLS: Subject = Subject { name: "Powertools", program: Program::Python("powertools") };
+pub(crate) const POWERTOOLS: Subject = subject("Powertools", Program::Python("powertools"));
 /// The npm package `redlock`.
-pub(crate) const NODE_REDLOCK: Subject = Subject { name: "node-redlock", program: Program::Node("redlock") };
+pub(crate) const NODE_REDLOCK: Subject = subject("node-redlock", Program::Node("redlock"));
 /// The mutex of the npm package `redis-semaphore`.
-pub(crate) const REDIS_SEMAPHORE: Subject =
-    Subject { name: "redis-semaphore", program: Program::Node("redis-semaphore") };
+pub(crate) const REDIS_SEMAPHORE: Subject = subject("redis-semaphore", Program::Node("redis-semaphore"));
 /// Redisson's lock, through its asynchronous API.
-pub(crate) const REDISSON: Subject =
-    Subject { name: "Redisson", program: Program::Java(&["RedissonPeer", "async"]) };
+pub(crate) const REDISSON: Subject = subject("Redisson", Program::Java(&["RedissonPeer", "async"]));
 /// Redisson's lock, on blocking threads.
-pub(crate) const REDISSON_THREADS: Subject =
-    Subject { name: "Redisson", program: Program::Java(&["RedissonPeer", "threads"]) };
+pub(crate) const REDISSON_THREADS: Subject = subject("Redisson", Program::Java(&["RedissonPeer", "threads"]));
 /// Redisson's lock with fencing tokens, through its asynchronous API.
 pub(crate) const REDISSON_FENCED: Subject =
-    Subject { name: "Redisson's `RFencedLock`", program: Program::Java(&["RedissonPeer", "fenced"]) };
+    subject("Redisson's `RFencedLock`", Program::Java(&["RedissonPeer", "fenced"]));
 /// Redisson's lock, under contention.
-pub(crate) const REDISSON_CONTENDERS: Subject =
-    Subject { name: REDISSON.name, program: Program::JavaContenders("redisson") };
+pub(crate) const REDISSON_CONTENDERS: Subject = subject(REDISSON.name, Program::JavaContenders("redisson"));
 /// Redisson's lock with fencing tokens, under contention.
 pub(crate) const REDISSON_FENCED_CONTENDERS: Subject =
-    Subject { name: REDISSON_FENCED.name, program: Program::JavaContenders("redisson-fenced") };
+    subject(REDISSON_FENCED.name, Program::JavaContenders("redisson-fenced"));
 /// PostgreSQL's advisory lock.
 pub(crate) const ADVISORY_LOCK: Subject = multi_thread("`pg_advisory_lock`", "advisory");
 /// The advisory lock of MySQL and MariaDB.
 pub(crate) const GET_LOCK: Subject = multi_thread("`GET_LOCK`", "advisory");
 /// Firings under ShedLock's JDBC provider.
-pub(crate) const SHEDLOCK: Subject = Subject { name: "ShedLock", program: Program::Java(&["ShedLockPeer"]) };
+pub(crate) const SHEDLOCK: Subject = subject("ShedLock", Program::Java(&["ShedLockPeer"]));
 /// A row that is polled every 10 ms.
 pub(crate) const POLLING: Subject = one_thread("a polled row", "polling");
 /// An insert and a delete in SQLite.
 pub(crate) const SQLITE_STATEMENTS: Subject = one_thread("two statements", "sqlite");
 /// A create and a delete in Kubernetes or MongoDB.
 pub(crate) const TWO_WRITES: Subject = one_thread("two writes", "two-writes");
+/// An insert and a delete in PostgreSQL or MariaDB.
+pub(crate) const SQL_WRITES: Subject = multi_thread(TWO_WRITES.name, "sql-writes");
+/// An insert from Python that only a unique constraint makes idempotent.
+pub(crate) const UNIQUE_CONSTRAINT: Subject = subject("a unique constraint", Program::Python("unique"));
 /// etcd's built-in lock.
 pub(crate) const ETCD_LOCK: Subject = one_thread("etcd's Lock API", "etcd-lock");
 /// Curator's `InterProcessMutex`.
-pub(crate) const CURATOR: Subject = Subject { name: "Curator", program: Program::Java(&["CuratorPeer"]) };
+pub(crate) const CURATOR: Subject = subject("Curator", Program::Java(&["CuratorPeer"]));
 /// The same, under contention.
-pub(crate) const CURATOR_CONTENDERS: Subject =
-    Subject { name: CURATOR.name, program: Program::JavaContenders("curator") };
+pub(crate) const CURATOR_CONTENDERS: Subject = subject(CURATOR.name, Program::JavaContenders("curator"));
 /// The lock of the crate `zookeeper-client`. Multi-threaded, so that the session stays alive between rounds.
 pub(crate) const ZOOKEEPER_RECIPE: Subject = multi_thread("zookeeper-client", "zookeeper-recipe");
 
 impl Subject {
+    /// Returns the same subject in a given build.
+    pub(crate) fn of(self, build: Build) -> Self {
+        match build {
+            Build::Current => self,
+            Build::Baseline => Self { name: "the baseline", build, ..self },
+        }
+    }
+
     /// Returns the command that starts the subject, after building its program if necessary.
     pub(crate) fn command(&self, url: &str, jvm_warm_up: u32) -> Result<Command, BoxError> {
         match self.program {
-            Program::MultiThread(what) => current_exe_command(&["play", what, url]),
-            Program::OneThread(what) => current_exe_command(&["play", what, url, "--one-thread"]),
-            Program::Python(subject) => peers::python(subject, url),
-            Program::Node(subject) => peers::node(subject, url),
+            Program::MultiThread(what) => bench_command(self.build, &["play", what, url]),
+            Program::OneThread(what) => bench_command(self.build, &["play", what, url, "--one-thread"]),
+            Program::Python(subject) => peers::python(self.build, subject, url),
+            Program::Node(subject) => peers::node(self.build, subject, url),
             Program::Go(library) => peers::go(library, &addresses(url)?),
             Program::Java(main) => peers::java(main, url, jvm_warm_up),
             Program::JavaContenders(library) => peers::java(&["ContendedPeer", library], url, jvm_warm_up),
-            Program::JavaBinding(what) => peers::java_binding(what, url, jvm_warm_up),
-            Program::Baseline => {
-                let mut command = Command::new(std::env::var(BASELINE_VARIABLE)?);
-                command.args(["play", "ours", url]);
-                Ok(command)
-            }
+            Program::JavaBinding(what) => peers::java_binding(self.build, what, url, jvm_warm_up),
         }
     }
 
@@ -235,6 +232,7 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "zookeeper-recipe" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url))?),
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),
         "sqlite" => run(&runtime, sqlite::Statements::open(url)?),
+        "sql-writes" => run(&runtime, runtime.block_on(sql_writes::SqlWrites::open(url))?),
         "two-writes" => run(&runtime, two_writes::TwoWrites::open(url)?),
         "http" => run(&runtime, http::Http { address: url.to_owned() }),
         "rslock" => run(&runtime, third_party::Rslock::open(url)?),
@@ -253,7 +251,9 @@ fn serve(mut run_round: impl FnMut(RoundRequest) -> Result<RoundResult, BoxError
     writeln!(out, "ready")?;
     for line in std::io::stdin().lock().lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty))
     {
-        let result = run_round(serde_json::from_str(&line?)?)?;
+        let request: RoundRequest = serde_json::from_str(&line?)?;
+        skip_names_before(request.first_id);
+        let result = run_round(request)?;
         writeln!(out, "{}", serde_json::to_string(&result)?)?;
     }
     Ok(())
@@ -267,9 +267,9 @@ fn addresses(url: &str) -> Result<Vec<String>, BoxError> {
         .collect()
 }
 
-/// Returns a command that runs this executable with these arguments.
-fn current_exe_command(args: &[&str]) -> Result<Command, BoxError> {
-    let mut command = Command::new(std::env::current_exe()?);
+/// Returns a command that runs a build's `leasehold-bench` with these arguments.
+fn bench_command(build: Build, args: &[&str]) -> Result<Command, BoxError> {
+    let mut command = Command::new(build.bench()?);
     command.args(args);
     Ok(command)
 }

@@ -1,5 +1,6 @@
 import io.leasehold.JobResult;
 import io.leasehold.Leasehold;
+import io.leasehold.shedlock.LeaseholdLockProvider;
 import java.time.Duration;
 
 /** Benchmarks the Java binding. The arguments are {@code locks} or {@code jobs}, and a store URL. */
@@ -8,22 +9,24 @@ final class LeaseholdPeer {
     private static final Duration OVERDUE = Duration.ofHours(1);
     /** A job with a period keeps only its last two markers, so these must not pile up either. */
     private static final Duration REMEMBER = Duration.ofSeconds(1);
+    /** Fewer than ShedLock's, because most of a firing is native code. */
+    private static final int WARM_UP_FIRINGS = 3000;
 
     private LeaseholdPeer() {
     }
 
     public static void main(String[] args) {
+        Leasehold client = Leasehold.connect(args[1]);
         if (args[0].equals("jobs")) {
-            Peer.serveFirings(LeaseholdPeer::connect, args[1]);
+            Peer.Firing provider = ShedLockPeer.firingUnder(new LeaseholdLockProvider(client));
+            Peer.serveFirings(jobs(client), provider, WARM_UP_FIRINGS);
         } else {
-            Leasehold client = Leasehold.connect(args[1]);
             Peer.serve(name -> client.lock(name).reentrant());
         }
     }
 
     /** A period would allow a job only one firing per second, so each firing has a key instead. */
-    private static Peer.Firing connect(String url) {
-        Leasehold client = Leasehold.connect(url);
+    private static Peer.Firing jobs(Leasehold client) {
         return (job, key) -> {
             JobResult<String> result =
                     client.job(job).key(key).remember(REMEMBER).standby(STANDBY).overdue(OVERDUE).run(run -> key);

@@ -1,6 +1,5 @@
 //! Counts the commits of idempotent calls and of scheduled jobs on PostgreSQL.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -10,7 +9,7 @@ use leasehold_harness::servers::{Server, postgres};
 use tokio::sync::Notify;
 
 use super::Rows;
-use super::cron::{Crontab, now};
+use super::cron::Crontab;
 use crate::durable;
 use crate::metrics::{format_number, median};
 use crate::postgres_counts::{Commits, logins};
@@ -24,11 +23,6 @@ use crate::subjects::calls::token;
 const DUPLICATES: usize = 19;
 /// Long enough for all duplicates to begin their wait.
 const WORK: Duration = Duration::from_millis(500);
-/// The time between two firings.
-const PERIOD: Duration = Duration::from_secs(2);
-/// The first firings add the job to the list, and have no earlier attempt to remove.
-const WARM_UP_FIRINGS: usize = 3;
-const MAX_WARM_UP: Duration = Duration::from_secs(60);
 
 pub(super) fn calls(budget: Budget) -> Rows {
     let alone = per_call(&durable::counted_postgres()?, 1, budget)?;
@@ -90,23 +84,11 @@ async fn serve_duplicates(client: &Leasehold, server: &Server, key: usize) -> Re
 /// Three schedulers have the same job.
 pub(super) fn cron(budget: Budget) -> Rows {
     let server = durable::counted_postgres()?;
-    let crontab = Crontab::write(&format!("*/{} * * * * *", PERIOD.as_secs()), 1)?;
+    let crontab = Crontab::frequent()?;
     let _copies = crontab.start(3, &leasehold_path()?, &server)?;
-    if !crontab.wait_for_runs(WARM_UP_FIRINGS, MAX_WARM_UP) {
-        return Err("the job does not fire".into());
-    }
-    // Both ends of the count are shortly before a firing, when the previous one has ended.
-    let next = PERIOD * (now().as_secs() / PERIOD.as_secs() + 2) as u32;
-    let start = next.saturating_sub(PERIOD / 5);
-    sleep(start.saturating_sub(now()));
-    let runs_before = crontab.runs().len();
-    let logins_before = logins(&server);
     let commits = Commits::start(&server)?;
-    sleep((start + PERIOD * 2 * budget.rounds as u32).saturating_sub(now()));
-    let totals = [commits.count()?, logins(&server) - logins_before];
-    let firings = crontab.runs().len() - runs_before;
-    println!("commits and logins {totals:?} in {firings} firings");
-    let [commits, logins] = totals.map(|total| format_number(total / firings as f64));
+    let counters = || Ok([commits.count()?, logins(&server)]);
+    let [commits, logins] = crontab.per_firing(2 * budget.rounds, counters)?.map(format_number);
     Ok(vec![
         Row::count("Commits of a firing under three `cron`s", commits),
         Row::count("Logins of a firing under three `cron`s", logins),

@@ -14,12 +14,12 @@ use leasehold_harness::servers::{Server, postgres};
 use tempfile::TempDir;
 
 use super::Rows;
+use crate::builds::Build;
 use crate::durable;
 use crate::metrics::format_number;
 use crate::process::leasehold_path;
 use crate::report::Row;
 use crate::runner::Budget;
-use crate::subjects::BASELINE_VARIABLE;
 use crate::usage::scheduled;
 
 const JOBS: usize = 1000;
@@ -29,12 +29,17 @@ const STARTUP: Duration = Duration::from_secs(20);
 const MAX_BURST: Duration = Duration::from_secs(600);
 /// How long after the burst a repeated run is noticed.
 const AFTERMATH: Duration = Duration::from_secs(10);
+/// The time between two firings of a frequent job.
+const PERIOD: Duration = Duration::from_secs(2);
+/// The first firings add the job to the list, and have no earlier attempt to remove.
+const WARM_UP_FIRINGS: usize = 3;
+const MAX_WARM_UP: Duration = Duration::from_secs(60);
 
 /// A directory with a crontab, whose jobs append their names to a file.
 pub(super) struct Crontab(TempDir);
 
 impl Crontab {
-    pub(super) fn write(schedule: &str, jobs: usize) -> Result<Self, BoxError> {
+    fn write(schedule: &str, jobs: usize) -> Result<Self, BoxError> {
         let directory = tempfile::tempdir()?;
         let mut table = "CRON_TZ=UTC\n".to_owned();
         for job in 0..jobs {
@@ -42,6 +47,33 @@ impl Crontab {
         }
         std::fs::write(directory.path().join("crontab"), table)?;
         Ok(Self(directory))
+    }
+
+    /// Writes one job that fires every [`PERIOD`].
+    pub(super) fn frequent() -> Result<Self, BoxError> {
+        Self::write(&format!("*/{} * * * * *", PERIOD.as_secs()), 1)
+    }
+
+    /// Returns the growth of some counters per firing of a frequent job, over this many periods.
+    pub(super) fn per_firing<const N: usize>(
+        &self,
+        periods: usize,
+        counters: impl Fn() -> Result<[f64; N], BoxError>,
+    ) -> Result<[f64; N], BoxError> {
+        if !self.wait_for_runs(WARM_UP_FIRINGS, MAX_WARM_UP) {
+            return Err("the job does not fire".into());
+        }
+        // Both ends of the count are shortly before a firing, when the previous one has ended.
+        let next = PERIOD * (now().as_secs() / PERIOD.as_secs() + 2) as u32;
+        let start = next.saturating_sub(PERIOD / 5);
+        sleep(start.saturating_sub(now()));
+        let runs_before = self.runs().len();
+        let before = counters()?;
+        sleep((start + PERIOD * periods as u32).saturating_sub(now()));
+        let after = counters()?;
+        let firings = self.runs().len() - runs_before;
+        println!("from {before:?} to {after:?} in {firings} firings");
+        Ok(std::array::from_fn(|index| (after[index] - before[index]) / firings as f64))
     }
 
     /// Writes jobs that fire at this time since 1970, and every hour.
@@ -59,13 +91,13 @@ impl Crontab {
     }
 
     /// Returns the job's name for each run so far.
-    pub(super) fn runs(&self) -> Vec<String> {
+    fn runs(&self) -> Vec<String> {
         let done = std::fs::read_to_string(self.0.path().join("done")).unwrap_or_default();
         done.lines().map(str::to_owned).collect()
     }
 
     /// Returns whether there are this many runs within the limit.
-    pub(super) fn wait_for_runs(&self, count: usize, limit: Duration) -> bool {
+    fn wait_for_runs(&self, count: usize, limit: Duration) -> bool {
         let deadline = now() + limit;
         while self.runs().len() < count && now() < deadline {
             sleep(Duration::from_millis(100));
@@ -94,7 +126,7 @@ impl Drop for Scheduler {
 }
 
 /// Returns the time since 1970.
-pub(super) fn now() -> Duration {
+fn now() -> Duration {
     Duration::from_micros(Clock::system().wall_micros())
 }
 
@@ -117,8 +149,8 @@ pub(super) fn burst(budget: Budget) -> Rows {
     let jobs = JOBS.min(budget.millis as usize);
     let (seconds, megabytes) = time_burst(&leasehold_path()?, jobs)?;
     let mut result = format!("each succeeded once, within {} s", format_number(seconds));
-    if let Some(bench) = std::env::var_os(BASELINE_VARIABLE) {
-        let (baseline, _) = time_burst(&std::path::absolute(bench)?.with_file_name("leasehold"), jobs)?;
+    if Build::has_baseline() {
+        let (baseline, _) = time_burst(&Build::Baseline.file("leasehold")?, jobs)?;
         let [ratio, baseline] = [seconds / baseline, baseline].map(format_number);
         write!(result, ", which is {ratio} times the baseline's {baseline} s")?;
     }

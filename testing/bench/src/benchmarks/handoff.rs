@@ -18,8 +18,8 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    ADVISORY_LOCK, BASELINE, BASELINE_VARIABLE, CURATOR_CONTENDERS, ETCD_LOCK, GET_LOCK, LEASEHOLD,
-    REDISSON_CONTENDERS, REDISSON_FENCED_CONTENDERS, RUEIDISLOCK, Subject,
+    ADVISORY_LOCK, CURATOR_CONTENDERS, ETCD_LOCK, GET_LOCK, LEASEHOLD, REDISSON_CONTENDERS,
+    REDISSON_FENCED_CONTENDERS, RUEIDISLOCK, Subject,
 };
 
 const HOLD_MS: u64 = 5;
@@ -97,7 +97,7 @@ impl Contest {
     fn start(url: &str, server: SocketAddr, budget: Budget) -> Result<Self, BoxError> {
         let proxy = DelayProxy::start(server, ROUND_TRIP)?;
         let url = proxy.reroute(url);
-        let runner = Runner::new(url, budget).processes(CONTENDERS);
+        let runner = Runner::new(url, budget).processes(CONTENDERS).with_baseline(&[LEASEHOLD]);
         Ok(Self { runner, proxy, begun: Clock::system().now(), baton: NamedTempFile::new()? })
     }
 
@@ -109,7 +109,6 @@ impl Contest {
     fn compare(mut self, store: &str, peers: &[Subject]) -> Rows {
         let mut subjects = vec![LEASEHOLD];
         subjects.extend(peers);
-        subjects.extend(std::env::var_os(BASELINE_VARIABLE).map(|_| BASELINE));
         let request = self.request();
         let sides = self.runner.measure_all(&subjects, &request)?;
         drop(self.runner);
@@ -118,9 +117,10 @@ impl Contest {
         let cores = cpu_time.div_duration_f64(Clock::system().now().since(self.begun));
         println!("the proxy delayed {replies} replies by {delay:.2?} on average, and used {cores:.2} cores");
         let (ours, others) = sides.split_first().ok_or("Leasehold has no results")?;
-        if others.is_empty() {
+        let rows = Row::against(Row::handoffs, store, ours, others);
+        if rows.is_empty() {
             return Ok(vec![Row::handoffs_alone(store, ours)]);
         }
-        Ok(others.iter().map(|other| Row::handoffs(store, ours, other)).collect())
+        Ok(rows)
     }
 }

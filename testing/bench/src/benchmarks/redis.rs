@@ -17,28 +17,42 @@ use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
     LEASEHOLD, LEASEHOLD_BLOCKING, LEASEHOLD_NOT_AWAITING, LEASEHOLD_UNBATCHED, REDISSON, REDISSON_FENCED,
-    REDSYNC, RSLOCK, RUEIDISLOCK,
+    REDSYNC, RSLOCK, RUEIDISLOCK, Subject,
 };
 
 pub(super) fn open() -> Redis {
     Redis::default().without_login()
 }
 
+/// Returns a runner that also measures the Rust library's locks in the baseline.
+fn new_runner(url: String, servers: &[Server], budget: Budget) -> Runner<'_> {
+    Runner::new(url, budget).on_redis(servers).with_baseline(&[LEASEHOLD, LEASEHOLD_BLOCKING])
+}
+
 pub(super) fn plain(budget: Budget) -> Rows {
     let server = open().start()?;
-    let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
+    let mut runner = new_runner(url(&server), slice::from_ref(&server), budget);
     let mut rows = one_caller(&mut runner, "Redis")?;
-    let [ours, peers @ ..] = runner
-        .measure([LEASEHOLD, RSLOCK, RUEIDISLOCK, REDSYNC, REDISSON], &RoundRequest::new_names(MANY))?;
-    rows.extend(peers.iter().map(|peer| Row::rate("Redis, 256 tasks", &ours, peer)));
+    let [ours, peers @ ..] =
+        runner.measure([LEASEHOLD, RSLOCK, RUEIDISLOCK, REDSYNC], &RoundRequest::new_names(MANY))?;
+    rows.extend(Row::against(Row::rate, "Redis, 256 tasks", &ours, &peers));
     Ok(rows)
+}
+
+/// Redisson has a part of its own, because its warm-ups take longer than all of `plain`.
+pub(super) fn redisson(budget: Budget) -> Rows {
+    against_redisson(REDISSON, budget)
 }
 
 /// Against a peer that also issues fencing tokens.
 pub(super) fn fenced(budget: Budget) -> Rows {
+    against_redisson(REDISSON_FENCED, budget)
+}
+
+fn against_redisson(peer: Subject, budget: Budget) -> Rows {
     let server = open().start()?;
     let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
-    let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON_FENCED], &RoundRequest::new_names(MANY))?;
+    let [ours, redisson] = runner.measure([LEASEHOLD, peer], &RoundRequest::new_names(MANY))?;
     Ok(vec![Row::rate("Redis, 256 tasks", &ours, &redisson)])
 }
 
@@ -52,28 +66,27 @@ pub(super) fn unbatched(budget: Budget) -> Rows {
 
 pub(super) fn tls(budget: Budget) -> Rows {
     let server = Redis { tls: true, ..Redis::default() }.start()?;
-    let mut runner = Runner::new(tls_url(&server), budget).on_redis(slice::from_ref(&server));
+    let mut runner = new_runner(tls_url(&server), slice::from_ref(&server), budget);
     let mut rows = one_caller(&mut runner, "TLS and password")?;
     let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::new_names(MANY))?;
-    rows.push(Row::rate("TLS and password, 256 tasks", &ours, &rslock));
+    rows.extend(Row::against(Row::rate, "TLS and password, 256 tasks", &ours, [&rslock]));
     Ok(rows)
 }
 
 fn one_caller(runner: &mut Runner<'_>, setup: &str) -> Rows {
     let [task, thread, rslock] = runner.measure_latency([LEASEHOLD, LEASEHOLD_BLOCKING, RSLOCK])?;
-    Ok(vec![
-        Row::latency(&format!("{setup}, async"), &task, &rslock),
-        Row::latency(&format!("{setup}, blocking"), &thread, &rslock),
-    ])
+    let mut rows = Row::against(Row::latency, &format!("{setup}, async"), &task, [&rslock]);
+    rows.extend(Row::against(Row::latency, &format!("{setup}, blocking"), &thread, [&rslock]));
+    Ok(rows)
 }
 
 pub(super) fn redlock(budget: Budget) -> Rows {
     let nodes = Nodes::start(3, &open())?;
     // The delay is checked like the default of ten minutes, but passes soon. Uptime has whole seconds.
-    let mut runner = Runner::new(nodes.url("?restart_delay=1s"), budget).on_redis(&nodes.servers);
+    let mut runner = new_runner(nodes.url("?restart_delay=1s"), &nodes.servers, budget);
     std::thread::sleep(Duration::from_secs(3));
     let [ours, peers @ ..] = runner.measure([LEASEHOLD, REDSYNC, RSLOCK], &RoundRequest::new_names(MANY))?;
-    Ok(peers.iter().map(|peer| Row::rate("Redlock on 3 nodes, 256 tasks", &ours, peer)).collect())
+    Ok(Row::against(Row::rate, "Redlock on 3 nodes, 256 tasks", &ours, &peers))
 }
 
 pub(super) fn cluster(budget: Budget) -> Rows {
@@ -86,9 +99,9 @@ pub(super) fn cluster(budget: Budget) -> Rows {
         redis: open(),
         hosts: Vec::new(),
     })?;
-    let mut runner = Runner::new(cluster.url(""), budget).on_redis(&cluster.servers);
+    let mut runner = new_runner(cluster.url(""), &cluster.servers, budget);
     let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON], &RoundRequest::new_names(MANY))?;
-    Ok(vec![Row::rate("Cluster of 3 primaries, 256 tasks", &ours, &redisson)])
+    Ok(Row::against(Row::rate, "Cluster of 3 primaries, 256 tasks", &ours, [&redisson]))
 }
 
 pub(super) fn replica(budget: Budget) -> Rows {
@@ -96,14 +109,13 @@ pub(super) fn replica(budget: Budget) -> Rows {
     let address = primary.address();
     let replica = open().line(format!("replicaof {} {}", address.ip(), address.port())).start()?;
     wait_for_replica(&primary)?;
-    let mut runner = Runner::new(url(&primary) + "?min_replicas=1", budget)
-        .on_redis(slice::from_ref(&primary))
+    let mut runner = new_runner(url(&primary) + "?min_replicas=1", slice::from_ref(&primary), budget)
         .with_url(REDISSON, format!("redis://{address},{}", replica.address()));
     let [ours, redisson] = runner.measure([LEASEHOLD, REDISSON], &RoundRequest::new_names(MANY))?;
     if let Some(side) = [&ours, &redisson].into_iter().find(|side| side.metrics.waits <= 0.0) {
         return Err(format!("{} does not wait for the replica", side.name).into());
     }
-    Ok(vec![Row::rate("One confirmed replica, 256 tasks", &ours, &redisson)])
+    Ok(Row::against(Row::rate, "One confirmed replica, 256 tasks", &ours, [&redisson]))
 }
 
 fn wait_for_replica(primary: &Server) -> Result<(), BoxError> {
@@ -120,32 +132,29 @@ fn wait_for_replica(primary: &Server) -> Result<(), BoxError> {
 pub(super) fn delay(budget: Budget) -> Rows {
     let server = open().start()?;
     let proxy = DelayProxy::start(server.address(), Duration::from_millis(1))?;
-    let mut runner =
-        Runner::new(format!("redis://{}", proxy.address()), budget).on_redis(slice::from_ref(&server));
+    let mut runner = new_runner(format!("redis://{}", proxy.address()), slice::from_ref(&server), budget);
     let [awaiting, not_awaiting, one] =
         runner.measure_latency([LEASEHOLD, LEASEHOLD_NOT_AWAITING, RSLOCK])?;
     let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::new_names(MANY))?;
     drop(runner);
     proxy.stop()?;
-    Ok(vec![
-        Row::latency("1 ms round trip, async", &awaiting, &one),
-        // A peer's lock has two round trips, so it is no comparison.
-        Row::single(
-            "One caller's lock with `release_in_background`, on Redis with a 1 ms round trip",
-            format!(
-                "{} µs, which includes only the acquire's round trip",
-                format_number(not_awaiting.metrics.p50)
-            ),
+    let mut rows = Row::against(Row::latency, "1 ms round trip, async", &awaiting, [&one]);
+    // A peer's lock has two round trips, so it is no comparison.
+    rows.push(Row::single(
+        "One caller's lock with `release_in_background`, on Redis with a 1 ms round trip",
+        format!(
+            "{} µs, which includes only the acquire's round trip",
+            format_number(not_awaiting.metrics.p50)
         ),
-        Row::rate("1 ms round trip, 256 tasks", &ours, &rslock),
-    ])
+    ));
+    rows.extend(Row::against(Row::rate, "1 ms round trip, 256 tasks", &ours, [&rslock]));
+    Ok(rows)
 }
 
 pub(super) fn contended(budget: Budget) -> Rows {
     let server = open().start()?;
     let baton = tempfile::NamedTempFile::new()?;
-    let mut runner =
-        Runner::new(url(&server), budget).on_redis(slice::from_ref(&server)).processes(CONTENDERS);
+    let mut runner = new_runner(url(&server), slice::from_ref(&server), budget).processes(CONTENDERS);
     let [ours, rslock] = runner.measure([LEASEHOLD, RSLOCK], &RoundRequest::handoff(baton.path()))?;
-    Ok(vec![Row::contended("Redis", &ours, &rslock)])
+    Ok(Row::against(Row::contended, "Redis", &ours, [&rslock]))
 }

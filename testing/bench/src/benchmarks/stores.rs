@@ -10,35 +10,35 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    ADVISORY_LOCK, CURATOR, ETCD_LOCK, GET_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SQLITE_STATEMENTS,
-    Subject, TWO_WRITES, ZOOKEEPER_RECIPE,
+    ADVISORY_LOCK, CURATOR, ETCD_LOCK, GET_LOCK, LEASEHOLD, LEASEHOLD_FAIR, POLLING, SQL_WRITES,
+    SQLITE_STATEMENTS, Subject, TWO_WRITES, ZOOKEEPER_RECIPE,
 };
 
 pub(super) fn advisory(budget: Budget) -> Rows {
     let server = durable::postgres()?;
-    uncontended("PostgreSQL", postgres::url(&server), ADVISORY_LOCK, 64, budget)
+    uncontended("PostgreSQL", postgres::url(&server), &[ADVISORY_LOCK, SQL_WRITES], 64, budget)
 }
 
 pub(super) fn mariadb(budget: Budget) -> Rows {
     let server = durable::mariadb()?;
-    uncontended("MariaDB", mysql::url(&server), GET_LOCK, 64, budget)
+    uncontended("MariaDB", mysql::url(&server), &[GET_LOCK, SQL_WRITES], 64, budget)
 }
 
 pub(super) fn etcd(budget: Budget) -> Rows {
     let server = durable::etcd()?;
-    uncontended("etcd", etcd::url(&server), ETCD_LOCK, 16, budget)
+    uncontended("etcd", etcd::url(&server), &[ETCD_LOCK], 16, budget)
 }
 
 pub(super) fn zookeeper(budget: Budget) -> Rows {
     let server = durable::zookeeper()?;
-    uncontended("ZooKeeper", zookeeper::url(&server), CURATOR, 16, for_a_jvm(budget))
+    uncontended("ZooKeeper", zookeeper::url(&server), &[CURATOR], 16, for_a_jvm(budget))
 }
 
 pub(super) fn sqlite(budget: Budget) -> Rows {
     durable::require_disk()?;
     let folder = tempfile::tempdir()?;
     let url = format!("sqlite:{}", folder.path().join("locks.db").display());
-    uncontended("SQLite", url, SQLITE_STATEMENTS, 16, budget)
+    uncontended("SQLite", url, &[SQLITE_STATEMENTS], 16, budget)
 }
 
 /// A new name costs one more write than a name that has its Lease.
@@ -47,7 +47,7 @@ pub(super) fn kubernetes(budget: Budget) -> Rows {
     let cluster = Kubernetes::start()?;
     let [ours, theirs] =
         Runner::new(cluster.url(), budget).measure([LEASEHOLD, TWO_WRITES], &RoundRequest::uncontended(8))?;
-    let mut rows = uncontended("Kubernetes", cluster.url(), TWO_WRITES, 8, budget)?;
+    let mut rows = uncontended("Kubernetes", cluster.url(), &[TWO_WRITES], 8, budget)?;
     rows.push(Row::rate("Kubernetes, 8 callers that reuse their names", &ours, &theirs));
     Ok(rows)
 }
@@ -55,7 +55,7 @@ pub(super) fn kubernetes(budget: Budget) -> Rows {
 pub(super) fn mongodb(budget: Budget) -> Rows {
     durable::require_disk()?;
     let set = MongoDb::one_member()?;
-    uncontended("MongoDB", set.url(), TWO_WRITES, 8, budget)
+    uncontended("MongoDB", set.url(), &[TWO_WRITES], 8, budget)
 }
 
 pub(super) fn contended_postgres(budget: Budget) -> Rows {
@@ -84,10 +84,10 @@ pub(super) fn for_a_jvm(budget: Budget) -> Budget {
     Budget { warm_up: 8 * budget.warm_up, ..budget }
 }
 
-fn uncontended(store: &str, url: String, peer: Subject, callers: usize, budget: Budget) -> Rows {
-    let [ours, theirs] =
-        Runner::new(url, budget).measure([LEASEHOLD, peer], &RoundRequest::new_names(callers))?;
-    Ok(vec![Row::rate(&format!("{store}, {callers} callers"), &ours, &theirs)])
+fn uncontended(store: &str, url: String, peers: &[Subject], callers: usize, budget: Budget) -> Rows {
+    let subjects = [&[LEASEHOLD], peers].concat();
+    let sides = Runner::new(url, budget).measure_all(&subjects, &RoundRequest::new_names(callers))?;
+    Ok(Row::against(Row::rate, &format!("{store}, {callers} callers"), &sides[0], &sides[1..]))
 }
 
 fn contended(store: &str, url: String, subjects: [Subject; 2], budget: Budget) -> Rows {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::metrics::{Measured, Metrics, format_number};
+use crate::metrics::{Measured, Metrics, format_number, median};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Table {
@@ -98,6 +98,17 @@ pub(crate) struct Row {
 type Metric = fn(&Metrics) -> f64;
 
 impl Row {
+    /// Returns a row of one kind, such as [`Row::rate`], for each peer, and for the baseline if it was measured.
+    pub(crate) fn against<'a>(
+        kind: fn(&str, &Measured, &Measured) -> Self,
+        workload: &str,
+        ours: &'a Measured,
+        peers: impl IntoIterator<Item = &'a Measured>,
+    ) -> Vec<Self> {
+        let others = peers.into_iter().chain(ours.baseline.as_deref());
+        others.map(|other| kind(workload, ours, other)).collect()
+    }
+
     pub(crate) fn rate(workload: &str, ours: &Measured, peer: &Measured) -> Self {
         Self::comparison(Table::Rate, workload, [ours, peer], |it| it.rate, &[|it| it.p99 / 1000.0])
     }
@@ -174,15 +185,17 @@ impl Row {
     ) -> Self {
         let is_cost = matches!(table, Table::Latency | Table::ServerTime);
         let [ours, theirs] = sides.map(|side| main(&side.metrics));
-        let speedup = if is_cost { theirs / ours } else { ours / theirs };
-        let ratio = format_number(ours / theirs);
+        let ratios = paired_ratios(sides, main);
+        let ratio = median(ratios.clone());
+        let speedup = if is_cost { 1.0 / ratio } else { ratio };
+        let ratio = format_number(ratio);
         let ratio = if speedup < 1.0 { format!("**{ratio}**") } else { ratio };
         let mut cells = vec![
             workload.to_owned(),
             sides[1].name.to_owned(),
             format_number(ours),
             format_number(theirs),
-            ratio + &spread(sides, main),
+            ratio + &spread(&ratios),
         ];
         cells.extend(
             more.iter().map(|metric| sides.map(|side| format_number(metric(&side.metrics))).join(" / ")),
@@ -191,12 +204,17 @@ impl Row {
     }
 }
 
-/// Formats the lowest and the highest ratio of any round, if there are several.
-fn spread([ours, theirs]: [&Measured; 2], metric: Metric) -> String {
+/// Returns the ratio of each round, in ascending order.
+fn paired_ratios([ours, theirs]: [&Measured; 2], metric: Metric) -> Vec<f64> {
     let rounds = ours.rounds.iter().zip(&theirs.rounds);
     let mut ratios: Vec<_> = rounds.map(|(ours, theirs)| metric(ours) / metric(theirs)).collect();
     ratios.sort_by(f64::total_cmp);
-    match ratios[..] {
+    ratios
+}
+
+/// Formats the first and the last ratio, if there are several.
+fn spread(ratios: &[f64]) -> String {
+    match *ratios {
         [lowest, .., highest] => format!(" ({}–{})", format_number(lowest), format_number(highest)),
         [] | [_] => String::new(),
     }

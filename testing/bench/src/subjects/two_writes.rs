@@ -21,7 +21,7 @@ impl LockClient for TwoWrites {
     type Lock = String;
     type Held = ();
 
-    /// Leasehold leaves a document under each name that it has used, and those names are the same in every process.
+    /// Leasehold leaves a document under each name that it has used, and a round may reuse those names.
     fn lock(&self, name: &str) -> String {
         format!("bare-{name}")
     }

@@ -5,9 +5,7 @@ import java.lang.management.ManagementFactory;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -20,11 +18,12 @@ import java.util.stream.LongStream;
 
 /** Warms up a Java subject and runs its rounds. See src/protocol.rs for the protocol. */
 final class Peer {
-    /** The warm-up ends after this many seconds at the latest. */
+    /** The warm-up begins no further round after this many seconds. */
     static final int MAX_WARM_UP_SECONDS = Integer.getInteger("warm.up");
     /** The JIT compiler is quiet when it works less than this in a second. */
     private static final int QUIET_MILLIS = 50;
-    private static final Pattern URL = Pattern.compile("\"url\":\"([^\"]+)\"");
+    /** A restarted process must not repeat a name. */
+    private static final String PREFIX = "order:" + ProcessHandle.current().pid() + ":";
     private static final AtomicLong ORDERS = new AtomicLong();
     static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
@@ -49,7 +48,7 @@ final class Peer {
     }
 
     static String newName() {
-        return "order:" + ORDERS.incrementAndGet();
+        return PREFIX + ORDERS.incrementAndGet();
     }
 
     /** Gives each caller a thread. */
@@ -83,18 +82,16 @@ final class Peer {
         }), 64, 150_000);
     }
 
-    /** Serves rounds in which each caller fires a job of its own. A round may name another URL. */
-    static void serveFirings(Function<String, Firing> connect, String firstUrl) {
-        Map<String, Caller> callers = new HashMap<>();
-        serveRounds(request -> {
-            String url = URL.matcher(request).results().findFirst().map(match -> match.group(1)).orElse(firstUrl);
-            return callers.computeIfAbsent(url, connect.andThen(Peer::firingOnThreads));
-        }, 64, 30_000);
+    /** Serves rounds in which each caller fires a job of its own, in the one of two ways that a round asks for. */
+    static void serveFirings(Firing jobs, Firing provider, int warmUpFirings) {
+        List<Caller> ways = List.of(firingOnThreads(jobs, "job:"), firingOnThreads(provider, "task:"));
+        serveRounds(() -> warmUp(ways, 64, warmUpFirings),
+                request -> ways.get(request.contains("\"providers\":true") ? 1 : 0));
     }
 
-    private static Caller firingOnThreads(Firing library) {
+    private static Caller firingOnThreads(Firing library, String prefix) {
         return onThreadsById(id -> key -> {
-            if (!library.fire("job:" + id, key)) {
+            if (!library.fire(prefix + id, key)) {
                 throw new IllegalStateException("a firing was skipped");
             }
         });
@@ -102,12 +99,12 @@ final class Peer {
 
     /** Warms up, runs a round for each line of input, and ends the process. */
     static void serve(Caller caller, int warmUpCallers, int warmUpLocks) {
-        serveRounds(request -> caller, warmUpCallers, warmUpLocks);
+        serveRounds(() -> warmUp(List.of(caller), warmUpCallers, warmUpLocks), request -> caller);
     }
 
-    private static void serveRounds(Function<String, Caller> callerOfRequest, int warmUpCallers, int warmUpLocks) {
+    private static void serveRounds(Runnable warmUp, Function<String, Caller> callerOfRequest) {
         try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8))) {
-            warmUp(callerOfRequest.apply("{}"), warmUpCallers, warmUpLocks);
+            warmUp.run();
             System.out.println("ready");
             for (String line = input.readLine(); line != null && !line.isEmpty(); line = input.readLine()) {
                 System.out.println(runRound(callerOfRequest.apply(line), field(line, "tasks"), field(line, "millis")));
@@ -124,16 +121,19 @@ final class Peer {
         return Integer.parseInt(matches.findFirst().orElseThrow().group(1));
     }
 
-    private static void warmUp(Caller caller, int callers, int locks) {
+    private static void warmUp(List<Caller> ways, int callers, int locks) {
         CompilationMXBean compiler = ManagementFactory.getCompilationMXBean();
-        int seconds = 0;
+        long begun = System.nanoTime();
+        int turn = 0;
+        long seconds;
         long compiling;
         do {
+            Caller caller = ways.get(turn++ % ways.size());
             long before = compiler.getTotalCompilationTime();
             runRound(caller, callers, 850);
             runRound(caller, 1, 150);
             compiling = compiler.getTotalCompilationTime() - before;
-            seconds++;
+            seconds = (System.nanoTime() - begun) / 1_000_000_000;
         } while ((ORDERS.get() < locks || compiling >= QUIET_MILLIS) && seconds < MAX_WARM_UP_SECONDS);
         System.err.printf("a JVM warmed up with %d locks in %d s%n", ORDERS.get(), seconds);
     }
