@@ -5,7 +5,7 @@ pub(crate) mod cleanup;
 mod latency;
 pub(crate) mod outbox;
 mod sleeps;
-mod stops;
+pub(super) mod stops;
 pub(crate) mod wake_batch;
 pub(crate) mod watchdog;
 

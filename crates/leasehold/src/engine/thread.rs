@@ -2,6 +2,7 @@
 
 pub(super) mod command;
 pub(crate) mod descriptors;
+mod early_timer;
 pub(crate) mod exit;
 pub(crate) mod shutdown;
 
@@ -14,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use self::command::{Command, Handle};
+use self::early_timer::EarlyTimer;
 use crate::engine::context::Engine;
 use crate::engine::context::outbox::Outbox;
 use crate::engine::ops::{deadlock, first, release, renew, sweep};
@@ -115,6 +117,9 @@ async fn run(
     ];
     let mut closing = None;
     let mut timeout = engine.shared.timeout;
+    // A simulation would see the timer, and so would the owner of a `LocalSet`.
+    let uses_early_timer = engine.clock.is_system() && !engine.shared.on_local_set;
+    let mut early_timer = EarlyTimer::default();
     while let Some(command) = commands.recv().await {
         if let Command::Close { within, reply } = command {
             closing = Some(reply);
@@ -122,6 +127,9 @@ async fn run(
             // The caller decides how long to wait for this close.
             drop(at_exit.take());
             break;
+        }
+        if uses_early_timer {
+            early_timer.note_command(engine.clock.now());
         }
         command.execute(&engine);
     }

@@ -21,7 +21,7 @@ pub(crate) struct Stops {
 }
 
 impl Stops {
-    pub(super) fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock) -> Self {
         Self { clock, resumed_at: Cell::default() }
     }
 
