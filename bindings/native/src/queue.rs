@@ -15,12 +15,14 @@ pub(crate) struct Queue<T> {
 struct State<T> {
     items: Vec<T>,
     is_interrupted: bool,
+    /// The number of threads in [`Queue::wait`]. A notification is a system call even if there are none.
+    waiters: usize,
 }
 
 impl<T> Queue<T> {
     /// Creates a queue that drops new items while it has `limit`.
     pub(crate) const fn new(limit: usize) -> Self {
-        let state = Mutex::new(State { items: Vec::new(), is_interrupted: false });
+        let state = Mutex::new(State { items: Vec::new(), is_interrupted: false, waiters: 0 });
         Self { state, filled: Condvar::new(), limit }
     }
 
@@ -35,8 +37,9 @@ impl<T> Queue<T> {
         if state.items.len() < self.limit {
             state.items.push(item);
         }
+        let has_waiters = state.waiters > 0;
         drop(state);
-        if was_empty {
+        if was_empty && has_waiters {
             self.filled.notify_one();
         }
         was_empty
@@ -44,9 +47,13 @@ impl<T> Queue<T> {
 
     /// Waits until there are items, or for an interrupt.
     pub(crate) fn wait(&self) {
-        let waited =
-            self.filled.wait_while(self.lock(), |state| state.items.is_empty() && !state.is_interrupted);
-        waited.ignore_poison().is_interrupted = false;
+        let mut state = self.lock();
+        state.waiters += 1;
+        while state.items.is_empty() && !state.is_interrupted {
+            state = self.filled.wait(state).ignore_poison();
+        }
+        state.waiters -= 1;
+        state.is_interrupted = false;
     }
 
     /// Ends the current or the next wait.
