@@ -56,7 +56,8 @@ export class LockFactory {
     });
   }
 
-  #lock(description: LockDescription): Lock {
-    return new Lock(this.#connection, { ...description, identity: this.#identity });
+  #lock({ kind, names, permits = 0, options, target }: Omit<LockDescription, "identity" | "failsOpen">): Lock {
+    // With a spread before `identity`, V8 gives each description a hidden class of its own, which slows every read of it.
+    return new Lock(this.#connection, { kind, names, permits, options, target, identity: this.#identity });
   }
 }

@@ -8,10 +8,12 @@ const NANOS_PER_MILLI = 1e6;
 const ABSENT = -1;
 /** The first byte of a reply that has a result. */
 const DONE = 0;
+/** An acquire takes about 120 bytes besides its name and note. */
+const INITIAL_BYTES = 256;
 
 /** The arguments of an operation. */
 export class Request {
-  #bytes = Buffer.allocUnsafe(128);
+  #bytes = Buffer.allocUnsafe(INITIAL_BYTES);
   #length = 0;
 
   get bytes(): Uint8Array {
