@@ -18,7 +18,8 @@ use crate::runner::{Budget, Runner};
 use crate::subjects::LEASEHOLD_CALLS;
 
 const CALLERS: usize = 64;
-const ROUND_TRIP_MILLIS: u64 = 20;
+/// Long enough for all callers to begin before the first has ended, also on a busy machine.
+const ROUND_TRIP_MILLIS: u64 = 100;
 /// These open the connections, whose own statements do not count.
 const WARM_UP_BURSTS: usize = 5;
 
