@@ -63,6 +63,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test(start_paused = true)]
+    #[cfg_attr(xtask, tier(full))]
     async fn a_timeout_of_a_busy_engine_does_not_wake_the_driver() {
         use futures_util::FutureExt as _;
 
@@ -86,8 +87,10 @@ mod tests {
             Some(writes()? - before)
         }
 
-        // Not every kernel counts system calls.
-        let Some(without_timer) = wakeups_of_a_timeout().await else { return };
+        let Some(without_timer) = wakeups_of_a_timeout().await else {
+            println!("skipped: this kernel does not count system calls");
+            return;
+        };
         assert_eq!(without_timer, 1, "if Tokio no longer wakes its own thread, remove the timer");
         let mut timer = EarlyTimer::default();
         for _ in 0..BUSY_COMMANDS {
