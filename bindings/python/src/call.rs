@@ -54,10 +54,16 @@ impl Call {
         loop {
             let slice = deadline.map_or(SLICE, |deadline| deadline.since(clock.now()).min(SLICE));
             let polled = py.detach(|| {
-                let mut poll = || poll_blocking(future.as_mut(), &mut Context::from_waker(&waker));
-                match poll() {
-                    Poll::Pending if parker.wait(slice) => poll(),
-                    polled => polled,
+                let slice_end = clock.now().after(slice);
+                // An operation may be woken for each of its steps. Taking the GIL between them would stall other threads.
+                loop {
+                    let polled = poll_blocking(future.as_mut(), &mut Context::from_waker(&waker));
+                    if polled.is_ready() || !parker.wait(slice_end.since(clock.now())) {
+                        return polled;
+                    }
+                    if clock.now() >= slice_end {
+                        return poll_blocking(future.as_mut(), &mut Context::from_waker(&waker));
+                    }
                 }
             });
             // Before the result is delivered: the handler would otherwise raise just after, and drop a lease.
@@ -87,24 +93,38 @@ impl Call {
     }
 }
 
+#[derive(Debug, Default, PartialEq, Eq)]
+enum ParkerState {
+    #[default]
+    Polling,
+    Waiting,
+    Woken,
+}
+
 #[derive(Debug, Default)]
 struct Parker {
-    woken: Mutex<bool>,
+    state: Mutex<ParkerState>,
     changed: Condvar,
 }
 
 impl Parker {
     /// Returns whether it was woken in time.
     fn wait(&self, timeout: Duration) -> bool {
-        let woken = self.woken.lock().ignore_poison();
-        let waited = self.changed.wait_timeout_while(woken, timeout, |woken| !*woken);
-        std::mem::take(&mut waited.ignore_poison().0)
+        let mut state = self.state.lock().ignore_poison();
+        if *state == ParkerState::Polling {
+            *state = ParkerState::Waiting;
+        }
+        let waited = self.changed.wait_timeout_while(state, timeout, |state| *state == ParkerState::Waiting);
+        std::mem::take(&mut *waited.ignore_poison().0) == ParkerState::Woken
     }
 }
 
 impl Wake for Parker {
     fn wake(self: Arc<Self>) {
-        *self.woken.lock().ignore_poison() = true;
-        self.changed.notify_one();
+        let previous = std::mem::replace(&mut *self.state.lock().ignore_poison(), ParkerState::Woken);
+        // A notification is a system call, even if nobody waits for it.
+        if previous == ParkerState::Waiting {
+            self.changed.notify_one();
+        }
     }
 }

@@ -47,6 +47,7 @@ _COLLECTIONS: dict[object, Callable[[Any], object]] = {
     abc.Iterable: list,
 }
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+_DECODER = json.JSONDecoder()
 _VERBATIM = ("{ ", "[ ", '"\\u00')
 """How the JSON of plain data starts if its annotation would convert it. Any reader sees the same value."""
 
@@ -102,9 +103,8 @@ class Codec:
         """Returns what the first caller gets, and the JSON if there is any. Messages could quote the value."""
         kind = type(value).__name__
         try:
-            if not isinstance(self._option, tuple):
-                with contextlib.suppress(TypeError):
-                    return self._encode_plain(value)
+            if not isinstance(self._option, tuple) and (plain := self._encode_plain(value)) is not None:
+                return plain
             text = self._encode_typed(value)
         except Exception as error:
             advice = "return plain data, or give its type as a return annotation or as `codec=`"
@@ -117,9 +117,13 @@ class Codec:
             )
         return value, text
 
-    def _encode_plain(self, value: object) -> tuple[object, str]:
-        text = _dumps(value)
-        data = json.loads(text)
+    def _encode_plain(self, value: object) -> tuple[object, str] | None:
+        """Returns `None` if the value is not plain data."""
+        try:
+            text = _dumps(value)
+        except TypeError:
+            return None
+        data, _ = _DECODER.raw_decode(text)
         if self._option is not None:
             return (value if self._restores(text, value) else data), text
         # A function may return a dict where its annotation names a model, as FastAPI allows.

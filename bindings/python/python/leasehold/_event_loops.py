@@ -14,12 +14,15 @@ _LIBRARIES = frozenset(["leasehold", "contextlib", "asyncio", "anyio", "starlett
 
 def current_task() -> object:
     """Returns the asyncio task that is running on this thread, or `None`."""
-    if (tasks := sys.modules.get("asyncio.tasks")) is None:
+    if (asyncio := sys.modules.get("asyncio")) is None:
         return None
     try:
-        return tasks.current_task()
-    except (RuntimeError, AttributeError):
-        # No loop is running, or another thread is still importing asyncio.
+        # Unlike `current_task`, this raises no exception if no loop is running, which would be slow.
+        if (loop := asyncio._get_running_loop()) is None:
+            return None
+        return asyncio.current_task(loop)
+    except AttributeError:
+        # Another thread is still importing asyncio.
         return None
 
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, Literal, TypedDict
 
@@ -14,7 +12,7 @@ from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
-from leasehold._names import Name, Named, OfParameters, adapt, arguments_for, label
+from leasehold._names import Name, Named, OfParameters, adapt, arguments_for, computed_outside_decorator, label, name_for
 from leasehold._process import warn_once
 from leasehold.errors import Busy
 
@@ -78,49 +76,56 @@ _working: ContextVar[frozenset[object]] = ContextVar("leasehold_working", defaul
 """The keys whose work is running, each with its client and its thread or task. A new task inherits them."""
 
 
-@dataclass
+class _Working:
+    """Surrounds the work, and gives its lease."""
+
+    __slots__ = ("_identity", "_lease")
+
+    def __init__(self, lease: IdempotentLease, identity: object) -> None:
+        self._lease = lease
+        self._identity = identity
+
+    def __enter__(self) -> IdempotentLease:
+        _working.set(_working.get() | {self._identity})
+        return self._lease
+
+    def __exit__(self, *_: object) -> None:
+        # A coroutine that is closed may be in another context, where `reset` would raise.
+        _working.set(_working.get() - {self._identity})
+        _grants.register(self._lease._native).end()
+
+
 class Request:
-    """One call."""
+    """One call, by the current thread or task."""
 
-    key: _native.Idempotent
-    name: str
-    fingerprint: bytes | None
-    canonical: bytes | None
-    codec: _codecs.Codec
-    source: BaseIdempotent
-    db: Database | None
+    __slots__ = ("_identity", "_is_nested", "canonical", "codec", "db", "fingerprint", "key", "name", "source")
 
-    def _identity(self) -> object:
-        return self.source._client, self.name, _grants.caller()
+    def __init__(
+        self, source: BaseIdempotent, key: str, content: object, codec: _codecs.Codec, db: Database | None
+    ) -> None:
+        self.source = source
+        self.name = str(key)
+        self.codec = codec
+        self.db = db
+        self._identity = (source._client, self.name, _grants.caller())
+        self._is_nested = self._identity in _working.get()
+        # Inside its own work, a call would wait for itself.
+        options = source._options | {"wait": 0} if self._is_nested else source._options
+        self.key = _native.Idempotent(source._client, key, options)
+        self.fingerprint, self.canonical = _fingerprints.of(content)
 
-    @contextlib.contextmanager
-    def beginning(self) -> Iterator[_native.Idempotent]:
-        """Surrounds the wait for the key, and gives the key to begin with. Inside its own work, that does not wait."""
-        is_nested = self._identity() in _working.get()
-        key = self.source._describe(self.name, wait=0) if is_nested else self.key
-        try:
-            yield key
-        except Busy as busy:
-            if not is_nested:
-                raise
+    def check_nested(self, busy: Busy) -> None:
+        """Raises a clearer error than `busy` if the key is held by the work that has made this call."""
+        if self._is_nested:
             message = (
                 f"the work for the key {self.name} has made a call with that same key, which would wait for itself"
             )
             hint = "give the inner call a key of its own, or call the undecorated function"
             raise Busy(message, code=busy.code, busy=busy.busy, hint=hint) from None
 
-    @contextlib.contextmanager
-    def working(self, run: _native.IdempotentRun) -> Iterator[IdempotentLease]:
-        """Surrounds the work, and gives its lease."""
-        lease = IdempotentLease(run.lease())
-        identity = self._identity()
-        _working.set(_working.get() | {identity})
-        try:
-            yield lease
-        finally:
-            # A coroutine that is closed may be in another context, where `reset` would raise.
-            _working.set(_working.get() - {identity})
-            _grants.register(lease._native).end()
+    def working(self, run: _native.IdempotentRun) -> _Working:
+        """Returns the context manager that surrounds the work."""
+        return _Working(IdempotentLease(run.lease()), self._identity)
 
     def result(self, value: object) -> Result:
         """Returns the result of work that has returned `value`."""
@@ -168,45 +173,36 @@ class BaseIdempotent:
     def _db_for_forget(self) -> Database | None:
         return None if self._db is None or self._db.needs_arguments else self._db
 
-    def _describe(self, key: str, **changes: object) -> _native.Idempotent:
-        return _options.build(partial(_native.Idempotent, self._client, key), self._options | changes)
+    def _describe(self, key: str) -> _native.Idempotent:
+        return _options.build(partial(_native.Idempotent, self._client, key), self._options)
 
     def _requests_of(self, work: Callable[..., object]) -> Callable[[Sequence[Any], Mapping[str, Any]], Request]:
         """Returns what gives the request for a call. Raises `TypeError` if a function does not fit `work`."""
-        named_for = self._named.for_calls_of(work)
+        key_for = name_for(self._key, work)
         arguments_of = arguments_for(self._key, work)
         compute = adapt(self._fingerprint, work) if callable(self._fingerprint) else None
         codec = _codecs.Codec(self._codec, work)
         db_for = for_calls_of(self._db, work)
         self._uses.declare(self._key, work)
 
-        def request(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Request:
+        def request_for(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Request:
             content = self._fingerprint if compute is None else compute(args, kwargs)
             if content is None and compute is not None:
                 warn_once(
                     f"a fingerprint of {label(work)} is None, which matches every request; to compare an absent "
                     "value, put it in a list"
                 )
-            named = named_for(args, kwargs)
-            return self._request(named, content, codec, work, arguments_of(args, kwargs), db_for(args, kwargs))
+            request = Request(self, key_for(args, kwargs), content, codec, db_for(args, kwargs))
+            self._uses.check(request.name, work, arguments_of(args, kwargs))
+            return request
 
-        return request
+        return request_for
 
     def _fixed_request(self, work: Callable[..., object]) -> Request:
         if callable(self._fingerprint):
             raise TypeError("`run_with_lease` has no arguments to compute a fingerprint from: give its value")
-        return self._request(self._named, self._fingerprint, _codecs.Codec(self._codec, work), work, [], self._db)
-
-    def _request(
-        self,
-        named: Named[_native.Idempotent],
-        content: object,
-        codec: _codecs.Codec,
-        work: Callable[..., object],
-        arguments: list[object],
-        db: Database | None,
-    ) -> Request:
-        key = named.fixed
-        name = str(named.names[0])
-        self._uses.check(name, work, arguments)
-        return Request(key, name, *_fingerprints.of(content), codec, self, db)
+        if not isinstance(self._key, str):
+            raise computed_outside_decorator()
+        request = Request(self, self._key, self._fingerprint, _codecs.Codec(self._codec, work), self._db)
+        self._uses.check(request.name, work, [])
+        return request

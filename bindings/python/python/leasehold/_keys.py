@@ -12,7 +12,7 @@ from leasehold._process import warn_once
 
 _REMEMBERED = 1024
 
-_ABSENT = re.compile(r"(?<![^\W_])None(?![^\W_])|:\Z")
+_NONE = re.compile(r"(?<![^\W_])None(?![^\W_])")
 
 
 class KeyUses:
@@ -33,15 +33,15 @@ class KeyUses:
             if texts and not getattr(key, "__defaults__", None):
                 self._record((code.co_code, repr(code.co_consts), code.co_names, code.co_varnames), work)
 
-    def check(self, key: str, work: Callable[..., object], arguments: Iterable[object]) -> None:
+    def check(self, key: str, work: Callable[..., object], arguments: list[object]) -> None:
         """Checks the key of a call. `arguments` are those from which it was computed."""
         self._record(key, work)
-        if _ABSENT.search(key):
+        if key.endswith(":") or ("None" in key and _NONE.search(key)):
             warn_once(
                 f"a key of {label(work)} has a part that is None or empty, so all such calls count as one; refuse a "
                 "request that lacks the value"
             )
-        if _runs_together(key, arguments):
+        if arguments and _runs_together(key, arguments):
             warn_once(
                 f"the key of {label(work)} adds or joins two arguments, so different ones can give the same key; put "
                 "a separator between them"

@@ -61,10 +61,7 @@ class Named(Generic[_T]):
     def fixed(self) -> _T:
         """The lock or job, outside a decorator."""
         if self._fixed is None:
-            raise TypeError(
-                "a name that is a function works only in a decorator, without `if_free` or `fail_open`: "
-                "give the name itself here"
-            )
+            raise computed_outside_decorator()
         return self._fixed
 
     def only(self, names: Sequence[str]) -> _T:
@@ -103,10 +100,7 @@ class Named(Generic[_T]):
 
     def _checked(self, result: object) -> list[str]:
         many = result if self._takes_many and isinstance(result, Iterable) and not isinstance(result, str) else [result]
-        names = [check_name(name, "a computed name") for name in many]
-        if address := next(filter(_ADDRESS.search, names), None):
-            raise ValueError(f"the name {address!r} differs in each process: use the object's id, not the object")
-        return names
+        return [_check_computed(name) for name in many]
 
     def wraps(self, function: Callable[..., object]) -> Callable[[_F], _F]:
         """Like `functools.wraps`. Celery, which ignores `__wrapped__`, also sees the parameters that give a name."""
@@ -125,6 +119,30 @@ def check_name(name: object, what: str = "a name") -> str:
     if not isinstance(name, str):
         raise TypeError(f"{what} must be a str, not {type(name).__name__}")
     return name
+
+
+def _check_computed(result: object) -> str:
+    name = check_name(result, "a computed name")
+    if "<" in name and _ADDRESS.search(name):
+        raise ValueError(f"the name {name!r} differs in each process: use the object's id, not the object")
+    return name
+
+
+def computed_outside_decorator() -> TypeError:
+    """Returns the error for a name that has no arguments to be computed from."""
+    return TypeError(
+        "a name that is a function works only in a decorator, without `if_free` or `fail_open`: "
+        "give the name itself here"
+    )
+
+
+def name_for(name: Name, function: Callable[..., object]) -> _OfCall[str]:
+    """Returns what gives a single name for a call. Raises `TypeError` if the name does not fit `function`."""
+    if isinstance(name, str):
+        _warn_of_placeholder(name, function)
+        return lambda args, kwargs: name
+    compute = adapt(name, function)
+    return lambda args, kwargs: _check_computed(compute(args, kwargs))
 
 
 def label(function: Callable[..., object]) -> str:

@@ -199,11 +199,14 @@ def _warn_of_shared_keys(link: Link, key: str) -> None:
 async def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:
     """A marker is only a hint, so the native module may ask for the row before it decides."""
     link = work.link
-    with request.beginning() as key:
+    try:
         begun = await link.wait(
-            key.begin_in(request.fingerprint, request.canonical, link.is_joined or link.is_automatic)
+            request.key.begin_in(request.fingerprint, request.canonical, link.is_joined or link.is_automatic)
         )
         while isinstance(begun, _native.Lookup):
             await work.look(begun)
             begun = await link.wait(begun.go_on())
+    except Busy as busy:
+        request.check_nested(busy)
+        raise
     return begun

@@ -14,6 +14,7 @@ from leasehold._event_loops import check_blocking
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, check_committed
 from leasehold._sync.job import complete
 from leasehold._sync.wait import wait
+from leasehold.errors import Busy
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -84,8 +85,11 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     check_blocking()
     if request.db is not None:
         return _call_in(request.db, request, work)
-    with request.beginning() as key:
-        run = wait(key.begin(request.fingerprint, request.canonical))
+    try:
+        run = wait(request.key.begin(request.fingerprint, request.canonical))
+    except Busy as busy:
+        request.check_nested(busy)
+        raise
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:

@@ -15,6 +15,7 @@ from leasehold._event_loops import check_abandoned_thread
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, check_committed
 from leasehold.aio._job import complete
 from leasehold.aio._wait import wait
+from leasehold.errors import Busy
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -92,8 +93,11 @@ async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLea
 async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
     if request.db is not None:
         return await _call_in(request.db, request, work)
-    with request.beginning() as key:
-        run = await wait(key.begin(request.fingerprint, request.canonical))
+    try:
+        run = await wait(request.key.begin(request.fingerprint, request.canonical))
+    except Busy as busy:
+        request.check_nested(busy)
+        raise
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
