@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use leasehold_core::{Record, RecordId, RecordKind};
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::{Outcome, RecordText, SkipReason, millis};
@@ -281,11 +282,12 @@ impl History {
         if of_period.ok != *ok {
             summary["period_ok"] = stored(&of_period.ok);
         }
-        Summary(summary)
+        Summary(to_raw_value(&summary).unwrap_or_default())
     }
 
     /// Parses the summary embedded in a record of this age. Returns `None` if it is missing or unrecognized.
-    fn from_summary(Summary(value): &Summary, age: Duration) -> Option<Self> {
+    fn from_summary(Summary(json): &Summary, age: Duration) -> Option<Self> {
+        let value: Value = serde_json::from_str(json.get()).ok()?;
         let aged = |value: &Value| Some(Duration::from_millis(value.as_u64()?) + age);
         let texts = |value: &Value| -> Vec<String> {
             value
@@ -323,9 +325,19 @@ impl History {
 }
 
 /// A [`History`] as a record stores it. One that cannot be read does not make its record unreadable.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// It stays unparsed, because a reader of many records needs only the newest summary.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Summary(Value);
+pub struct Summary(Box<RawValue>);
+
+impl PartialEq for Summary {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.get() == other.0.get()
+    }
+}
+
+impl Eq for Summary {}
 
 #[cfg(test)]
 mod tests {
