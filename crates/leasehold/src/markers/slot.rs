@@ -9,6 +9,7 @@
 //! period in a marker's text tells them apart, and the second marker goes [beside](beside_key) the first.
 
 mod firing;
+mod text;
 mod work;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 pub(crate) use self::firing::{FixedSlot, Task};
+use self::text::MarkerText;
 pub(crate) use self::work::{Relation, Work};
 use super::OnceSpec;
 use crate::config::period::cron::Schedule;
@@ -396,45 +398,36 @@ impl PeriodSlot {
     /// Builds the marker of one run, which lasts for `duration`.
     pub(crate) fn marker(&self, name: LockName, duration: Duration, stamp: Stamp) -> SlotMarker {
         let Stamp { by, token, is_from_start, is_backfill, remembered, row, is_row_forever } = stamp;
-        let mut text = json!({
-            "v": 1, "period": self.period().to_string(), "tz": self.zone.to_string(), "token": token.get(),
-            "kind": if self.spec.literal { "key" } else { "slot" }, "at_ms": self.at.as_millisecond(),
-        });
-        if is_from_start {
-            text["after"] = "start".into();
-        }
-        if is_backfill {
-            text["backfill"] = true.into();
-        }
-        if let Some(local) = &self.local {
-            text["local"] = local.as_str().into();
-        }
-        if let Some(task) = &self.task {
-            text["task"] = json!(task);
-        }
-        if let Some(remembered) = remembered {
-            text["remembered"] = remembered.into();
-        }
-        if let Some(row) = row {
-            text["row"] = row.into();
-        }
-        if is_row_forever {
-            text["row_forever"] = true.into();
-        }
+        let mut text = MarkerText {
+            after: if is_from_start { Some("start") } else { None },
+            at_ms: self.at.as_millisecond(),
+            backfill: is_backfill,
+            kind: if self.spec.literal { "key" } else { "slot" },
+            local: self.local.as_deref(),
+            period: self.period().to_string(),
+            remembered,
+            row,
+            row_forever: is_row_forever,
+            slot: None,
+            task: self.task.as_ref().map(|task| json!(task)),
+            token: token.get(),
+            tz: self.zone.to_string(),
+            v: 1,
+        };
         let kind = MarkerKind::Once;
         let key = self.key.clone();
         let age = Duration::ZERO;
-        let marker = Marker { kind, name, key, by, text: text.to_string(), lasting: duration, age };
+        let marker = Marker { kind, name, key, by, text: text.to_json(), lasting: duration, age };
         let alias = self.old_key().map(|key| {
             // Version 0.1.2 ignores an alias, but needs this marker if it takes the period for a key.
             if key.split_whitespace().count() != 6 {
-                text["kind"] = ALIAS.into();
+                text.kind = ALIAS;
             }
             // Version 0.1.3 ignores a marker with a slot, and needs this one if it takes the period for a key.
             if !self.spec.is_newer_than_0_1_3() {
-                text["slot"] = self.key.as_str().into();
+                text.slot = Some(&self.key);
             }
-            Marker { key, text: text.to_string(), ..marker.clone() }
+            Marker { key, text: text.to_json(), ..marker.clone() }
         });
         SlotMarker { marker, alias, slot: self.clone(), replaces: None }
     }

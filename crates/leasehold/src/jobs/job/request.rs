@@ -10,7 +10,7 @@ use crate::config::LockSettings;
 use crate::config::period::{Zone, timestamp};
 use crate::history::digest;
 use crate::jobs::outcome::Skip;
-use crate::jobs::policy::ConfigKeys;
+use crate::jobs::policy::{ConfigKeys, Rules};
 use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::library::begin;
 use crate::jobs::run::requested::Requested;
@@ -92,12 +92,16 @@ impl Job {
         file: &LockSettings,
     ) -> Result<ControlFlow<Skip, JobRun>> {
         let mut lock = self.primary_lock(&spec, file)?;
-        let once = spec.settings().once.as_ref();
-        if let Some(warning) = once.and_then(|once| once.spec.lookalike_warning()) {
-            tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
-        }
-        if let Some(warning) = once.and_then(|once| once.spec.template_warning()) {
-            tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
+        // The marker of an idempotent call has a fixed key, which its user has not written.
+        if self.rules != Rules::Idempotent
+            && let Some(once) = &spec.settings().once
+        {
+            if let Some(warning) = once.spec.lookalike_warning() {
+                tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
+            }
+            if let Some(warning) = once.spec.template_warning() {
+                tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
+            }
         }
         let mut borrowed = None;
         if let Some(outer) = self.find_outer().await? {
