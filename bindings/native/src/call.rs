@@ -27,10 +27,13 @@ struct Call {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// A thread may be waiting in [`block`].
+    /// A thread is polling it in [`block`].
+    Polling,
+    /// That thread is waiting.
     Waiting,
+    /// It will be polled again, so further wake-ups need do nothing.
     Woken,
-    /// Wake-ups go to the worker's queue.
+    /// The next wake-up goes to the worker's queue.
     Forwarding,
 }
 
@@ -43,27 +46,28 @@ struct Signal {
 }
 
 impl Signal {
-    /// Returns whether it was woken in time. If not, later wake-ups are forwarded.
+    /// Returns whether it was woken in time. If not, the next wake-up is forwarded.
     fn wait(&self, timeout: Duration) -> bool {
-        let waited = self
-            .changed
-            .wait_timeout_while(self.state.lock().ignore_poison(), timeout, |it| *it == State::Waiting);
+        let mut state = self.state.lock().ignore_poison();
+        if *state == State::Polling {
+            *state = State::Waiting;
+        }
+        let waited = self.changed.wait_timeout_while(state, timeout, |it| *it == State::Waiting);
         let mut state = waited.ignore_poison().0;
         let woken = *state == State::Woken;
-        *state = if woken { State::Waiting } else { State::Forwarding };
+        *state = if woken { State::Polling } else { State::Forwarding };
         woken
     }
 }
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        let mut state = self.state.lock().ignore_poison();
-        if *state == State::Forwarding {
-            return self.worker.wake(self.call);
+        let previous = std::mem::replace(&mut *self.state.lock().ignore_poison(), State::Woken);
+        match previous {
+            State::Forwarding => self.worker.wake(self.call),
+            State::Waiting => self.changed.notify_one(),
+            State::Polling | State::Woken => {}
         }
-        *state = State::Woken;
-        drop(state);
-        self.changed.notify_one();
     }
 }
 
@@ -97,7 +101,7 @@ pub(crate) fn add(future: impl Future<Output = Result<Reply>> + Send + 'static) 
     let signal = Arc::new(Signal {
         call,
         worker: Worker::current(),
-        state: Mutex::new(State::Waiting),
+        state: Mutex::new(State::Polling),
         changed: Condvar::new(),
     });
     CALLS.insert(call, Arc::new(Call { future: Mutex::new(Some(future.boxed())), signal }));
@@ -115,9 +119,10 @@ pub fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
     call.poll(false).unwrap_or_else(pending)
 }
 
-/// Polls for a thread that does nothing else until the call ends. The first time, it also waits a little.
+/// Polls for a thread that does nothing else until the call ends. It also waits a little.
 pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
+    *call.signal.state.lock().ignore_poison() = State::Polling;
     let clock = Clock::system();
     let mut until = None;
     loop {

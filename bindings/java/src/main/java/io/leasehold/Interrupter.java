@@ -3,13 +3,14 @@ package io.leasehold;
 /** Interrupts the thread that created it if a lease is lost, until it is stopped. */
 final class Interrupter {
     private final Thread thread = Thread.currentThread();
+    private Runnable endWatch = () -> { };
     private boolean stopped;
     private boolean wasInterrupted;
     private LeaseLostException loss;
 
     static Interrupter watch(Lease lease) {
         Interrupter interrupter = new Interrupter();
-        lease.onLost(interrupter::interrupt);
+        interrupter.endWatch = lease.watch(interrupter::interrupt);
         return interrupter;
     }
 
@@ -19,6 +20,7 @@ final class Interrupter {
             Thread.interrupted();
         }
         stopped = true;
+        endWatch.run();
         return loss;
     }
 

@@ -208,23 +208,30 @@ public final class Lease implements AutoCloseable {
      */
     public Lease onLost(Consumer<? super LeaseLostException> callback) {
         Arguments.required(callback, "callback");
+        watch(callback);
+        return this;
+    }
+
+    /** Like {@link #onLost}. Returns what ends the watch, so that the release wakes no other thread. */
+    Runnable watch(Consumer<? super LeaseLostException> callback) {
         if (giveBack != null) {
             AtomicBoolean isTold = new AtomicBoolean();
-            parts.forEach(part -> part.onLost(lost -> {
+            List<Runnable> ends = parts.stream().map(part -> part.watch(lost -> {
                 if (!isTold.getAndSet(true)) {
                     callback.accept(lost);
                 }
-            }));
-            return this;
+            })).toList();
+            return () -> ends.forEach(Runnable::run);
         }
-        Call.async(() -> new Call(Native::lost, handle)).whenComplete((never, error) -> {
+        CompletableFuture<Void> loss = Call.async(() -> new Call(Native::lost, handle));
+        loss.whenComplete((nothing, error) -> {
             if (error instanceof LeaseLostException lost && lost.reason() != LeaseLostException.Reason.RELEASED) {
                 Callbacks.execute(() -> callback.accept(lost));
-            } else {
+            } else if (error != null) {
                 lateLoss.thenAccept(late -> Callbacks.execute(() -> callback.accept(late)));
             }
         });
-        return this;
+        return () -> loss.complete(null);
     }
 
     /**
