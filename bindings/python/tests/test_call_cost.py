@@ -43,10 +43,10 @@ COUNT = """
 
 def test_a_call_runs_few_bytecodes(python):
     decorator, function, new_lambda, method = map(int, output(python(COUNT)))
-    assert 0 < decorator <= 1700
-    assert function <= 2000
-    assert new_lambda <= 2000
-    assert method <= 2200
+    assert 0 < decorator <= 1300
+    assert function <= 1800
+    assert new_lambda <= 1800
+    assert method <= 2000
 
 
 def test_repeated_calls_give_a_key_the_same_arguments_in_the_same_order(client):
