@@ -1,0 +1,165 @@
+"""Runs the manual's terminal sessions, and compares their output.
+
+A session is a `console` block whose commands start with `$ `. The sessions of a page run in order, in one shell at a
+terminal, on a new SQLite store.
+
+- Each line that the page shows must appear, in order. `...` matches any text. Times, durations, tokens, the host
+  `web-1` and the width of columns may differ.
+- `$ cat FILE` creates a script, a crontab or a TOML file with the text that follows it.
+- A command may fail only if the page shows its output, or goes on with `$ echo $?`.
+"""
+
+import contextlib
+import os
+import pty
+import re
+import select
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+from guide import DIRECTORY, blocks
+from support import Processes, until
+
+ROOT = DIRECTORY.parents[1]
+EXECUTABLE = Path(os.environ["LEASEHOLD_TEST_EXECUTABLE"])
+SHOWN_FILE = re.compile(r"cat (\S*(?:\.sh|\.toml|crontab))")
+STATUS = re.compile(r"\[status (\d+)\]\r\n")
+CLEAR_LINE = "\x1b[K"
+VARYING = {
+    r"\d{4}-\d\d-\d\d": "DATE",
+    r"\d\d:\d\d(:\d\d(\.\d+)?)?": "TIME",
+    r"\d{16}": "TOKEN",
+    r"\bjust now\b": "DURATION ago",
+    r"\b(\d+(\.\d+)? ?(ms|[smhd]))+\b": "DURATION",
+    r"DURATION( DURATION)+": "DURATION",
+    rf"\b{re.escape(socket.gethostname())}\b": "web-1",
+}
+
+
+@dataclass
+class Step:
+    command: str
+    shown: list[str] = field(default_factory=list)
+
+
+def steps_of(page: Path) -> list[Step]:
+    steps: list[Step] = []
+    for session in blocks("console", page):
+        if not session.startswith("$ "):
+            continue
+        for line in session.replace("\\\n", "").splitlines():
+            if line.startswith("$ "):
+                steps.append(Step(line[2:]))
+            else:
+                steps[-1].shown.append(line)
+    return steps
+
+
+def normalized(line: str) -> str:
+    line = " ".join(line.replace(CLEAR_LINE, "").split())
+    for pattern, replacement in VARYING.items():
+        line = re.sub(pattern, replacement, line)
+    return line
+
+
+def has_lines(output: str, shown: list[str]) -> bool:
+    remaining = map(normalized, STATUS.sub("", output).splitlines())
+    for line in map(normalized, shown):
+        pattern = ".*".join(re.escape(part.strip()) for part in line.split("..."))
+        if line not in ("", "...") and not any(re.fullmatch(pattern, printed) for printed in remaining):
+            return False
+    return True
+
+
+class Shell:
+    """A shell whose output goes to a terminal."""
+
+    def __init__(self, processes: Processes) -> None:
+        self.output = ""
+        self.screen, terminal = pty.openpty()
+        environment = {
+            **processes.environment,
+            "PATH": os.pathsep.join([str(EXECUTABLE.parent), os.environ["PATH"]]),
+            "LEASEHOLD_STORE": processes.store,
+            "TERM": "dumb",
+            "NO_COLOR": "1",
+            "COLUMNS": "200",
+            "LC_ALL": "C.UTF-8",
+            "TZ": "UTC",
+        }
+        self.process = subprocess.Popen(
+            ["bash"],
+            stdin=subprocess.PIPE,
+            stdout=terminal,
+            stderr=terminal,
+            cwd=processes.directory,
+            env=environment,
+            text=True,
+            start_new_session=True,
+        )
+        os.close(terminal)
+
+    def read(self) -> str:
+        """Returns the output since the last command began. pytest shows all of it with a failure."""
+        while select.select([self.screen], [], [], 0)[0]:
+            text = os.read(self.screen, 1 << 16).decode(errors="replace")
+            print(text, end="")
+            self.output += text
+        return self.output
+
+    def run(self, step: Step) -> int:
+        """Returns the exit status, once the command has ended and the page's lines have appeared."""
+        self.read()
+        self.output = ""
+        print("$", step.command)
+        script = f'(exit $last); {{\n{step.command}\n}} < /dev/null; last=$?; echo "[status $last]"'
+        print(script, file=self.process.stdin, flush=True)
+        status = int(until(lambda: STATUS.search(self.read()))[1])
+        print("expected:", *step.shown, sep="\n  ")
+        until(lambda: has_lines(self.read(), step.shown))
+        return status
+
+
+@pytest.fixture
+def shell(processes: Processes) -> Iterator[Shell]:
+    # The samples have daily jobs, so the day must not change during the test.
+    until_midnight = -time.time() % 86400
+    if until_midnight < 300:
+        time.sleep(until_midnight)
+    shell = Shell(processes)
+    with shell.process:
+        yield shell
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.process.pid, signal.SIGKILL)
+    os.close(shell.screen)
+
+
+PAGES = [page for page in [ROOT / "README.md", *sorted(DIRECTORY.parent.rglob("*.md"))] if steps_of(page)]
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_a_page_shows_what_its_commands_print(page: Path, shell: Shell, processes: Processes) -> None:
+    steps = steps_of(page)
+    for step, following in zip(steps, [*steps[1:], Step("")], strict=True):
+        if shown_file := SHOWN_FILE.fullmatch(step.command):
+            file = processes.directory / shown_file[1]
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text("\n".join(step.shown) + "\n")
+            file.chmod(0o755)
+        else:
+            status = shell.run(step)
+            assert status == 0 or step.shown or following.command.startswith("echo $?"), step.command
+
+
+def test_only_varying_details_may_differ() -> None:
+    printed = "report  ok  2027-01-03 04:34:05Z  0.2s\r\nexit 3\r\n"
+    assert has_lines(printed, ["report ok 2027-02-01 02:00:00Z 1m 5s", "exit ..."])
+    assert not has_lines(printed, ["exit 4"])
+    assert not has_lines(printed, ["report ok"])
+    assert not has_lines(printed, ["exit 3", "report ..."])
