@@ -34,7 +34,7 @@ pub fn rows(
         let earlier = ledger_state.markers.iter().find(|marker| slot.done.as_ref() != Some(*marker));
         let earlier = earlier
             .map_or_else(String::new, |marker| format!(" · {} {}", marker.key, format_done(marker, clock)));
-        rows.push(("once", format!("{}: {} {now}{earlier}", slot.period, slot.slot)));
+        rows.push(("once", format!("{} {now}{earlier}", label(&slot))));
     }
     let history = &ledger_state.history;
     if !history.recent.is_empty() {
@@ -79,4 +79,27 @@ pub fn note(snapshot: &Snapshot, ledger_state: &LedgerState) -> Option<String> {
         return pauses::note(marker).map(|note| format!("{note:?}"));
     }
     snapshot.closed.as_ref().and_then(|closed| closed.note.text().map(str::to_owned))
+}
+
+/// A constant key is its own period and its only slot, so it is named once.
+fn label(slot: &view::Slot) -> String {
+    if slot.period == slot.slot {
+        format!("key {}:", slot.slot)
+    } else {
+        format!("{}: {}", slot.period, slot.slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_named_once() {
+        let label_of = |period: &str, slot: &str| {
+            label(&view::Slot { period: period.into(), slot: slot.into(), done: None })
+        };
+        assert_eq!(label_of("v42", "v42"), "key v42:");
+        assert_eq!(label_of("daily", "2027-01-03"), "daily: 2027-01-03");
+    }
 }
