@@ -16,6 +16,7 @@ CONTINUED = [
     "docs/guide/python.md",
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
+    "docs/pitfalls.md",
 ]
 """The pages whose samples form one program."""
 API = ["README.md", *CONTINUED]
