@@ -19,7 +19,6 @@ import leasehold
 URLS = os.environ["LEASEHOLD_TEST_URLS"].split()
 EXECUTABLE = os.environ["LEASEHOLD_TEST_EXECUTABLE"]
 HARNESS = os.environ["LEASEHOLD_TEST_HARNESS"]
-ROOT = Path(__file__).parents[3]
 ROUNDS = 10
 
 
@@ -169,24 +168,6 @@ def test_a_name_that_repeats_the_key_prefix_gets_one_warning(options, lock, warn
     if warnings:
         until(lambda: caplog.records)
     assert caplog.text.count(f"name the lock x{name};") == len(caplog.records) == warnings
-
-
-@pytest.mark.parametrize(
-    "page",
-    [
-        "README.md",
-        "docs/guide/python.md",
-        "docs/guide/jobs.md",
-        "docs/guide/idempotent.md",
-        "docs/upgrading.md",
-    ],
-)
-def test_the_samples_run(page, url, tmp_path, monkeypatch):
-    # The default store of root is outside its home, and would keep the markers of an earlier run.
-    monkeypatch.setenv("LEASEHOLD_STORE", url)
-    samples = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
-    assert samples
-    subprocess.run([sys.executable, "-c", "\n".join(samples)], cwd=tmp_path, check=True, timeout=TIMEOUT)
 
 
 @pytest.mark.installed

@@ -1,0 +1,39 @@
+"""Runs the Python samples of each page as one program, and compares their output.
+
+A `text` block that follows a sample after one blank line is its output. That sample must print those lines in order,
+and may print others too.
+"""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from conftest import TIMEOUT
+
+ROOT = Path(__file__).parents[3]
+PAGES = [
+    "README.md",
+    "docs/guide/python.md",
+    "docs/guide/jobs.md",
+    "docs/guide/idempotent.md",
+    "docs/pitfalls.md",
+    "docs/upgrading.md",
+]
+SAMPLE = re.compile(r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
+SEPARATOR = "--- next sample ---"
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_the_samples_run(page, url, tmp_path, monkeypatch):
+    # The default store of root is outside its home, and would keep the markers of an earlier run.
+    monkeypatch.setenv("LEASEHOLD_STORE", url)
+    samples = SAMPLE.findall((ROOT / page).read_text())
+    assert samples
+    program = f"\nprint({SEPARATOR!r})\n".join(code for code, _ in samples)
+    printed = subprocess.check_output([sys.executable, "-u", "-c", program], cwd=tmp_path, text=True, timeout=TIMEOUT)
+    for (code, shown), output in zip(samples, printed.split(SEPARATOR), strict=True):
+        remaining = iter(output.splitlines())
+        for line in shown.splitlines():
+            assert line in remaining, f"{line!r} is missing or out of order. The sample:\n{code}\nprinted:\n{output}"
