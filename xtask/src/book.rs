@@ -1,6 +1,5 @@
 //! Builds the manual with mdBook, from a copy of `docs/` and the project's top-level pages.
 
-pub(crate) mod commands;
 pub(crate) mod links;
 pub(crate) mod pages;
 
@@ -23,13 +22,11 @@ pub(crate) fn provide_mdbook(target: &Path) -> Result<PathBuf> {
     Ok(prefix.join("bin/mdbook"))
 }
 
-/// Replaces the directory `html` with the book. `run` runs the command whose help it lists.
-pub(crate) fn build(mdbook: &Path, root: &Path, html: &Path, run: commands::Run<'_>) -> Result<()> {
+/// Replaces the directory `html` with the book.
+pub(crate) fn build(mdbook: &Path, root: &Path, html: &Path) -> Result<()> {
     let copy = tempfile::tempdir()?;
     fs::copy(root.join("book.toml"), copy.path().join("book.toml"))?;
     pages::export(root, &copy.path().join("docs"), path_in_book)?;
-    let page = copy.path().join(commands::PAGE);
-    fs::write(&page, fs::read_to_string(&page)? + &commands::list(run)?)?;
     shell::output(Command::new(mdbook).arg("build").arg(copy.path()).arg("--dest-dir").arg(html)).map(drop)
 }
 

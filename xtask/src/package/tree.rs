@@ -66,7 +66,7 @@ impl<'a> Tree<'a> {
             tree.write(path, &(run(&["completions", name])? + "\n"))?;
         }
 
-        tree.add_manual(&run)?;
+        tree.add_manual()?;
         // Ship only an example: a file in /etc would select a store before the user chose one.
         tree.copy("crates/leasehold/src/config/example.toml", "share/doc/leasehold/examples/config.toml")?;
         let mut copyright = notices::all(packager, &[CLI], &[target])?;
@@ -78,11 +78,11 @@ impl<'a> Tree<'a> {
     }
 
     /// Adds the README and the other pages, as Markdown and as a book.
-    fn add_manual(&self, run: book::commands::Run<'_>) -> Result<()> {
+    fn add_manual(&self) -> Result<()> {
         let directory = self.root.join("share/doc/leasehold");
         book::pages::export(self.packager.root(), &directory, str::to_owned)?;
         if let Some(mdbook) = &self.packager.mdbook {
-            book::build(mdbook, self.packager.root(), &directory.join("html"), run)?;
+            book::build(mdbook, self.packager.root(), &directory.join("html"))?;
         }
         for file in book::files_below(&directory)? {
             sys::set_mode(&directory.join(file), 0o644)?;

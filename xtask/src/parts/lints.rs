@@ -1,12 +1,9 @@
 //! The parts that check the source without running it.
 
-use std::process::Command;
-
-use super::programs::build_programs;
 use crate::command::CommandLine;
 use crate::context::Session;
 use crate::servers::{on_path, provide_environment};
-use crate::{Result, book, deny, shell, structure};
+use crate::{Result, book, deny, structure};
 
 /// The benchmark's programs in other languages.
 const PEERS: &str = "testing/bench/peers";
@@ -58,11 +55,9 @@ pub(super) fn deny(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn book(session: &mut Session<'_>) -> Result<()> {
     let target = session.context.target();
     match book::provide_mdbook(target) {
-        Ok(_) if !build_programs(session)? => {}
         Ok(mdbook) => {
-            let run = |args: &[&str]| shell::output(Command::new(target.join("debug/leasehold")).args(args));
             let html = target.join("book/html");
-            book::build(&mdbook, session.context.root(), &html, &run)?;
+            book::build(&mdbook, session.context.root(), &html)?;
             session.problems.extend(book::links::check(&html)?);
         }
         Err(error) => session.skipped.push(error.to_string()),

@@ -1,4 +1,4 @@
-//! Generates the pages in `docs/reference` from `explain`.
+//! Generates the pages in `docs/reference` from `--help` and `explain`.
 #![cfg(feature = "top")]
 
 use std::path::Path;
@@ -26,6 +26,44 @@ fn assert_page(name: &str, title: &str, source: &str, body: &str) {
     snapbox::Assert::new()
         .action_env("SNAPSHOTS")
         .eq(page, Data::read_from(&file, Some(DataFormat::Text)).raw());
+}
+
+#[test]
+fn commands() {
+    let env = Fixture::sqlite().initialized();
+    let main = output(&env, "--help");
+    let mut body =
+        "The packages install the same text as man pages, such as `man leasehold-run`.\n".to_owned();
+    body += &format!("\n## leasehold\n\n{}", block(&main));
+    for name in command_names(&env) {
+        let help = output(&env, &format!("{name} --help"));
+        body += &format!("\n## {name}\n\n{}", block(&without_shared(&help, &main)));
+    }
+    assert_page("cli", "Commands", "leasehold COMMAND --help", &body);
+}
+
+/// Returns the visible commands. Each has a man page.
+fn command_names(env: &Fixture) -> Vec<String> {
+    let pages = env.path("man");
+    std::fs::create_dir(&pages).unwrap();
+    let written = env.run(&["man", "--quiet", "--dir", pages.to_str().unwrap()]);
+    assert!(written.code == Some(0), "{written:?}");
+    let mut names = Vec::new();
+    for page in std::fs::read_dir(pages).unwrap() {
+        let path = page.unwrap().path();
+        if let Some(name) = path.file_stem().unwrap().to_str().unwrap().strip_prefix("leasehold-") {
+            names.push(name.replace('-', " "));
+        }
+    }
+    names.sort();
+    names
+}
+
+/// Removes the options that all commands have, which appear once, at the top.
+fn without_shared(help: &str, main: &str) -> String {
+    let is_shared = |paragraph: &str| main.split("\n\n").any(|shared| shared.trim() == paragraph.trim());
+    let own: Vec<&str> = help.split("\n\n").filter(|paragraph| !is_shared(paragraph)).collect();
+    own.join("\n\n")
 }
 
 #[test]
