@@ -14,7 +14,8 @@ fn run_samples(page: &str) {
         std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page)).unwrap();
     let samples: Vec<&str> =
         text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    assert!(!samples.is_empty(), "{page} has no sample");
+    // `testing/http/test_sessions.py` runs the samples that have a prompt.
+    assert!(!samples.is_empty() || text.contains("```console\n$ "), "{page} has no sample");
     for sample in samples {
         let fixture = Fixture::sqlite();
         // `run` keeps its sockets in the directory `leasehold`.
