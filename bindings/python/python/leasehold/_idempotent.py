@@ -12,7 +12,16 @@ from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
-from leasehold._names import Name, Named, OfParameters, adapt, arguments_for, computed_outside_decorator, label, name_for
+from leasehold._names import (
+    Name,
+    Named,
+    OfParameters,
+    adapt,
+    arguments_for,
+    computed_outside_decorator,
+    label,
+    name_for,
+)
 from leasehold._process import warn_once
 from leasehold.errors import Busy
 
