@@ -113,16 +113,29 @@ class Shell:
             self.output += text
         return self.output
 
-    def run(self, step: Step) -> int:
-        """Returns the exit status, once the command has ended and the page's lines have appeared."""
+    def send(self, command: str) -> int:
+        """Returns the exit status."""
         self.read()
         self.output = ""
-        print("$", step.command)
-        script = f'(exit $last); {{\n{step.command}\n}} < /dev/null; last=$?; echo "[status $last]"'
+        print("$", command)
+        script = f'(exit $last); {{\n{command}\n}} < /dev/null; last=$?; echo "[status $last]"'
         print(script, file=self.process.stdin, flush=True)
-        status = int(until(lambda: STATUS.search(self.read()))[1])
+        return int(until(lambda: STATUS.search(self.read()))[1])
+
+    def run(self, step: Step) -> int:
+        """Returns the exit status, once the command has ended and the page's lines have appeared."""
+        status = self.send(step.command)
         print("expected:", *step.shown, sep="\n  ")
-        until(lambda: has_lines(self.read(), step.shown))
+
+        def is_shown() -> bool:
+            if has_lines(self.read(), step.shown):
+                return True
+            # A scheduler lists its jobs in the background, sooner than a reader can type this.
+            if step.command == "leasehold jobs":
+                self.send(step.command)
+            return False
+
+        until(is_shown)
         return status
 
 
@@ -163,3 +176,10 @@ def test_only_varying_details_may_differ() -> None:
     assert not has_lines(printed, ["exit 4"])
     assert not has_lines(printed, ["report ok"])
     assert not has_lines(printed, ["exit 3", "report ..."])
+
+
+def test_the_scheduler_guide_has_the_unit_of_the_recipe() -> None:
+    [unit] = blocks("ini", "cron.md")
+    [recipe] = DIRECTORY.parent.glob("recipes/*/scheduler.service")
+    settings = {line for line in unit.splitlines() if not line.startswith("Environment=")}
+    assert settings <= set(recipe.read_text().splitlines())
