@@ -20,8 +20,8 @@ mod jobs {}
 mod idempotent {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/upgrading.md")]
-mod upgrading {}
+#[doc = include_str!("../docs/reference/older-apis.md")]
+mod older_apis {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/guide/fencing.md")]

@@ -19,7 +19,7 @@ PAGES = [
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
     "docs/pitfalls.md",
-    "docs/upgrading.md",
+    "docs/reference/older-apis.md",
 ]
 SAMPLE = re.compile(r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 SEPARATOR = "--- next sample ---"
