@@ -32,13 +32,13 @@ SHOWN_FILE = re.compile(r"cat (\S*(?:\.sh|\.toml|crontab))")
 STATUS = re.compile(r"\[status (\d+)\]\r\n")
 CLEAR_LINE = "\x1b[K"
 VARYING = {
+    rf"\b{re.escape(socket.gethostname())}\b": "web-1",
     r"\d{4}-\d\d-\d\d": "DATE",
     r"\d\d:\d\d(:\d\d(\.\d+)?)?": "TIME",
     r"\d{16}": "TOKEN",
     r"\bjust now\b": "DURATION ago",
     r"\b(\d+(\.\d+)? ?(ms|[smhd]))+\b": "DURATION",
     r"DURATION( DURATION)+": "DURATION",
-    rf"\b{re.escape(socket.gethostname())}\b": "web-1",
 }
 
 
