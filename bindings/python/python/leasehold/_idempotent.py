@@ -118,9 +118,13 @@ class Request:
         self.db = db
         self._identity = (source._client, self.name, _grants.caller())
         self._is_nested = self._identity in _working.get()
-        # Inside its own work, a call would wait for itself.
-        options = source._options | {"wait": 0} if self._is_nested else source._options
-        self.key = _native.Idempotent(source._client, key, options)
+        if self._is_nested:
+            # Inside its own work, a call would wait for itself.
+            self.key = _native.Idempotent(source._client, key, source._options | {"wait": 0})
+        elif isinstance(source._key, str):
+            self.key = source._named.fixed
+        else:
+            self.key = _native.Idempotent(source._client, key, source._options)
         self.fingerprint, self.canonical = _fingerprints.of(content)
 
     def check_nested(self, busy: Busy) -> None:
