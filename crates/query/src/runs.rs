@@ -357,9 +357,14 @@ fn runs_and_skips(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -
             matches!(skip.reason, SkipReason::Paused | SkipReason::StoreDown | SkipReason::Missed);
         if !has_no_cause && let Some(run) = skip_cause(&runs, id, age, &text).and_then(|at| runs.get_mut(at))
         {
-            skips::count(&mut run.skipped, &skip.host);
             // Every standby gives up after the last attempt has failed.
             let follows_failure = !run.ok() && run.slot == text.slot;
+            // So does the scheduler that started the attempt, but its host has not skipped the job.
+            let is_own_failure =
+                follows_failure && skip.reason == SkipReason::GaveUp && skip.host == run.host;
+            if !is_own_failure {
+                skips::count(&mut run.skipped, &skip.host);
+            }
             if follows_failure || matches!(skip.reason, SkipReason::Busy | SkipReason::Done) {
                 continue;
             }
@@ -482,6 +487,20 @@ mod tests {
         let [run] = runs(&records, &[], 100_000_000).try_into().unwrap();
         let listed = Vec::from_iter(run.later_skips.into_iter().map(|skips| (skips.reason, skips.first)));
         assert_eq!(listed, [(SkipReason::GaveUp, 50_000_000), (SkipReason::Missed, 85_000_000)]);
+    }
+
+    #[test]
+    fn a_host_that_gives_up_after_its_own_failure_has_not_skipped() {
+        let gave_up =
+            |host: &str| json!({"host": host, "outcome": "skipped", "reason": "gave_up", "slot": "a"});
+        let records = [
+            record(1, RecordKind::Run, &json!({"host": "web-1", "outcome": "failed", "slot": "a"}), 90),
+            record(2, RecordKind::Skip, &gave_up("web-1"), 89),
+            record(3, RecordKind::Skip, &gave_up("web-2"), 89),
+        ];
+        let [run] = runs(&records, &[], 100_000_000).try_into().unwrap();
+        assert_eq!(run.skipped, [("web-2".to_owned(), 1)]);
+        assert_eq!(run.later_skips, []);
     }
 
     #[test]
