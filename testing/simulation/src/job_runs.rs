@@ -164,8 +164,9 @@ pub(crate) fn report(
     }
     let sum = |events: &[Event]| events.iter().map(|event| total.of(*event)).sum::<u64>();
     println!(
-        "in all: {scenarios} scenarios, {} simulated days, {} periods: {} starts, {} retries, {} takeovers, {} outages, \
-         {} kills at {} different steps; {failed} failed",
+        "in all: {scenarios} scenarios of `{}`, {} simulated days, {} periods: {} starts, {} retries, {} takeovers, \
+         {} outages, {} kills at {} different steps; {failed} failed",
+        flags.join(" "),
         total.minutes / (24 * 60),
         total.of(Event::Period),
         total.of(Event::Start),

@@ -24,14 +24,21 @@ pub(super) fn simulation(job: &mut Job) -> Result<bool> {
     job.run(&mut command)
 }
 
+/// Runs each kind of scenario in turn. The kinds share the time.
 pub(super) fn job_simulation(job: &mut Job) -> Result<bool> {
-    let mut command = Command::new(job.build_test_program("leasehold-simulation")?);
-    command.args(["--jobs", "--seed", &job.seed.to_string()]);
-    match job.seconds {
-        Some(seconds) => command.args(["--seconds", &seconds.to_string()]),
-        None => command.args(["--scenarios", "350"]),
-    };
-    job.run(&mut command)
+    const KINDS: [&[&str]; 3] = [&["--jobs"], &["--jobs", "--schedulers"], &["--jobs", "--operators"]];
+    let program = job.build_test_program("leasehold-simulation")?;
+    let mut passed = true;
+    for flags in KINDS {
+        let mut command = Command::new(&program);
+        command.args(flags).args(["--seed", &job.seed.to_string()]);
+        match job.seconds {
+            Some(seconds) => command.args(["--seconds", &seconds.div_ceil(KINDS.len() as u64).to_string()]),
+            None => command.args(["--scenarios", "350"]),
+        };
+        passed &= job.run(&mut command)?;
+    }
+    Ok(passed)
 }
 
 pub(super) fn mutants(job: &mut Job) -> Result<bool> {
