@@ -155,7 +155,12 @@ impl Index {
         let mut foreign_pauses = ForeignPauses::default();
         let mut jobs = Vec::new();
         for batch in names.chunks(BATCH_SIZE) {
-            let found = match read_all(client, batch).await {
+            let found = if self.repeats {
+                read_all(client, batch).await
+            } else {
+                read_with_recheck(client, batch).await
+            };
+            let found = match found {
                 Err(Error::Unsupported(_)) => break,
                 read => read?,
             };
@@ -207,7 +212,7 @@ struct Repaired {
 pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> Result<Option<JobStatus>> {
     let names = Names::new(client, name)?;
     let (mut found, (pauses, past_pauses)) =
-        match try_join(read_all(client, std::slice::from_ref(&names)), read_pauses(client)).await {
+        match try_join(read_with_recheck(client, std::slice::from_ref(&names)), read_pauses(client)).await {
             Err(Error::Unsupported(_)) => return Ok(None),
             read => read?,
         };
@@ -341,6 +346,14 @@ impl Reading {
         markers
             .first()
             .filter(|marker| !is_marked_by_holder && !markers::is_from_start(marker) && !is_recorded(marker))
+    }
+
+    /// Returns whether a single read would report the run that started last as vanished.
+    fn seems_vanished(&self, now: u64) -> bool {
+        if !self.is_free || self.entry.definition.is_none() || self.unrecorded_marker().is_some() {
+            return false;
+        }
+        matches!(vanished::judge(&self.entry, &self.history, None, false, now), Verdict::Probable(_))
     }
 
     /// Returns the job, and the facts that its entry lacks.
@@ -500,4 +513,16 @@ async fn read_all(client: &Leasehold, names: &[Names]) -> Result<Vec<Reading>> {
         found.is_running = holders.iter().any(|holder| is_retry(holder.token) && !holder.has_expired());
     }
     Ok(all)
+}
+
+/// Like [`read_all`], for a single read. It reads again if a run seems to have vanished, because that run may just have
+/// released its lock, and be about to write its result.
+async fn read_with_recheck(client: &Leasehold, names: &[Names]) -> Result<Vec<Reading>> {
+    let all = read_all(client, names).await?;
+    let now = client.clock().wall_micros();
+    if !all.iter().any(|found| found.seems_vanished(now)) {
+        return Ok(all);
+    }
+    client.client.sleep(vanished::RECHECK_DELAY).await?;
+    read_all(client, names).await
 }

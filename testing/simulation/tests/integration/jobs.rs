@@ -40,6 +40,12 @@ fn equal_requests_on_both_sides_of_a_read_are_one_run() {
 }
 
 #[test]
+fn a_single_read_at_the_end_of_a_stopped_run_shows_no_failure() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "13888"]);
+    assert!(output.status.success(), "{text}");
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");

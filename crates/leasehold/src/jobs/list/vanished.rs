@@ -1,7 +1,8 @@
 //! Finds a run that has started, holds no lock and has left no result, as when its host or its HTTP client has died.
 //!
 //! A run writes its result after its release, so for a moment every run looks like that. A reader that repeats its reads
-//! therefore believes it only at a later one, and then stores the failure. A single read stores nothing.
+//! therefore believes it only at a later one, and then stores the failure. A single read looks once more after
+//! [`RECHECK_DELAY`], and stores nothing.
 
 use std::time::Duration;
 
@@ -9,6 +10,10 @@ use super::status::{AGE_TOLERANCE, JobStatus, RESULT_DELAY};
 use crate::history::{EndedRun, History, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::facts::entry::Entry;
+
+/// How long a single read waits for the result of a run that seems to have vanished. A result normally follows its release
+/// within a few round trips, and a user may be waiting for the list.
+pub(super) const RECHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// What a read has found out about the run that started last.
 #[derive(Debug)]

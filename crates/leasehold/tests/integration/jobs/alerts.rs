@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use leasehold::config::Pattern;
 use leasehold::history::{RecordText, SkipReason};
-use leasehold::jobs::list::{Index, JobState, JobStatus, Storage};
+use leasehold::jobs::list::{Index, JobState, JobStatus, Storage, read_one};
 use leasehold::jobs::{Begun, JobOptions, JobSettings, Rules, RunSpec, Standby, Warning, pauses};
+use leasehold::sim::Sim;
 use leasehold::{Ledger as _, Marker, MarkerKind};
 
-use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
+use super::{DAY, HOUR, MINUTE, World, fail, label, name, succeed};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -16,6 +18,22 @@ impl World {
     async fn state_in(&self, time: Duration) -> JobState {
         self.clock.advance(time);
         self.job().await.state()
+    }
+
+    /// Reads a job whose run has left no result. That read waits for the result, so time passes meanwhile.
+    async fn job_without_result(&self) -> JobStatus {
+        let pass_time = async {
+            loop {
+                // A request between the steps keeps the clock from outrunning the read's own requests.
+                self.client.inspect("other").await.unwrap();
+                self.clock.advance(Duration::from_millis(50));
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            job = self.job() => job,
+            never = pass_time => never,
+        }
     }
 
     /// Pauses as `leasehold pause` does, for ten days.
@@ -197,7 +215,8 @@ async fn a_run_that_leaves_no_result_has_failed() {
     let world = World::new();
     world.start_and_die(JobOptions { overdue: Some(DAY), ..JobOptions::default() }).await;
     assert_eq!(world.state_in(SECOND).await, JobState::New);
-    assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
+    world.clock.advance(MINUTE);
+    assert_eq!(world.job_without_result().await.state(), JobState::Failed);
     let first = world.sample(None).await;
     assert_eq!(first.state(), JobState::New, "its result may be on the way");
     world.clock.advance(5 * SECOND);
@@ -215,8 +234,39 @@ async fn a_run_that_is_broken_and_leaves_no_result_is_shown_as_broken() {
     let spec = world.spec(JobOptions { once: Some("daily".parse().unwrap()), ..JobOptions::default() });
     assert!(matches!(world.begin_with_token(spec, lease.token()).await, Begun::Started(..)));
     world.client.break_lease("a", lease.token()).await.unwrap();
-    assert_eq!(world.state_in(MINUTE).await, JobState::Failed);
-    assert_eq!(world.job().await.last_failure.unwrap().reason.as_deref(), Some("broken"));
+    world.clock.advance(MINUTE);
+    let job = world.job_without_result().await;
+    assert_eq!(job.state(), JobState::Failed);
+    assert_eq!(job.last_failure.unwrap().reason.as_deref(), Some("broken"));
+}
+
+#[tokio::test]
+async fn a_single_read_just_after_a_release_shows_no_failure() {
+    let step = Duration::from_millis(10);
+    let work = 10 * SECOND;
+    let config = World::new().config;
+    let mut has_waited = false;
+    for steps in 0..20 {
+        let sim = Sim::new();
+        sim.delay(step);
+        let job = sim.host("web").job("a").overdue(DAY);
+        let run = job.run(async |_| {
+            sim.sleep(work).await;
+            Ok::<(), ()>(())
+        });
+        let reader = sim.host("ops");
+        let read = async {
+            sim.sleep(work - 5 * step + steps * step).await;
+            let began = sim.clock().now();
+            let job = read_one(&reader, &config, &name("a")).await.unwrap().unwrap();
+            (job, sim.clock().now().since(began))
+        };
+        let (ran, (job, took)) = sim.until(Box::pin(join(run, read))).await;
+        assert_eq!(label(&ran.unwrap()), "ran");
+        assert!(!job.has_failed(), "after {steps} steps: {job:?}");
+        has_waited |= took >= SECOND / 2;
+    }
+    assert!(has_waited, "no read came between the release and the result");
 }
 
 #[tokio::test]
