@@ -285,7 +285,8 @@ impl Scenario {
                     sleep(ttl / 4).await;
                     stolen = !server.has(&key, THIRD_PARTY_VALUE);
                 }
-                if scheduled.what == Fault::HostKilled {
+                // If two kills of a host overlap, the first to end has already restarted it.
+                if scheduled.what == Fault::HostKilled && machine.handle.borrow().is_dead() {
                     self.start_process(scheduled.host, machine, workload, time, errors);
                 }
                 let breaks = !keeps_exclusion(scheduled.what, self.has_restart_delay);
