@@ -72,7 +72,7 @@ pub fn verify(plan: &Plan, log: &Log) -> Verdict {
     verdict
 }
 
-/// Each key has a lock of its own. All other runs share one.
+/// Each key has a lock of its own. All other runs share one. An idempotent call may go on without its lease.
 fn check_overlaps(plan: &Plan, log: &Log, verdict: &mut Verdict) {
     let mut runs_by_key: BTreeMap<Option<i64>, Vec<&Run>> = BTreeMap::new();
     for process in &log.processes {
@@ -80,7 +80,8 @@ fn check_overlaps(plan: &Plan, log: &Log, verdict: &mut Verdict) {
     }
     for runs in runs_by_key.values_mut() {
         runs.sort_by_key(|run| run.from);
-        for pair in runs.windows(2).filter(|pair| pair[1].from < pair[0].to) {
+        let excludes_until = |run: &Run| run.lost_at.map_or(run.to, |lost_at| lost_at.min(run.to));
+        for pair in runs.windows(2).filter(|pair| pair[1].from < excludes_until(pair[0])) {
             verdict.violations.push(format!("{}: two runs overlap", timestamp(pair[1].from)));
         }
     }

@@ -49,6 +49,8 @@ pub(super) struct Run {
     pub(super) ending: Ending,
     /// When the lease would have ended without a further renewal, as of the end of the work.
     pub(super) lease_end: i64,
+    /// When an idempotent call lost its lease. The library lets such work go on.
+    pub(super) lost_at: Option<i64>,
     /// What the library told the work.
     pub(super) attempt: u32,
     pub(super) period_start: Option<i64>,

@@ -150,7 +150,16 @@ impl Program {
         let call = client.idempotent(self.key()).ttl(duration(self.plan.ttl));
         let work = async |lease: &Lease| {
             let run = Started { lease, attempt: 1, period_start: None };
-            self.work(&self.link, run, None).await.map(|()| self.id)
+            let note_loss = async {
+                lease.lost().await;
+                note_run(&self.link, |logged, now| logged.lost_at = Some(now));
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                result = self.work(&self.link, run, None) => result.map(|()| self.id),
+                never = note_loss => never,
+            }
         };
         match call.wait(duration(self.line().wait_on(self.firing.host))).run(work).await {
             Ok(Ok(id)) if id == self.id => Outcome::Succeeded,
@@ -214,6 +223,7 @@ impl Program {
                 to: now,
                 ending: Ending::Lost,
                 lease_end: now,
+                lost_at: None,
                 attempt: run.attempt,
                 period_start,
                 inner: Vec::new(),

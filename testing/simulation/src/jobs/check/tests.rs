@@ -43,6 +43,7 @@ fn scenario(runs: &[(i64, Ending)]) -> (Plan, Log) {
                 to,
                 ending,
                 lease_end: to + plan.ttl,
+                lost_at: None,
                 attempt,
                 period_start,
                 inner: Vec::new(),
@@ -74,6 +75,18 @@ fn each_broken_rule_is_reported() {
     for (runs, rule) in cases {
         let found = violations(runs);
         assert!(found.contains(rule), "{runs:?}: {found}");
+    }
+}
+
+#[test]
+fn only_an_earlier_loss_of_the_lease_excuses_an_overlap() {
+    for (lost_after, is_excused) in [(None, false), (Some(40), true), (Some(60), false)] {
+        let (plan, mut log) = scenario(&[(0, Failed), (50, Succeeded)]);
+        let first = &mut log.processes[0].runs[0];
+        first.to = first.from + 70 * SECOND;
+        first.lost_at = lost_after.map(|seconds| first.from + seconds * SECOND);
+        let found = verify(&plan, &log).violations.join("\n");
+        assert_eq!(found.contains("two runs overlap"), !is_excused, "{lost_after:?}: {found}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Checks which jobs the list has, and its alerts.
 
-use super::firings::GRACE;
+use super::firings::{Firing, GRACE};
 use super::job::{HEARTBEAT, Job, MOMENT};
 use crate::jobs::check::stops::ALERTING_STOP;
 use crate::jobs::deployments::crontab::is_generated;
@@ -36,6 +36,9 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
         return Ok(());
     }
     if job.is_scheduled_at(at) {
+        if health == Health::Missed && has_returned_too_late(job, at) {
+            return Ok(());
+        }
         // The checks of the firings decide whether such work had to be resumed.
         let is_true = health == Health::Failed && undone.last().is_some_and(|run| run.to + GRACE < at);
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
@@ -82,6 +85,20 @@ fn undone_runs<'a>(job: &Job<'a>, at: i64) -> Vec<&'a Run> {
         .copied()
         .filter(|run| run.ending != Ending::Completed && (since..=at).contains(&run.to))
         .collect()
+}
+
+/// Returns whether, since the last success, the only schedulers that have a firing were loaded too late for it.
+///
+/// For example, a deployment stops `0 * * * *` at 07:59:59 and starts `1 * * * *`. A rollback at 08:02 has missed 08:00.
+fn has_returned_too_late(job: &Job<'_>, at: i64) -> bool {
+    let since = last_success(job, at).map_or(0, |run| run.from);
+    Firing::all(job).iter().any(|firing| {
+        let grace_ends = firing.at + GRACE - MOMENT;
+        let was_due = since < firing.at && firing.runs.is_empty() && !firing.is_from_before_its_line();
+        let was_up = firing.loads().any(|(load, _)| load.overlaps(firing.at + MOMENT, grace_ends));
+        let has_returned = firing.loads().any(|(load, _)| (grace_ends..=at).contains(&load.from));
+        was_due && !was_up && has_returned
+    })
 }
 
 /// Returns whether, since its last success, nobody has scheduled or retired the job for longer than the grace.

@@ -223,3 +223,10 @@ fn a_scheduled_job_must_stay_listed_without_an_alert() {
     done().reload(10, &[EDITED]).listed(11, None).assert_breaks("is missing");
     done().reload(10, &[EDITED]).listed(30, Some(Health::Missed)).assert_breaks("no work is missing");
 }
+
+#[test]
+fn a_rollback_after_the_grace_has_missed_the_firing() {
+    let rolled_back_at = |time| Case::of(&[OLD]).restart(-5, 5, &[MOVED]).restart(time - 5, time, &[OLD]);
+    rolled_back_at(70).listed(80, Some(Health::Missed)).assert_passes();
+    rolled_back_at(30).listed(80, Some(Health::Missed)).assert_breaks("no work is missing");
+}

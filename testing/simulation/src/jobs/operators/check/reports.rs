@@ -3,7 +3,7 @@
 use super::{Round, failures, has_succeeded};
 use crate::jobs::calendar::timestamp;
 use crate::jobs::operators::journal::{Ending, Journal, Listing, Record, Run};
-use crate::jobs::operators::plan::{Incident, MAX_SKEW, OVERDUE, PERIOD, SECOND};
+use crate::jobs::operators::plan::{Incident, MAX_SKEW, OVERDUE, PERIOD, SECOND, Starter};
 
 /// How long after its end a run is recorded at the latest, if the store is up.
 const RECORD_DELAY: i64 = 7 * SECOND;
@@ -84,8 +84,8 @@ pub(super) fn check_listing(
     };
     // The limit counts from the last success, or from when the job was first known.
     let known = journal.processes.first().map_or(at, |process| process.from);
-    let first_firing = rounds.first().map_or(at, |round| round.from + MAX_SKEW);
-    let (earliest, latest) = success.map_or((known, first_firing), |run| (run.from, recorded_by(run)));
+    let known_by = rounds.first().map_or(at, |first| listed_by(first, at));
+    let (earliest, latest) = success.map_or((known, known_by), |run| (run.from, recorded_by(run)));
     let is_excused = journal.pauses.iter().any(|pause| earliest < pause.end && pause.start < at);
     if !is_listed {
         Err("its last success is not that of the runs")
@@ -98,6 +98,18 @@ pub(super) fn check_listing(
     } else {
         Ok(())
     }
+}
+
+/// Returns by when the job has joined the list, or `now` if it need not have yet. Without a scheduler, it joins at its first
+/// run or skip, which a standby can delay.
+fn listed_by(first: &Round<'_>, now: i64) -> i64 {
+    let first_firing = first.from + MAX_SKEW;
+    if first.plan.starter == Starter::Schedulers {
+        return first_firing;
+    }
+    let starts = first.journal.runs.iter().map(|run| run.from);
+    let records = first.journal.history.iter().map(|record| record.at);
+    starts.chain(records).min().unwrap_or(now).max(first_firing)
 }
 
 /// Returns whether the last run before `time` has failed for good, or `None` if another attempt may follow it.
