@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -126,7 +127,7 @@ impl CommandLine {
     }
 
     /// Runs the command in `dir` and writes its output to `log`.
-    pub(crate) fn run(&self, dir: &Path, log: &File) -> Result<Exit> {
+    pub(crate) fn run(&self, dir: &Path, mut log: &File) -> Result<Exit> {
         let mut command = Command::new(&self.program);
         if !self.inherits_env {
             command.env_clear();
@@ -154,6 +155,10 @@ impl CommandLine {
             if interrupted() || self.timeout.is_some_and(|timeout| stopwatch.elapsed() >= timeout) {
                 sys::kill_group(child.id())?;
                 child.wait()?;
+                if !interrupted() {
+                    // A killed command's output just ends, often in the middle of a line.
+                    writeln!(log, "\ntime limit exceeded after {} s", stopwatch.elapsed().as_secs())?;
+                }
                 return Ok(Exit::TimedOut);
             }
             // Most tests take a few milliseconds.
@@ -203,6 +208,15 @@ mod tests {
     fn displays_as_a_quoted_shell_line() {
         let line = CommandLine::cargo("test -p x").args(["it's"]).env("RUSTFLAGS", "--cfg y");
         assert_eq!(line.to_string(), r"RUSTFLAGS='--cfg y' cargo test -p x 'it'\''s'");
+    }
+
+    #[test]
+    fn the_log_says_that_the_time_limit_was_exceeded() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let hanging = CommandLine::new("sleep").args(["60"]).timeout(Duration::from_millis(50));
+        hanging.run(&std::env::temp_dir(), log.as_file()).unwrap();
+        let text = std::fs::read_to_string(log.path()).unwrap();
+        assert!(text.starts_with("\ntime limit exceeded after "), "{text}");
     }
 
     #[test]

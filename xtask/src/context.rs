@@ -150,12 +150,11 @@ impl<'a> Session<'a> {
         self.tally += Tally::parse(output);
         self.skipped.extend(tally::skipped(output));
         self.failed_tests.extend(failed_tests::of_libtest(output));
-        match exit {
-            Exit::Success => return true,
-            Exit::Failure => self.fail(command, "", output),
-            Exit::TimedOut => self.fail(command, "time limit exceeded\n", output),
+        let is_success = *exit == Exit::Success;
+        if !is_success {
+            self.fail(command, "", output);
         }
-        false
+        is_success
     }
 
     /// Runs a command and returns its outcome, without recording failures or counting tests.

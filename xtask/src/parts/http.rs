@@ -1,6 +1,6 @@
 //! The parts that test `leasehold serve` and its dashboard through the real executable.
 
-use super::programs::text;
+use super::programs::{TIME_LIMIT, text};
 use super::python::{prepare, pytest, run_tests};
 use crate::Result;
 use crate::command::CommandLine;
@@ -43,7 +43,7 @@ pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
 /// Runs the slow tests, and those with a browser, proxies, Prometheus, Schemathesis and the database tools of the recipes.
 pub(super) fn with_peers(session: &mut Session<'_>) -> Result<()> {
     if let Some(pytest) = prepare_tests(session, &[CLIENTS, PEERS], "requirements-full.txt")? {
-        run_tests(session, &pytest.args(["-m", "full"]))?;
+        run_tests(session, &pytest.args(["-m", "full"]).timeout(TIME_LIMIT * 3))?;
     }
     // The alerts are tested from every front end, whose drivers are with the scenarios.
     super::scenarios::run_marked(session, "full", "")
