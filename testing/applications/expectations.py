@@ -18,8 +18,8 @@ class Expected(Enum):
 
 PLANNED_FAILURE = re.compile("planned failure")
 REFUSAL = re.compile("LH0062")
-CONFLICT = re.compile("could not serialize|deadlock|Record has changed|LH0063", re.IGNORECASE)
-"""The errors after which any application retries its transaction."""
+CONFLICT = re.compile("could not serialize|TransactionWriteConflict|deadlock|Record has changed|LH0063", re.IGNORECASE)
+"""The errors after which any application retries its transaction. The second is Prisma's for a failed `COMMIT`."""
 
 
 def expected(shape: Shape, framework: Framework) -> Expected:
