@@ -103,7 +103,7 @@ pub(super) fn wheel(session: &mut Session<'_>) -> Result<()> {
     if install(session, environment.path())? {
         let executable = text(&environment.path().join("bin/leasehold"));
         let pytest = pytest(session, environment.path()).env("LEASEHOLD_TEST_EXECUTABLE", executable);
-        run_tests(session, &pytest)?;
+        run_tests(session, &pytest.timeout(TIME_LIMIT * 2))?;
     }
     Ok(())
 }
