@@ -358,12 +358,14 @@ impl Builder {
         }
         let clock = clock.unwrap_or_default();
         let owner = Arc::new(owner);
+        let namespace: Arc<str> = namespace.into();
         let is_timeout_explicit = timeout.is_some();
         let timeout = timeout.unwrap_or(DEFAULT_TIMEOUT);
         let shared = Shared {
             claims: ClaimFactory::new(owner.clone(), clock.clone()),
             clock,
             owner,
+            namespace: namespace.clone(),
             timeout,
             is_timeout_explicit,
             enclosing: Enclosing::read(&variables),
@@ -379,6 +381,6 @@ impl Builder {
             on_local_set,
             idle,
         };
-        (namespace.into(), Arc::new(shared))
+        (namespace, Arc::new(shared))
     }
 }

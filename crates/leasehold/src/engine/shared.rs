@@ -42,6 +42,7 @@ use crate::telemetry::event::Event;
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) owner: Arc<Owner>,
+    pub(crate) namespace: Arc<str>,
     pub(crate) timeout: Duration,
     /// Whether the user has chosen the timeout. It then ends a wait during an outage too.
     pub(crate) is_timeout_explicit: bool,

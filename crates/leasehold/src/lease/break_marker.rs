@@ -1,4 +1,4 @@
-//! The marker that tells a job's standbys not to take over a lease that was broken.
+//! The marker of a break. It tells the holder why its lease has ended, and a job's standbys not to take over.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, Owner, Result,
 
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
-use crate::history::digest;
+use crate::engine::ops::breaks;
 
 /// The note of the breaks that `--busy replace` makes. The replacing run does the job, so they need no marker.
 pub(crate) const REPLACE_NOTE: &str = "--busy replace";
 /// It covers a monthly job. A holder that is alive also stores the break as the ending of its attempt.
 const LIFETIME: Duration = Duration::from_secs(35 * 86_400);
 
-/// Returns the name under which a lock has these markers. Their keys are the tokens.
+/// Returns the name under which a lock has these markers.
 pub(crate) fn name(client: &Leasehold, short_name: &LockName) -> Result<LockName> {
-    Ok(LockName::parse(&format!("lh:breaks:{}", digest(short_name.as_str())))?.within(client.namespace())?)
+    breaks::markers_name(client.namespace(), short_name.as_str())
 }
 
 /// Stores the marker. It fails only if the store is down: a break needs no ledger, and no permission to use one.

@@ -178,6 +178,28 @@ async fn a_break_is_reported_as_one_by_a_renewal_and_by_a_release() {
 }
 
 #[tokio::test]
+async fn a_break_is_reported_as_one_before_it_is_in_the_history() {
+    for namespace in ["", "shop"] {
+        let sim = Sim::new();
+        let [client, admin] =
+            ["holder", "admin"].map(|host| sim.host_with(host, |builder| builder.namespace(namespace)));
+        let lease = client.lock("order:17").acquire().await.unwrap();
+        sim.faults(&admin).always(Op::Release, InjectedFault::Late(ms(1000)));
+        let breaking = admin.break_lease("order:17", lease.token());
+        let releasing = async {
+            sim.sleep(ms(100)).await;
+            lease.release().await
+        };
+        let (broken, released) = sim.until(join(breaking, releasing)).await;
+        assert!(broken.unwrap().is_some());
+        assert!(
+            matches!(&released, Err(Error::Lost(lost)) if lost.reason == LostReason::Broken),
+            "{released:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_lease_is_invalid_while_the_reason_for_its_loss_is_looked_up() {
     let sim = Sim::new();
     let client = sim.client();
