@@ -8,9 +8,9 @@ use tokio::sync::Mutex;
 
 use crate::round::LockClient;
 
-/// The settings are those of Leasehold's leases.
+/// The settings are those of Leasehold's leases. Each start of the process opens the same file.
 const TABLE: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
-    CREATE TABLE lock (name TEXT PRIMARY KEY) WITHOUT ROWID";
+    CREATE TABLE IF NOT EXISTS lock (name TEXT PRIMARY KEY) WITHOUT ROWID";
 
 pub(super) struct Statements(Mutex<Connection>);
 
@@ -42,5 +42,23 @@ impl LockClient for Statements {
 
     async fn release(&self, lock: &String, (): ()) -> Result<(), BoxError> {
         self.execute("DELETE FROM lock WHERE name = ?1", lock).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_second_start_shares_the_table() {
+        let folder = tempfile::tempdir().unwrap();
+        let url = format!("sqlite:{}", folder.path().join("locks.db").display());
+        let first = Statements::open(&url).unwrap();
+        let second = Statements::open(&url).unwrap();
+        let lock = first.lock("report");
+        first.acquire(&lock).await.unwrap();
+        assert!(second.acquire(&lock).await.is_err());
+        first.release(&lock, ()).await.unwrap();
+        second.acquire(&lock).await.unwrap();
     }
 }
