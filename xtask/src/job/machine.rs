@@ -5,12 +5,16 @@ use std::process::Command;
 
 use crate::ledger;
 
+/// Where runs write their results, which changes nothing that the next run tests.
+const RESULTS: [&str; 2] = [ledger::PAGE, "docs/bench"];
+
 /// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
     let commit = stdout_of(root, "git", &["rev-parse", "HEAD"]);
-    // Each run writes its result to this page, which changes nothing that the next run tests.
-    let without_results = format!(":(exclude){}", ledger::PAGE);
-    let changed = stdout_of(root, "git", &["status", "--porcelain", "--", &without_results]).lines().count();
+    let exclusions = RESULTS.map(|path| format!(":(exclude){path}"));
+    let mut status = vec!["status", "--porcelain", "--"];
+    status.extend(exclusions.iter().map(String::as_str));
+    let changed = stdout_of(root, "git", &status).lines().count();
     let state = if changed == 0 { "clean".to_owned() } else { format!("{changed} files changed") };
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
@@ -56,13 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_of_results_is_not_a_change() {
+    fn results_are_not_changes() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         stdout_of(root, "git", &["init"]);
-        std::fs::create_dir(root.join("docs")).unwrap();
-        std::fs::write(root.join(ledger::PAGE), "").unwrap();
-        stdout_of(root, "git", &["add", ledger::PAGE]);
+        std::fs::create_dir_all(root.join("docs/bench")).unwrap();
+        for path in [ledger::PAGE, crate::bench::SPEED, "docs/bench/chart.svg"] {
+            std::fs::write(root.join(path), "").unwrap();
+            stdout_of(root, "git", &["add", path]);
+        }
         assert!(describe(root, 1)[0].ends_with("(clean)"));
         std::fs::write(root.join("main.rs"), "").unwrap();
         assert!(describe(root, 1)[0].ends_with("(1 files changed)"));
