@@ -125,6 +125,8 @@ pub mod history;
 
 pub mod config;
 
+mod namespace;
+
 mod sys;
 
 pub use client::Leasehold;

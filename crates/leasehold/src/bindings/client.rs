@@ -6,6 +6,7 @@ use leasehold_core::Result;
 
 use crate::client::Leasehold;
 use crate::engine::shared::paths::Paths;
+use crate::namespace::strip_namespace;
 
 /// Returns the client's timeout for one request.
 #[must_use]
@@ -31,7 +32,6 @@ pub fn paths(client: &Leasehold) -> Paths {
 
 /// Like [`Leasehold::list`], without the namespace in the names.
 pub async fn list_short_names(client: &Leasehold, prefix: &str) -> Result<Vec<String>> {
-    let namespace = [client.namespace(), if client.namespace().is_empty() { "" } else { ":" }].concat();
-    let short = |name: &str| name.strip_prefix(&namespace).unwrap_or(name).to_owned();
+    let short = |name: &str| strip_namespace(name, client.namespace()).unwrap_or(name).to_owned();
     Ok(client.list(prefix).await?.iter().map(|name| short(name.as_str())).collect())
 }

@@ -15,6 +15,7 @@ use crate::engine::options::{AcquireOptions, DetachedOptions};
 use crate::lease::Lease;
 use crate::lease::acquire::Acquire;
 use crate::lease::ticket::LeaseTicket;
+use crate::namespace::strip_namespace;
 
 /// Tickets wait in queues during a deployment, so later releases must read this format.
 const PREFIX: &str = "lht1.";
@@ -71,11 +72,7 @@ pub fn parse(text: &str) -> Result<LeaseTicket> {
 /// Takes the lease over. Also returns its name without the namespace, as the sender knew it.
 pub async fn take_over(client: &Leasehold, ticket: LeaseTicket) -> Result<(String, Lease)> {
     let name = ticket.name().as_str();
-    let short_name = match client.namespace() {
-        "" => Some(name),
-        namespace => name.strip_prefix(namespace).and_then(|rest| rest.strip_prefix(':')),
-    };
-    let Some(short_name) = short_name else {
+    let Some(short_name) = strip_namespace(name, client.namespace()) else {
         let message =
             format!("the ticket is for {name}, which is not in the namespace {}", client.namespace());
         return Err(ConfigError::new(message).help("connect with the sender's namespace").into());

@@ -8,6 +8,7 @@ use leasehold_core::{
 use crate::engine::context::Engine;
 use crate::engine::state::LeaseInner;
 use crate::history::{RecordText, SeenRun, digest};
+use crate::namespace::strip_namespace;
 
 /// How many of a lock's newest records are searched.
 const RECENT_RECORDS: usize = 32;
@@ -59,11 +60,7 @@ async fn has_record(engine: &Engine, ledger: &dyn Ledger, lease: &LeaseInner) ->
 
 async fn has_marker(engine: &Engine, ledger: &dyn Ledger, lease: &LeaseInner) -> bool {
     let namespace = &*engine.shared.namespace;
-    let full_name = lease.name.as_str();
-    let short_name = match namespace {
-        "" => Some(full_name),
-        _ => full_name.strip_prefix(namespace).and_then(|rest| rest.strip_prefix(':')),
-    };
+    let short_name = strip_namespace(lease.name.as_str(), namespace);
     let Some(Ok(name)) = short_name.map(|short_name| markers_name(namespace, short_name)) else {
         return false;
     };

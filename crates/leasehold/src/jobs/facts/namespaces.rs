@@ -14,6 +14,7 @@ use super::retry::unless_denied;
 use super::{listing, pauses};
 use crate::client::Leasehold;
 use crate::config::Pattern;
+use crate::namespace::strip_namespace;
 
 /// How many entries are read at once. They share round trips and one timeout.
 const BATCH_SIZE: usize = 100;
@@ -35,10 +36,7 @@ impl ForeignJob {
         if namespace == client.namespace() {
             return None;
         }
-        let full = names.full.as_str();
-        let name =
-            if namespace.is_empty() { full } else { full.strip_prefix(namespace)?.strip_prefix(':')? };
-        let name = LockName::parse(name).ok()?;
+        let name = LockName::parse(strip_namespace(names.full.as_str(), namespace)?).ok()?;
         Some(Self { shown: names.short.clone(), namespace: namespace.to_owned(), name })
     }
 

@@ -9,6 +9,7 @@ use crate::client::Leasehold;
 use crate::history::micros;
 use crate::jobs::decide::next::GRACE;
 use crate::jobs::facts::listing;
+use crate::namespace::strip_namespace;
 
 /// Reads the locks of the jobs whose firing should have started by now, and gives each job its oldest blocker.
 pub(super) async fn find(client: &Leasehold, jobs: &mut [JobStatus]) -> Result<()> {
@@ -36,11 +37,7 @@ fn older(first: Blocker, second: Blocker) -> Blocker {
 }
 
 fn short_name(client: &Leasehold, full: &str) -> Option<LockName> {
-    let short = match client.namespace() {
-        "" => full,
-        namespace => full.strip_prefix(namespace)?.strip_prefix(':')?,
-    };
-    LockName::parse(short).ok()
+    LockName::parse(strip_namespace(full, client.namespace())?).ok()
 }
 
 fn blocker(job: &JobStatus, lock: LockName, snapshot: &Snapshot) -> Option<Blocker> {
