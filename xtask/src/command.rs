@@ -211,23 +211,16 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_that_the_time_limit_was_exceeded() {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let hanging = CommandLine::new("sleep").args(["60"]).timeout(Duration::from_millis(50));
-        hanging.run(&std::env::temp_dir(), log.as_file()).unwrap();
-        let text = std::fs::read_to_string(log.path()).unwrap();
-        assert!(text.starts_with("\ntime limit exceeded after "), "{text}");
-    }
-
-    #[test]
     fn timeout_kills_the_process_group() {
         let dir = std::env::temp_dir();
-        let log = tempfile::tempfile().unwrap();
+        let (log, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
         let hanging =
             CommandLine::new("sh").args(["-c", "sleep 60 & wait"]).timeout(Duration::from_millis(50));
         let stopwatch = Stopwatch::start();
         assert_eq!(hanging.run(&dir, &log).unwrap(), Exit::TimedOut);
         assert!(stopwatch.elapsed() < Duration::from_secs(30));
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(text.starts_with("\ntime limit exceeded after "), "{text}");
         assert_eq!(CommandLine::new("false").run(&dir, &log).unwrap(), Exit::Failure);
         assert_eq!(
             CommandLine::new("true").timeout(Duration::from_secs(30)).run(&dir, &log).unwrap(),
