@@ -43,4 +43,5 @@ pub use crate::engine::thread::exit::flush_before_exit;
 pub use crate::jobs::job::handle::parse_period;
 pub use crate::lease::admin::{Broken, break_lease, break_until_stopped, remove_expired};
 pub use crate::lease::{sharing, stopping};
+pub use crate::namespace::strip_namespace;
 pub use crate::store::open::ForkPause;

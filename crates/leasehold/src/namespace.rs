@@ -1,7 +1,8 @@
 //! The reverse of `LockName::within`.
 
 /// Returns a full lock name without its namespace, or `None` if it is not in that namespace.
-pub(crate) fn strip_namespace<'a>(full_name: &'a str, namespace: &str) -> Option<&'a str> {
+#[must_use]
+pub fn strip_namespace<'a>(full_name: &'a str, namespace: &str) -> Option<&'a str> {
     if namespace.is_empty() {
         return Some(full_name);
     }

@@ -11,6 +11,7 @@ use leasehold_core::{
 
 use crate::config::{Config, MIN_HISTORY_KEEP};
 use crate::history::{RecordText, WINDOW};
+use crate::namespace::strip_namespace;
 
 /// The most locks whose records are read at once.
 const LOCKS_AT_ONCE: usize = 32;
@@ -28,8 +29,7 @@ pub(crate) struct Retention {
 
 impl Retention {
     pub(crate) fn new(namespace: &str, keep: Option<Duration>, config: Option<Config>) -> Self {
-        let namespace = if namespace.is_empty() { String::new() } else { format!("{namespace}:") };
-        Self { namespace, keep, config }
+        Self { namespace: namespace.to_owned(), keep, config }
     }
 
     /// Returns the shortest limit of any lock, or `None` if no history is removed.
@@ -40,7 +40,7 @@ impl Retention {
 
     /// Returns a name within the namespace.
     pub(crate) fn name(&self, name: &str) -> Result<LockName> {
-        Ok(LockName::parse(&format!("{}{name}", self.namespace))?)
+        Ok(LockName::parse(name)?.within(&self.namespace)?)
     }
 
     /// Takes one step of removing old records. `seen` has the locks that this pass has dealt with.
@@ -71,7 +71,7 @@ impl Retention {
     /// Returns the age from which a lock's records go. A job keeps its last success and all that follows, and if it has
     /// had none, everything.
     async fn age_to_remove(&self, ledger: &dyn Ledger, name: &LockName) -> Result<Option<Duration>> {
-        let Some(short) = name.as_str().strip_prefix(&self.namespace) else { return Ok(None) };
+        let Some(short) = strip_namespace(name.as_str(), &self.namespace) else { return Ok(None) };
         let rules = self.config.as_ref().map(|config| config.lock(short)).unwrap_or_default();
         let Some(keep) = self.keep.or(rules.history_keep.map(|keep| keep.value)) else { return Ok(None) };
         let keep = keep.max(MIN_HISTORY_KEEP);

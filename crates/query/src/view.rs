@@ -2,6 +2,7 @@
 
 pub mod ledger_rows;
 
+use leasehold::bindings::strip_namespace;
 use leasehold::markers::PeriodSlot;
 use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
 use schemars::JsonSchema;
@@ -99,12 +100,7 @@ pub fn caps_ttl(client: &Leasehold) -> bool {
 
 /// Strips the namespace from a name.
 pub fn short_name<'a>(client: &Leasehold, name: &'a str) -> &'a str {
-    let namespace = client.namespace();
-    if namespace.is_empty() {
-        name
-    } else {
-        name.strip_prefix(namespace).and_then(|name| name.strip_prefix(':')).unwrap_or(name)
-    }
+    strip_namespace(name, client.namespace()).unwrap_or(name)
 }
 
 /// The start of a hidden lease's name. The owner id follows.

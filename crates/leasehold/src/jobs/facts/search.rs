@@ -10,6 +10,7 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::Config;
 use crate::history::RecordText;
+use crate::namespace::strip_namespace;
 
 /// How many history records are searched for jobs that are not in the list yet.
 pub const SEARCHED_RECORDS: usize = 20_000;
@@ -149,9 +150,8 @@ fn unless_unsupported(records: Result<Records>) -> Result<Records> {
 
 /// Returns the short names that these records show to be jobs, as far as a record can.
 fn jobs_in(client: &Leasehold, config: &Config, records: &[(RecordId, Record)]) -> BTreeSet<LockName> {
-    let namespace = namespace_prefix(client);
     let names = records.iter().filter_map(|(_, record)| {
-        let name = record.name.as_str().strip_prefix(&namespace)?;
+        let name = strip_namespace(record.name.as_str(), client.namespace())?;
         let is_job = RecordText::of(record).shows_a_job()
             || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
         LockName::parse(name).ok().filter(|_| is_job)
