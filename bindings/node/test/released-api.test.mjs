@@ -17,7 +17,7 @@ const TYPES = join(require.resolve("leasehold/package.json"), "..", require("lea
 const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;
 const REQUIRED = " is required";
 /** The interfaces that programs implement, and that a new required member therefore breaks. */
-const INPUT = /^(\w*Options|Logger)\./;
+const INPUT = /^(\w*Options|Logger|Adapter)\./;
 
 function* runtimeFacts() {
   const entries = { require: require("leasehold"), import: imported, default: imported.default };
@@ -146,8 +146,9 @@ if (process.argv.includes("--record")) {
     assert.deepEqual(released.filter((fact) => !current.has(fact) && !isRequiredInput(fact)), []);
   });
 
-  test("released options and loggers require no new member", () => {
-    const isReleased = (fact) => released.includes(`${fact.split(".")[0]} is a type`);
+  test("released options, loggers and adapters require no new member", () => {
+    const types = released.filter((fact) => fact.endsWith(" is a type")).map((fact) => fact.split(/[ <]/)[0]);
+    const isReleased = (fact) => types.includes(fact.split(".")[0]);
     const required = [...current].filter((fact) => isRequiredInput(fact) && isReleased(fact));
     assert.deepEqual(required.filter((fact) => !released.includes(fact)), []);
   });
