@@ -6,6 +6,8 @@ If this fails, restore the API. To pin a release, run this file with that releas
 import importlib
 import inspect
 import re
+import subprocess
+import sys
 import typing
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
@@ -15,10 +17,27 @@ from pathlib import Path, PurePosixPath
 from leasehold import _fingerprints
 
 PINS = Path(__file__).with_name("released_api.txt")
-SUBMODULES = ["aio", "errors", "info", "redis", "testing", "redis.asyncio"]
+SUBMODULES = ["aio", "errors", "info", "redis", "testing", "redis.asyncio", "sqlalchemy"]
 MODULES = ["leasehold", *(f"leasehold.{name}" for name in SUBMODULES)]
 PUBLIC = re.compile(r"[a-zA-Z]\w*|__(init|call|a?enter|a?exit|await|a?iter|a?next|len|bool|getitem|contains|eq)__")
 REQUIRES = " requires "
+
+# Users' migrations, routers and dumps name these. The script has its own process, because apps are loaded only once.
+DJANGO_FACTS = """
+import django
+from django.conf import settings
+from django.db.migrations.loader import MigrationLoader
+
+settings.configure(INSTALLED_APPS=["leasehold.django"])
+django.setup()
+for label, name in MigrationLoader(None).disk_migrations:
+    print(f"leasehold.django has the migration {label}.{name}")
+for model in django.apps.apps.get_models():
+    path = f"{model.__module__}.{model.__name__}"
+    print(f"{path} is the model {model._meta.label} of the table {model._meta.db_table}")
+    for field in model._meta.concrete_fields:
+        print(f"{path}.{field.name} is a field")
+"""
 
 
 def function_facts(path: str, function: Callable[..., object]) -> Iterator[str]:
@@ -90,6 +109,10 @@ def facts() -> Iterator[str]:
                 yield from (f"{path} includes {member!r}" for member in typing.get_args(value))
 
 
+def django_facts() -> list[str]:
+    return subprocess.check_output([sys.executable, "-c", DJANGO_FACTS], text=True).splitlines()
+
+
 def released() -> set[str]:
     return set(PINS.read_text().splitlines())
 
@@ -97,7 +120,7 @@ def released() -> set[str]:
 def test_the_released_api_remains() -> None:
     pins = {fact for fact in released() if REQUIRES not in fact}
     assert pins
-    assert sorted(pins - set(facts())) == []
+    assert sorted(pins - {*facts(), *django_facts()}) == []
 
 
 def test_released_functions_require_no_new_argument() -> None:
@@ -125,4 +148,4 @@ def test_the_canonical_form_of_a_fingerprint_remains() -> None:
 
 if __name__ == "__main__":
     kept = {fact for fact in released() if REQUIRES not in fact}
-    PINS.write_text("".join(f"{fact}\n" for fact in sorted(kept | set(facts()))))
+    PINS.write_text("".join(f"{fact}\n" for fact in sorted(kept | {*facts(), *django_facts()})))
