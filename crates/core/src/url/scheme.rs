@@ -67,9 +67,9 @@ const ZOOKEEPER_OPTIONS: [&str; 12] = [
 ];
 
 #[rustfmt::skip]
-const MYSQL_OPTIONS: [&str; 37] = [
+const MYSQL_OPTIONS: [&str; 38] = [
     "layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout", "connect_timeout",
-    "server_name", "tls_verify", "enable_cleartext_plugin",
+    "server_name", "tls_verify", "enable_cleartext_plugin", "few_connections",
     // Other clients' spellings.
     "allowCleartextPasswords",
     "ssl-ca", "ssl_ca", "sslca", "ssl-cert", "ssl_cert", "sslcert", "ssl-key", "ssl_key", "sslkey",
@@ -132,7 +132,7 @@ schemes! {
     Postgres "postgres" Hosts [
         "schema", "layout", "sslmode", "sslrootcert", "application_name", "options", "host", "password_file",
         "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "passfile", "server_name",
-        "tls_verify",
+        "tls_verify", "few_connections",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
         "sslnegotiation", "ApplicationName", "currentSchema", "search_path", "schema_search_path",

@@ -23,6 +23,8 @@ use crate::error::{classify, is_timeout};
 
 /// Enough for the adapter's concurrent requests and change streams.
 const MAX_CONNECTIONS: u32 = 32;
+/// The driver closes a pooled connection that is unused for this long. By default it would keep those of a burst forever.
+const MAX_IDLE: Duration = Duration::from_secs(180);
 
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -54,6 +56,7 @@ impl Server {
             let majority = WriteConcern::builder().w(Acknowledgment::Majority).journal(true);
             options.write_concern = Some(majority.w_timeout(time_limit).build());
             options.max_pool_size = Some(MAX_CONNECTIONS);
+            options.max_idle_time = Some(MAX_IDLE);
             options.max_connecting = Some(MAX_CONNECTIONS / 4);
             options.app_name.get_or_insert_with(|| "leasehold".to_owned());
             // A repeat that fails would hide whether the first write was executed.

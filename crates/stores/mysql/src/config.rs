@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold_core::store_support::{Lookup, check_unix_socket};
 use leasehold_core::{Check, Endpoint, Scheme, Secret, StoreUrl, UrlError};
-use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
+use leasehold_sql::{Result, aliased, connect_timeout, few_connections, shares_shedlock};
 use sqlx::ConnectOptions;
 
 use self::tls::DriverOptions;
@@ -26,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     /// How long opening a connection may take.
     pub(crate) connect_timeout: Duration,
+    /// Whether the client keeps one connection instead of a pool.
+    pub(crate) few_connections: bool,
     /// The store's name in error messages.
     pub(crate) label: String,
     /// The login name.
@@ -104,6 +106,7 @@ impl Settings {
             shedlock,
             timeout,
             connect_timeout: connect_timeout(url, timeout)?,
+            few_connections: few_connections(url)?,
             label,
             user,
             warning,

@@ -317,6 +317,10 @@ impl Connection for MySqlLink {
         Err(if may_have_committed { failure.with_recovery(Recovery::Away).unknown() } else { failure })
     }
 
+    async fn close_in_order(self) {
+        drop(sqlx::Connection::close(self.conn).await);
+    }
+
     fn server(&self) -> &str {
         &self.server
     }

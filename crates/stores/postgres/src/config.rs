@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold_core::store_support::{Lookup, SystemCas, check_unix_socket};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
-use leasehold_sql::{Result, aliased, connect_timeout, shares_shedlock};
+use leasehold_sql::{Result, aliased, connect_timeout, few_connections, shares_shedlock};
 
 use self::tls::TlsSettings;
 use crate::sys;
@@ -46,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
     /// How long opening a connection may take.
     pub(crate) connect_timeout: Duration,
+    /// Whether the client keeps one connection instead of a pool.
+    pub(crate) few_connections: bool,
     /// The store's name in error messages.
     pub(crate) label: String,
 }
@@ -117,6 +119,7 @@ impl Settings {
             options: options.get("options").cloned(),
             timeout,
             connect_timeout: connect_timeout(url, timeout)?,
+            few_connections: few_connections(url)?,
             label,
         })
     }
@@ -245,6 +248,7 @@ mod tests {
             "postgres://me@db1/app?schema=a%22b",
             "postgres://me@db1/app?schema=",
             "postgres://me@db1/app?layout=redis",
+            "postgres://me@db1/app?few_connections=3",
             "postgres://me:hunter2@db1/app?password_file=/etc/hosts",
         ] {
             let error = parse(bad).unwrap_err();

@@ -8,18 +8,19 @@ pub(crate) mod subscription;
 mod tls;
 
 use std::error::Error as StdError;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{BoxFuture, FutureExt, join, poll_immediate};
+use futures_util::future::{BoxFuture, FutureExt, join, poll_immediate, try_join};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{Lookup, TlsClient};
 use leasehold_core::{Check, Endpoint, Secret, StoreUrl, UrlError};
 use leasehold_sql::{
     Answer, Cell, Connection, Failure, Hosts, Pace, Precedence, Recovery, Replication, Result, Row, Standing,
     Statement, Value,
 };
-use tokio::sync::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
@@ -28,7 +29,7 @@ use tokio_postgres::{Client, Config};
 
 use self::alerts::{Alerts, drive};
 use self::direct::is_served_by;
-use self::prepared::Prepared;
+use self::prepared::{Lookups, Prepared, prepare};
 use self::probe::{Probes, ServerInfo};
 use self::subscription::Subscription;
 use self::tls::MakeTls;
@@ -39,6 +40,8 @@ use crate::error::{classify, server_error};
 
 /// The TCP keepalive idle time and user timeout. Probes repeat at a fifth of this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// How long an orderly close may take.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection and the task that drives it.
 #[derive(Debug)]
@@ -56,7 +59,8 @@ pub struct PostgresLink {
     payloads: Option<UnboundedReceiver<String>>,
     alerts: Arc<Alerts>,
     is_only_host: bool,
-    pace: Arc<Pace>,
+    /// Whether dropping the connection tells the server so. Otherwise the socket is closed at once.
+    closes_in_order: bool,
 }
 
 impl PostgresLink {
@@ -65,6 +69,11 @@ impl PostgresLink {
         if let Some(task) = &mut self.task {
             let _ = task.await;
         }
+    }
+
+    /// Makes dropping the connection an orderly close. It must run no transaction from now on.
+    pub(crate) fn close_in_order_on_drop(&mut self) {
+        self.closes_in_order = true;
     }
 
     /// Takes the payloads of the connection's notifications, which end when it closes.
@@ -120,15 +129,31 @@ impl PostgresLink {
             // retry is safe.
             return Err(Failure::disconnected("the connection has ended").with_recovery(Recovery::Again));
         }
-        let prepared = match &self.prepared {
-            Some(prepared) => prepared
-                .lock()
-                .await
-                .of(&self.client, batch, self.pace.is_slow())
-                .await
-                .map_err(|error| classify(&error, "the database"))?,
-            None => vec![None; batch.len()],
+        let Lookups { prepared, to_prepare } = match &self.prepared {
+            Some(cache) => cache.lock().ignore_poison().look_up(batch),
+            None => Lookups::unprepared(batch),
         };
+        // Statements are prepared behind the batch, in the same round trip.
+        let (rows, ()) = try_join(self.execute_all(batch, prepared), self.prepare_all(to_prepare)).await?;
+        self.alerts.check(self.is_only_host)?;
+        Ok(rows)
+    }
+
+    async fn prepare_all(&self, statements: Vec<&Statement>) -> Result<()> {
+        let Some(cache) = &self.prepared else { return Ok(()) };
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let prepared = Box::pin(prepare(cache, &self.client, statements)).await;
+        // The batch before may have committed, or this error may have aborted its open transaction.
+        prepared.map_err(|error| classify(&error, "the database").with_recovery(Recovery::Away).unknown())
+    }
+
+    async fn execute_all(
+        &self,
+        batch: &[Statement],
+        prepared: Vec<Option<tokio_postgres::Statement>>,
+    ) -> Result<Vec<Vec<Row>>> {
         let statements = batch.iter().zip(prepared);
         let mut pending: Vec<_> = statements
             .map(|(statement, prepared)| execute(&self.client, statement, prepared).boxed())
@@ -148,15 +173,25 @@ impl PostgresLink {
             let result = result.map_err(|error| classify(&error, "the database"))?;
             rows.push(result.iter().map(decode_row).collect::<Result<_>>()?);
         }
-        self.alerts.check(self.is_only_host)?;
         Ok(rows)
     }
 }
 
 impl Drop for PostgresLink {
     fn drop(&mut self) {
-        // Abort instead of closing gracefully, because the server may be unresponsive.
-        self.task.iter().for_each(JoinHandle::abort);
+        let Some(mut task) = self.task.take() else { return };
+        match Handle::try_current() {
+            // The driver says goodbye once its client is dropped.
+            Ok(runtime) if self.closes_in_order => {
+                runtime.spawn(async move {
+                    if tokio::time::timeout(CLOSE_TIMEOUT, &mut task).await.is_err() {
+                        task.abort();
+                    }
+                });
+            }
+            // The server may be unresponsive.
+            Ok(_) | Err(_) => task.abort(),
+        }
     }
 }
 
@@ -278,7 +313,7 @@ impl Connector {
             payloads: Some(payloads),
             alerts,
             is_only_host: settings.hosts.len() == 1,
-            pace: self.pace.clone(),
+            closes_in_order: false,
         })
     }
 }
@@ -324,7 +359,7 @@ impl Connection for PostgresLink {
             payloads: None,
             alerts: self.alerts.clone(),
             is_only_host: self.is_only_host,
-            pace: self.pace.clone(),
+            closes_in_order: false,
         })
     }
 
@@ -335,6 +370,10 @@ impl Connection for PostgresLink {
         }
         self.run(&[format!("LISTEN \"{CHANNEL}{listener_id}\"").as_str().into()]).await?;
         self.take_payloads().map(Some)
+    }
+
+    async fn close_in_order(mut self) {
+        self.close_in_order_on_drop();
     }
 
     fn server(&self) -> &str {

@@ -64,6 +64,10 @@ impl Database for Postgres {
         self.connector.settings.connect_timeout
     }
 
+    fn has_few_connections(&self) -> bool {
+        self.connector.settings.few_connections
+    }
+
     fn pace(&self) -> Arc<Pace> {
         self.connector.pace.clone()
     }

@@ -27,6 +27,7 @@ pub(crate) async fn listen(
     let subscribed = connector.pace.within(settings.connect_timeout + settings.timeout, subscribe).await;
     let silent = || Failure::disconnected("the server does not respond to the listener");
     let mut conn = subscribed.map_err(|_| silent())??;
+    conn.close_in_order_on_drop();
     let mut payloads = conn.take_payloads()?;
     callback(None);
     loop {

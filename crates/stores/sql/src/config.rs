@@ -26,6 +26,21 @@ pub fn shares_shedlock(url: &StoreUrl) -> Result<bool, UrlError> {
     }
 }
 
+/// Returns whether a store URL has `few_connections=true`.
+///
+/// # Errors
+///
+/// Returns an error if the option is neither true nor false.
+#[doc(hidden)]
+pub fn few_connections(url: &StoreUrl) -> Result<bool, UrlError> {
+    let Some(value) = url.options.get("few_connections") else { return Ok(false) };
+    match &*value.to_ascii_lowercase() {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(invalid_option("few_connections", value, "write true or false")),
+    }
+}
+
 /// Returns the name and value of an option that clients spell in several ways.
 ///
 /// # Errors

@@ -39,7 +39,7 @@ mod state;
 mod store;
 mod watch;
 
-pub use config::{TIMEOUT, aliased, connect_timeout, invalid_option, shares_shedlock};
+pub use config::{TIMEOUT, aliased, connect_timeout, few_connections, invalid_option, shares_shedlock};
 pub use conn::database::{Connection, Database, ListenCallback};
 #[doc(hidden)]
 pub use conn::hosts::standing::{Replication, Standing, Timeline};

@@ -9,12 +9,10 @@ mod polling;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Claim, LockName, QueuePolicy, WaiterRegistry, WaiterTag, Watch};
-use tokio::task::JoinHandle;
 
 use self::headroom::Headroom;
-use self::listener::listen;
+use self::listener::Listener;
 use self::notice::Notice;
 use self::polling::MAX_POLL;
 use crate::conn::Client;
@@ -35,8 +33,7 @@ pub(crate) struct Watcher<D: Database> {
     pub(crate) waiters: Waiters,
     /// Whether the listener is known to receive notifications.
     delivering: tokio::sync::watch::Sender<bool>,
-    /// The listener task. It runs on the runtime of the first wait.
-    task: Mutex<Option<JoinHandle<()>>>,
+    listener: Mutex<Listener>,
     headroom: Headroom,
 }
 
@@ -48,7 +45,7 @@ impl<D: Database> Watcher<D> {
             registry: Arc::default(),
             waiters: Waiters::default(),
             delivering: tokio::sync::watch::Sender::new(false),
-            task: Mutex::default(),
+            listener: Mutex::default(),
             headroom: Headroom::default(),
         }
     }
@@ -60,20 +57,6 @@ impl<D: Database> Watcher<D> {
 
     fn is_delivering(&self) -> bool {
         *self.delivering.borrow()
-    }
-
-    /// Starts the listener on the current runtime, unless it is already running.
-    fn start_listener(self: &Arc<Self>) {
-        let mut task = self.task.lock().ignore_poison();
-        if task.as_ref().is_none_or(JoinHandle::is_finished) {
-            *task = Some(tokio::spawn(listen(self.clone())));
-        }
-    }
-
-    pub(crate) fn stop_listener(&self) {
-        if let Some(task) = self.task.lock().ignore_poison().take() {
-            task.abort();
-        }
     }
 
     /// Passes a notification to its waiter.
@@ -154,6 +137,9 @@ impl<D: Database> Watcher<D> {
             self.start_listener();
         }
         loop {
+            if subscription.is_some() {
+                self.keep_listening();
+            }
             // Skip the first poll if the subscription has been active since before the claim.
             let (counts, next) = match early.take().filter(|_| self.is_delivering()) {
                 Some((counts, valid_until)) => (Some(counts), valid_until),

@@ -23,6 +23,7 @@ mod faults;
 mod gate;
 mod handoff;
 mod hosts;
+mod idle;
 mod latency;
 mod listing;
 mod pipeline;

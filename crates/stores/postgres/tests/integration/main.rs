@@ -10,6 +10,7 @@ mod gate;
 mod handoff;
 mod history;
 mod hosts;
+mod idle;
 mod listing;
 mod migration;
 mod pipeline;

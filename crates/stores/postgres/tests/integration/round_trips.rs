@@ -1,13 +1,15 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 #![cfg_attr(xtask, tier(default))]
 
-use leasehold_conformance::direct::count_queue_requests;
-use leasehold_core::{Clock, LockMode, WAITER_TTL};
+use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, renewed};
+use leasehold_core::{Clock, LockMode, Store as _, WAITER_TTL};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::{Connection as _, Database as _};
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
-use leasehold_testbed::servers::postgres::{Postgres, url};
+use leasehold_testbed::servers::postgres::{Postgres, query, url};
 use leasehold_testbed::servers::{or_skip, patient};
+
+use crate::shortcuts::{fresh, token};
 
 const WAITERS: usize = 32;
 
@@ -52,11 +54,52 @@ async fn peak_prepared(url: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn frequent_statements_are_prepared_except_behind_a_pooler() {
+async fn repeated_statements_are_prepared_except_behind_a_pooler() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     for mode in ["disable", "prefer"] {
         assert_eq!(peak_prepared(&format!("{}?sslmode={mode}", url(&server))).await, 1, "{mode}");
     }
     let Some(pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
     assert_eq!(peak_prepared(&pgbouncer::url(&pooler)).await, 0, "nothing may be prepared behind a pooler");
+}
+
+/// The cache has no timer, so the pace of the locks does not matter.
+#[tokio::test]
+async fn server_makes_no_plans_after_the_first_few_locks() {
+    let config = Postgres::default()
+        .line("shared_preload_libraries = pg_stat_statements")
+        .line("pg_stat_statements.track_planning = on")
+        .line("autovacuum = off");
+    let Some(server) = or_skip(config.start()) else { return };
+    query(&server, "CREATE EXTENSION pg_stat_statements").unwrap();
+    let store = PostgresStore::open(&patient(&url(&server)).parse().unwrap()).unwrap();
+    let take_locks = async |count| {
+        for _ in 0..count {
+            let short = claim("short");
+            token(fresh(&store, &short).await);
+            store.release_settled(&[(short.name, short.id)], &|_, result| _ = result.unwrap()).await;
+            let long = claim("long");
+            renewed(&store, &long, granted(&store, &long).await).await.unwrap();
+            end(&store, &long).await;
+        }
+    };
+    take_locks(4).await;
+    query(&server, "SELECT pg_stat_statements_reset()").unwrap();
+    take_locks(3).await;
+    let counts = "SELECT sum(plans), sum(calls) > 0 FROM pg_stat_statements WHERE userid = 'locks'::regrole";
+    assert_eq!(query(&server, counts).unwrap(), "0|t");
+}
+
+#[tokio::test]
+async fn statement_in_use_stays_prepared_while_others_come_and_go() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let database = leasehold_postgres::Postgres::from_url(&patient(&url(&server)).parse().unwrap()).unwrap();
+    let mut link = database.connect().await.unwrap();
+    for number in 0..100 {
+        let passing = format!("SELECT {number}");
+        link.run(&[&*passing, &*passing, &*passing, "SELECT 'fixed'"].map(Into::into)).await.unwrap();
+    }
+    let counts = "SELECT count(*), max(generic_plans) FROM pg_prepared_statements";
+    let mut row = link.query_row(counts.into()).await.unwrap();
+    assert_eq!((row.int().unwrap(), row.int().unwrap()), (48, 97));
 }

@@ -79,6 +79,12 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
         self.timeout()
     }
 
+    /// Returns whether the URL asks for few connections. Not a stable interface.
+    #[doc(hidden)]
+    fn has_few_connections(&self) -> bool {
+        false
+    }
+
     /// Returns the estimate of the server's response time, if the back end's logins share it. Not a stable interface.
     #[doc(hidden)]
     fn pace(&self) -> Arc<Pace> {
@@ -204,6 +210,14 @@ pub trait Connection: fmt::Debug + Send + 'static {
         Self: Sized,
     {
         None
+    }
+
+    /// Closes an idle connection in an orderly way, so that the server logs no broken one. Not a stable interface.
+    #[doc(hidden)]
+    async fn close_in_order(self)
+    where
+        Self: Sized,
+    {
     }
 
     /// Returns the server's identity, which is used to detect a failover.

@@ -3,6 +3,8 @@
 //! The transactions of different locks are not pipelined on one connection, because the database would sync each commit
 //! separately. Commits on separate connections can share a sync.
 
+mod idle;
+mod leases;
 mod login;
 
 use std::pin::pin;
@@ -13,7 +15,10 @@ use std::time::Duration;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, StoreErrorKind, SuspectedLoss};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::task::JoinHandle;
 
+pub(crate) use self::idle::MAX_SPARE_IDLE;
+use self::leases::HeldLeases;
 use crate::conn::database::{Connection as _, Database};
 use crate::conn::pace::Pace;
 use crate::error::{Failure, Recovery, Result};
@@ -68,6 +73,9 @@ struct Idle<C> {
 pub(crate) struct Pool<D: Database> {
     pub(crate) database: Arc<D>,
     idle: Mutex<Vec<Idle<D::Connection>>>,
+    /// The task that closes unused connections. It runs on the runtime of the first request.
+    closing_task: Mutex<Option<JoinHandle<()>>>,
+    pub(crate) leases: HeldLeases,
     /// How many connections are checked out.
     in_use: AtomicUsize,
     /// Signals that one of them was returned or closed.
@@ -101,10 +109,12 @@ pub(crate) struct Pool<D: Database> {
 
 impl<D: Database> Pool<D> {
     pub(crate) fn new(database: Arc<D>, clock: Clock) -> Self {
-        Self {
+        let pool = Self {
             pace: database.pace(),
             database,
             idle: Mutex::default(),
+            closing_task: Mutex::default(),
+            leases: HeldLeases::new(clock.clone()),
             in_use: AtomicUsize::new(0),
             freed: Notify::new(),
             full: Mutex::default(),
@@ -122,7 +132,11 @@ impl<D: Database> Pool<D> {
             connect_lock: tokio::sync::Mutex::default(),
             loss: Mutex::default(),
             loss_signal: Notify::new(),
+        };
+        if pool.database.has_few_connections() {
+            pool.use_few_connections();
         }
+        pool
     }
 
     /// Keeps one connection from now on. A renewal still opens another while that one is in use, and so does a release
@@ -190,6 +204,7 @@ impl<D: Database> Pool<D> {
             // This client may hold a lease, and must not have to compete for a connection.
             self.keep_connection(true);
         }
+        self.start_closing_unused();
         self.survey_if_due();
         if priority != Priority::Renewal {
             self.await_only_connection().await;

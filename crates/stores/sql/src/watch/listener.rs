@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::Backoff;
+use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::{Backoff, BootTime};
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 use crate::conn::database::{Connection as _, Database, ListenCallback};
-use crate::conn::pool::Priority;
+use crate::conn::pool::{MAX_SPARE_IDLE, Priority};
 use crate::error::{Failure, Result};
 use crate::schema::statement::Statement;
 use crate::watch::Watcher;
@@ -24,8 +26,25 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// behind some poolers notifications never arrive.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
-/// Runs the listener, reconnecting with backoff, until the task is aborted.
-pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
+/// The listener's task, which runs on the runtime of the wait that started it.
+#[derive(Debug, Default)]
+pub(super) struct Listener {
+    task: Option<JoinHandle<()>>,
+    /// When a claim was last seen waiting. A wait renews this at each poll.
+    last_wait: BootTime,
+}
+
+/// Runs the listener until the client has no more use for it, or the task is aborted.
+async fn listen_while_needed<D: Database>(watcher: Arc<Watcher<D>>) {
+    tokio::select! {
+        biased;
+        () = watcher.until_listener_is_unused() => {}
+        () = listen(&watcher) => {}
+    }
+}
+
+/// Runs the listener forever, reconnecting with backoff.
+async fn listen<D: Database>(watcher: &Watcher<D>) {
     let mut backoff = BACKOFF.with_jitter(0.5);
     loop {
         let listening = Notify::new();
@@ -49,7 +68,7 @@ pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
                     );
                 }
             }
-            () = probe(&watcher, &listening) => {}
+            () = probe(watcher, &listening) => {}
         }
         if watcher.delivering.send_replace(false) {
             watcher.client.pool.suspect_loss(leasehold_core::SuspectedLoss::Cut);
@@ -84,6 +103,49 @@ async fn probe<D: Database>(watcher: &Watcher<D>, listening: &Notify) {
 }
 
 impl<D: Database> Watcher<D> {
+    /// Starts the listener on the current runtime, unless it is already running.
+    pub(super) fn start_listener(self: &Arc<Self>) {
+        let mut listener = self.listener.lock().ignore_poison();
+        listener.last_wait = self.client.clock.now();
+        if listener.task.as_ref().is_none_or(JoinHandle::is_finished) {
+            listener.task = Some(tokio::spawn(listen_while_needed(self.clone())));
+        }
+    }
+
+    /// Notes that a claim is still waiting.
+    pub(super) fn keep_listening(&self) {
+        self.listener.lock().ignore_poison().last_wait = self.client.clock.now();
+    }
+
+    pub(crate) fn stop_listener(&self) {
+        if let Some(task) = self.listener.lock().ignore_poison().task.take() {
+            task.abort();
+        }
+    }
+
+    /// Returns once no claim has waited for a while. The next wait then starts a new listener. A holder keeps its listener,
+    /// because the end of that connection is the first sign of a failover.
+    async fn until_listener_is_unused(&self) {
+        let clock = &self.client.clock;
+        loop {
+            let next_check = {
+                let mut listener = self.listener.lock().ignore_poison();
+                let now = clock.now();
+                let deadline = listener.last_wait.after(MAX_SPARE_IDLE);
+                if now < deadline {
+                    deadline
+                } else if self.client.pool.leases.is_any_held() {
+                    now.after(MAX_SPARE_IDLE)
+                } else {
+                    listener.task = None;
+                    self.delivering.send_replace(false);
+                    return;
+                }
+            };
+            clock.sleep_until(next_check).await;
+        }
+    }
+
     /// Listens until the connection ends. A client with few connections listens on its pooled one, if it can.
     async fn hear(&self, callback: ListenCallback<'_>) -> Result<()> {
         let pool = &self.client.pool;
