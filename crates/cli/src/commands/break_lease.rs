@@ -1,6 +1,7 @@
 //! `leasehold break`: ends another holder's lease or a cooldown, and records who did it.
 
 mod cooldown;
+mod locked_row;
 
 use std::ffi::OsString;
 use std::io::{self, BufRead as _};
@@ -16,6 +17,7 @@ use leasehold_query::view;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use self::locked_row::is_row_lock;
 use crate::context::global::Global;
 use crate::context::{connect, settings};
 use crate::output::error::Failure;
@@ -94,7 +96,8 @@ pub(crate) async fn break_lease(args: BreakArgs, global: &Global, printer: Print
         return Err(unconfirmed("--yes needs --token", &name, wait, global));
     }
     let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    let code = Breaker { client: &client, name, note, wait, global, printer }.run(token, !yes).await;
+    let breaker = Breaker { client: &client, scheme: store.scheme, name, note, wait, global, printer };
+    let code = breaker.run(token, !yes).await;
     let code = code.unwrap_or_else(|failure| {
         // Print the error first, because closing the client may be slow.
         printer.error(&failure);
@@ -126,6 +129,7 @@ fn third_party_advice(snapshot: &Snapshot) -> Option<String> {
 
 struct Breaker<'a> {
     client: &'a Leasehold,
+    scheme: Scheme,
     name: LockName,
     note: Note,
     /// Whether nobody may enter until the holder has stopped.
@@ -138,6 +142,9 @@ impl Breaker<'_> {
     async fn run(&self, expected: Option<Token>, confirm: bool) -> Result<u8, Failure> {
         let Self { client, name, printer, .. } = self;
         let snapshot = self.inspect().await?;
+        if snapshot.holders.is_empty() && snapshot.closed.is_none() {
+            self.check_row_is_free().await?;
+        }
         if let (None, [], Some(cooldown)) = (expected, &snapshot.holders[..], &snapshot.closed) {
             if self.wait && stopping::covers_work(cooldown) {
                 let message = format!(
@@ -181,7 +188,8 @@ impl Breaker<'_> {
             None => bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, by).await,
         };
         let failed = |error| {
-            connect::failure(&error, "the lease may have been ended", false).also(&self.status_hint())
+            let hint = if is_row_lock(&error) { self.doctor_hint() } else { self.status_hint() };
+            connect::failure(&error, "the lease may have been ended", false).also(&hint)
         };
         let Some(Broken { holder, recorded }) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));

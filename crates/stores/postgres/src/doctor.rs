@@ -1,8 +1,13 @@
 //! `doctor` checks for PostgreSQL.
 
+mod sequence;
+mod stalled;
+
 use leasehold_core::{Check, Code, Health};
 use leasehold_sql::{Connection as _, Replication, Result};
 
+use self::sequence::lagging_sequence;
+use self::stalled::stalled_sessions;
 use crate::config::Settings;
 use crate::conn::PostgresLink;
 use crate::conn::subscription::Subscription;
@@ -32,6 +37,13 @@ pub(crate) async fn checkup(conn: &mut PostgresLink, settings: &Settings) -> Vec
     }
     if let Some(result) = missing_index(conn, &settings.tables).await.transpose() {
         results.push(("index", result));
+    }
+    if let Some(result) = lagging_sequence(conn, &settings.tables).await.transpose() {
+        results.push(("sequence", result));
+    }
+    // A server may hide its sessions from this user, which is no fault.
+    if let Ok(Some(check)) = stalled_sessions(conn, &settings.tables).await {
+        results.push(("sessions", Ok(check)));
     }
     let mut checks = Vec::new();
     for (name, result) in results {

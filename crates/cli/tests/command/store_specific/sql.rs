@@ -1,9 +1,11 @@
 //! New databases, least privileges and blocked statements on PostgreSQL and MySQL.
 
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use leasehold_testbed::servers::mysql::{self, Mysqld};
-use leasehold_testbed::servers::{or_skip, postgres};
+use leasehold_testbed::servers::{find, or_skip, postgres};
 use leasehold_testbed::wait;
 
 use crate::fixture::{Fixture, Kind};
@@ -93,4 +95,52 @@ fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
     });
     wait::until("the server has finished the client's work", || sessions("user = 'locks'").is_empty());
     assert_eq!(query("SELECT name FROM leasehold_locks"), "");
+}
+
+/// Runs `break` on the lock `job`, which has no lease, and asserts that it reports the locked row.
+fn assert_break_reports_locked_row(fixture: &Fixture, hint: &str) {
+    let broken = fixture.run(&["break", "job", "--token", "1", "--yes"]);
+    assert_eq!(broken.code, Some(69), "{broken:?}");
+    assert!(broken.stderr.contains("open transaction has locked its row"), "{broken:?}");
+    assert!(broken.stderr.contains(hint), "{broken:?}");
+}
+
+#[test]
+fn break_and_doctor_report_a_postgres_session_that_keeps_a_locks_row() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    let query = |sql: &str| postgres::query(fixture.server(), sql).unwrap();
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+    let mut session = Command::new(find("psql").unwrap())
+        .args(["--no-psqlrc", "--quiet", &fixture.direct_url()])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    writeln!(session.stdin.as_ref().unwrap(), "BEGIN; SELECT FROM leasehold_name FOR UPDATE;").unwrap();
+    let is_silent = "SELECT count(*) FROM pg_stat_activity
+                     WHERE state = 'idle in transaction' AND state_change < now() - interval '5 seconds'";
+    wait::until("the session has been silent for a while", || query(is_silent) == "1");
+    assert_break_reports_locked_row(&fixture, "leasehold doctor");
+
+    let doctor = fixture.run(&["doctor"]);
+    assert_eq!(doctor.code, Some(1), "{doctor:?}");
+    query(doctor.stdout.split('`').find(|part| part.contains("pg_terminate_backend")).unwrap());
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+    assert_eq!(fixture.run(&["break", "job", "--token", "1", "--yes"]).code, Some(75));
+    session.wait().unwrap();
+}
+
+#[test]
+fn break_reports_a_mariadb_session_that_keeps_a_locks_row() {
+    let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
+    let query = |sql: &str| mysql::query(fixture.server(), sql).unwrap();
+    let sleeper = || query("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'");
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+    std::thread::scope(|scope| {
+        let blocker = "START TRANSACTION; SELECT 1 FROM leasehold_name FOR UPDATE; SELECT SLEEP(60)";
+        scope.spawn(|| drop(mysql::query(fixture.server(), blocker)));
+        wait::until("the transaction has its locks", || !sleeper().is_empty());
+        assert_break_reports_locked_row(&fixture, "innodb_trx");
+        query(&format!("KILL {}", sleeper()));
+    });
 }

@@ -16,14 +16,17 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 /// Returns whether `process` is the backend process id that the connection received at startup.
 pub(crate) fn is_served_by(client: &Client, process: i64) -> bool {
+    announced_process(client).map(i64::from) == Some(process)
+}
+
+/// Returns the backend process id that the connection received at startup.
+pub(super) fn announced_process(client: &Client) -> Option<i32> {
     // The driver exposes that id only in a cancel request, so write one to a buffer without sending it.
     let mut request = Vec::new();
     let written = client.cancel_token().cancel_query_raw(Recorder(&mut request), NoopTls).now_or_never();
-    let received = request
-        .last_chunk::<8>()
-        .and_then(|key| key.first_chunk())
-        .map(|received| i32::from_be_bytes(*received));
-    matches!(written, Some(Ok(()))) && received.map(i64::from) == Some(process)
+    written?.ok()?;
+    let key = request.last_chunk::<8>()?;
+    Some(i32::from_be_bytes(*key.first_chunk()?))
 }
 
 /// A fake stream that records writes and accepts the TLS request.

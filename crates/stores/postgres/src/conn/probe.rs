@@ -6,9 +6,17 @@ use leasehold_sql::{Failure, Recovery, Result, Timeline};
 use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, Severity};
 
+use super::direct::announced_process;
 use crate::error::classify;
 
-const PROBES: [&str; 7] = [
+/// Makes the server end a direct session whose link has been dead for 15 s. No other timeout covers a link that dies inside
+/// a statement, and the session would keep its row locks. The client gives up sooner, so it never relies on such a session.
+/// `{announced}` is the process id that the connection received at startup.
+const SERVER_KEEP_ALIVE: &str = "CASE WHEN pg_backend_pid() = {announced} THEN concat(
+    set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '1', false),
+    set_config('tcp_keepalives_count', '5', false), set_config('tcp_user_timeout', '15000', false)) END";
+
+const PROBES: [&str; 8] = [
     "(SELECT system_identifier FROM pg_control_system())",
     // A promoted standby starts a new timeline and may lack commits. Take the timeline from the current WAL
     // file: the last checkpoint shows the old one for a while after a promotion.
@@ -19,6 +27,7 @@ const PROBES: [&str; 7] = [
     "current_setting('transaction_read_only')",
     "current_setting('server_encoding')",
     "pg_backend_pid()",
+    SERVER_KEEP_ALIVE,
 ];
 
 /// What a server has told about itself.
@@ -43,15 +52,17 @@ pub(super) struct Probes {
 
 impl Probes {
     pub(super) async fn run(&self, client: &Client) -> Result<ServerInfo> {
-        let allowed = PROBES.iter().zip(&self.refused);
+        let announced = announced_process(client).unwrap_or(0).to_string();
+        let probes = PROBES.map(|probe| probe.replace("{announced}", &announced));
+        let allowed = probes.iter().zip(&self.refused);
         let allowed: Vec<_> = allowed
-            .map(|(probe, refused)| if refused.load(Ordering::Relaxed) { "NULL" } else { *probe })
+            .map(|(probe, refused)| if refused.load(Ordering::Relaxed) { "NULL" } else { probe.as_str() })
             .collect();
         let answers = match select(client, &allowed).await? {
             Some(answers) => answers,
-            None => self.run_each(client).await?,
+            None => self.run_each(client, &probes).await?,
         };
-        let [system, timeline, started, in_recovery, read_only, encoding, process] =
+        let [system, timeline, started, in_recovery, read_only, encoding, process, _keep_alive] =
             <[_; PROBES.len()]>::try_from(answers)
                 .map_err(|_| Failure::invalid_data("the server did not identify itself"))?;
         let is_read_only = read_only.as_deref() == Some("on");
@@ -70,9 +81,9 @@ impl Probes {
         })
     }
 
-    async fn run_each(&self, client: &Client) -> Result<Vec<Option<String>>> {
+    async fn run_each(&self, client: &Client, probes: &[String]) -> Result<Vec<Option<String>>> {
         let mut answers = Vec::with_capacity(PROBES.len());
-        for (probe, refused) in PROBES.into_iter().zip(&self.refused) {
+        for (probe, refused) in probes.iter().zip(&self.refused) {
             let answer = select(client, &[probe]).await?;
             refused.store(answer.is_none(), Ordering::Relaxed);
             answers.push(answer.and_then(|mut row| row.pop()).flatten());

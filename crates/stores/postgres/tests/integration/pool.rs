@@ -6,9 +6,10 @@ use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{claim, granted, renewed, soon};
 use leasehold_core::{Doctor as _, Renewal};
 use leasehold_postgres::PostgresStore;
-use leasehold_sql::Database as _;
+use leasehold_sql::{Connection as _, Database as _};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::or_skip;
+use leasehold_testbed::servers::pgbouncer::PgBouncer;
 use leasehold_testbed::servers::postgres::{LOGIN, Postgres, query, url};
 use tokio::time::timeout;
 
@@ -51,4 +52,18 @@ async fn requests_share_the_only_connection_that_the_server_allows() {
     store.greet().await.unwrap();
     query(&server, "ALTER ROLE locks CONNECTION LIMIT 1").unwrap();
     soon("every request is served", try_join_all((0..20).map(|_| store.greet()))).await.unwrap();
+}
+
+#[tokio::test]
+#[cfg_attr(xtask, tier(default))]
+async fn server_watches_the_link_of_a_direct_session_only() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let Some(pooler) = or_skip(PgBouncer::start_for(&server)) else { return };
+    let changed = "SELECT count(*) FROM pg_settings
+                   WHERE name LIKE 'tcp%' AND source = 'session'";
+    for (address, expected) in [(url(&server), 4), (url(&pooler), 0)] {
+        let database = leasehold_postgres::Postgres::from_url(&address.parse().unwrap()).unwrap();
+        let mut link = database.connect().await.unwrap();
+        assert_eq!(link.query_row(changed.into()).await.unwrap().int().unwrap(), expected);
+    }
 }
