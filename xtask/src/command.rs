@@ -13,7 +13,7 @@ use std::time::Duration;
 use shell_words::quote;
 
 use crate::stopwatch::Stopwatch;
-use crate::{Result, sys};
+use crate::{Result, idle_priority, sys};
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
@@ -38,10 +38,19 @@ pub(crate) struct CommandLine {
     hidden_envs: Vec<(String, String)>,
     inherits_env: bool,
     timeout: Option<Duration>,
+    priority: Priority,
     path_prefix: Option<PathBuf>,
     dir: Option<PathBuf>,
     /// The file for standard output, if it does not go to the log.
     stdout_file: Option<PathBuf>,
+}
+
+/// How much processor time a command gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Normal,
+    /// Only what all other commands leave unused.
+    Idle,
 }
 
 /// How a command ended.
@@ -69,6 +78,7 @@ impl CommandLine {
             hidden_envs: Vec::new(),
             inherits_env: true,
             timeout: None,
+            priority: Priority::Normal,
             path_prefix: None,
             dir: None,
             stdout_file: None,
@@ -108,6 +118,11 @@ impl CommandLine {
         self
     }
 
+    pub(crate) fn priority(mut self, priority: Priority) -> Self {
+        self.priority = priority;
+        self
+    }
+
     /// Prepends a directory to `PATH`.
     pub(crate) fn prepend_path(mut self, dir: Option<&Path>) -> Self {
         self.path_prefix = dir.map(Path::to_owned);
@@ -126,9 +141,19 @@ impl CommandLine {
         self
     }
 
+    /// Returns the program in a new process group, so that its children can be killed with it.
+    fn in_new_group(&self) -> Command {
+        if self.priority == Priority::Idle {
+            return idle_priority::command(&self.program);
+        }
+        let mut command = Command::new(&self.program);
+        sys::in_new_group(&mut command);
+        command
+    }
+
     /// Runs the command in `dir` and writes its output to `log`.
     pub(crate) fn run(&self, dir: &Path, mut log: &File) -> Result<Exit> {
-        let mut command = Command::new(&self.program);
+        let mut command = self.in_new_group();
         if !self.inherits_env {
             command.env_clear();
         }
@@ -144,9 +169,7 @@ impl CommandLine {
         if let Some(prefix) = &self.path_prefix {
             prepend_path(&mut command, prefix)?;
         }
-        // Use a new process group, so that the command's children can be killed with it.
-        let mut child =
-            sys::in_new_group(&mut command).spawn().map_err(|error| format!("{}: {error}", self.program))?;
+        let mut child = command.spawn().map_err(|error| format!("{}: {error}", self.program))?;
         let stopwatch = Stopwatch::start();
         loop {
             if let Some(status) = child.try_wait()? {
@@ -154,6 +177,8 @@ impl CommandLine {
             }
             if interrupted() || self.timeout.is_some_and(|timeout| stopwatch.elapsed() >= timeout) {
                 sys::kill_group(child.id())?;
+                // A command of idle priority may not have made its group yet.
+                child.kill()?;
                 child.wait()?;
                 if !interrupted() {
                     // A killed command's output just ends, often in the middle of a line.
@@ -208,6 +233,17 @@ mod tests {
     fn displays_as_a_quoted_shell_line() {
         let line = CommandLine::cargo("test -p x").args(["it's"]).env("RUSTFLAGS", "--cfg y");
         assert_eq!(line.to_string(), r"RUSTFLAGS='--cfg y' cargo test -p x 'it'\''s'");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_command_of_idle_priority_keeps_its_arguments_and_result() {
+        let (log, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
+        let script = ["-c", r#"chrt --pid $$; echo "$0"; exit 3"#, "two words"];
+        let command = CommandLine::new("sh").args(script).priority(Priority::Idle);
+        assert_eq!(command.run(&std::env::temp_dir(), &log).unwrap(), Exit::Failure);
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(text.contains("SCHED_IDLE") && text.ends_with("\ntwo words\n"), "{text}");
     }
 
     #[test]

@@ -3,15 +3,16 @@
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::command::{CommandLine, Exit};
+use crate::command::{CommandLine, Exit, Priority};
 use crate::parts::runner::TestBinary;
 use crate::servers::Tools;
+use crate::steps::Steps;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
 use crate::{Result, failed_tests, scratch, shell};
@@ -40,7 +41,7 @@ pub(crate) struct Context {
     pub(crate) scratch: TempDir,
     pub(crate) tools: OnceLock<Tools>,
     pub(crate) test_binaries: OnceLock<Vec<TestBinary>>,
-    pub(crate) programs_built: Mutex<bool>,
+    pub(crate) steps: Steps,
 }
 
 impl Context {
@@ -56,7 +57,7 @@ impl Context {
             scratch: scratch::create()?,
             tools: OnceLock::new(),
             test_binaries: OnceLock::new(),
-            programs_built: Mutex::new(false),
+            steps: Steps::default(),
         })
     }
 
@@ -92,6 +93,8 @@ impl Context {
 #[derive(Debug)]
 pub(crate) struct Session<'a> {
     pub(crate) context: &'a Context,
+    /// The priority of the commands that it runs.
+    pub(crate) priority: Priority,
     log: File,
     log_path: PathBuf,
     /// Failure messages.
@@ -113,16 +116,22 @@ pub(crate) struct Outcome {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(context: &'a Context, part: &str) -> Result<Self> {
+    pub(crate) fn new(context: &'a Context, part: &str, priority: Priority) -> Result<Self> {
         let dir = context.target().join("xtask");
         std::fs::create_dir_all(&dir)?;
         let log_path = dir.join(format!("{part}.log"));
         let log = File::options().create(true).truncate(true).read(true).write(true).open(&log_path)?;
-        let problems = Vec::new();
-        let failed_tests = Vec::new();
-        let notes = Vec::new();
-        let skipped = Vec::new();
-        Ok(Self { context, log, log_path, problems, failed_tests, notes, skipped, tally: Tally::default() })
+        Ok(Self {
+            context,
+            priority,
+            log,
+            log_path,
+            problems: Vec::new(),
+            failed_tests: Vec::new(),
+            notes: Vec::new(),
+            skipped: Vec::new(),
+            tally: Tally::default(),
+        })
     }
 
     pub(crate) fn log_path(&self) -> &Path {
@@ -133,6 +142,11 @@ impl<'a> Session<'a> {
     pub(crate) fn run_checked(&mut self, command: &CommandLine) -> Result<bool> {
         let outcome = self.capture(command)?;
         Ok(self.record_outcome(command, &outcome))
+    }
+
+    /// Like `run_checked`, but does nothing if the same command has succeeded before, in any part.
+    pub(crate) fn run_once(&mut self, command: &CommandLine) -> Result<bool> {
+        self.context.steps.once(&command.to_string(), || self.run_checked(command))
     }
 
     /// Returns the log's path with another extension.
@@ -168,7 +182,7 @@ impl<'a> Session<'a> {
             Tier::Quick => command.clone(),
             Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };
-        let exit = command.run(self.context.root(), &self.log)?;
+        let exit = command.priority(self.priority).run(self.context.root(), &self.log)?;
         self.log.seek(SeekFrom::Start(start))?;
         let mut output = Vec::new();
         self.log.read_to_end(&mut output)?;

@@ -2,11 +2,13 @@
 
 mod bench;
 mod book;
+mod ci;
 mod command;
 mod context;
 mod deny;
 mod extended;
 mod failed_tests;
+mod idle_priority;
 mod job;
 mod ledger;
 mod lint;
@@ -23,6 +25,7 @@ mod scratch;
 mod servers;
 mod shell;
 mod sources;
+mod steps;
 mod stopwatch;
 mod structure;
 mod sys;
@@ -55,6 +58,8 @@ enum Command {
     Test(test::Args),
     /// Runs the formatters, linters and type checkers of every language
     Lint(lint::Args),
+    /// Runs the default tier, and the lints beside it at idle priority; fails if anything is skipped
+    Ci,
     /// Runs the command's sweeps over every store: faults, limits, combined features, old and new clients
     Extended(extended::Args),
     /// Runs a long test, and records the result
@@ -78,6 +83,7 @@ fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
         Command::Lint(args) => lint::run(&args),
+        Command::Ci => ci::run(),
         Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
         Command::Measure(args) => measure::run(&args),

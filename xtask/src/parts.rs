@@ -30,7 +30,7 @@ pub(crate) struct Part {
     pub(crate) is_portable: bool,
     /// Whether it uses servers, and so runs with `--store`.
     pub(crate) per_store: bool,
-    /// Whether it mostly waits, and so runs beside another such part.
+    /// Whether it leaves a processor idle, and so runs beside another such part. The longest is listed first.
     is_concurrent: bool,
     pub(crate) run: fn(&mut Session<'_>) -> Result<()>,
 }
@@ -89,10 +89,10 @@ pub(crate) const LINTS: &[Part] = &[
     ),
     part("deny", Tier::Default, lints::deny, "Licences, banned crates and sources, by deny.toml"),
     part("clippy", Tier::Default, lints::clippy, "Lints for all Rust targets and features"),
-    part("ruff", Tier::Default, python::ruff, "Lints and formatting of Python").concurrent(),
-    part("mypy", Tier::Default, python::mypy, "The types of Python").concurrent(),
     part("eslint", Tier::Default, node::lint, "ESLint and tsc for the Node.js package and the dashboard")
         .concurrent(),
+    part("ruff", Tier::Default, python::ruff, "Lints and formatting of Python").concurrent(),
+    part("mypy", Tier::Default, python::mypy, "The types of Python").concurrent(),
     part("checkstyle", Tier::Default, java::checkstyle, "Lints for Java").concurrent(),
     part("docs", Tier::Full, lints::docs, "The API documentation builds without warnings"),
     part("book", Tier::Full, lints::book, "Builds the manual in target/book/html, and checks its links"),
@@ -109,21 +109,25 @@ pub(crate) const TESTS: &[Part] = &[
     part("servers", Tier::Default, runner::servers, "Unpacks servers and tools under target/")
         .per_store()
         .portable(),
-    part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation"),
-    part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason"),
+    part("doctests", Tier::Default, programs::doctests, "The examples in the API documentation").concurrent(),
+    part("mutants", Tier::Default, mutants::run, "Each mutant fails its test for the expected reason")
+        .concurrent(),
+    part("programs", Tier::Default, programs::build, "Compiles the native libraries for the other languages")
+        .concurrent()
+        .portable(),
     part("tests", Tier::Quick, runner::tests, "Unit, conformance, command and fault tests")
         .per_store()
-        .portable(),
-    part("python", Tier::Default, python::package, "pytest and stubtest for the Python package")
-        .concurrent()
-        .portable(),
-    part("http", Tier::Default, http::service, "`leasehold serve`, through the real executable")
-        .concurrent()
         .portable(),
     part("java", Tier::Default, java::binding, "The Java binding and the Spring Boot starter")
         .concurrent()
         .portable(),
+    part("python", Tier::Default, python::package, "pytest and stubtest for the Python package")
+        .concurrent()
+        .portable(),
     part("node", Tier::Default, node::package, "The Node.js package").concurrent().portable(),
+    part("http", Tier::Default, http::service, "`leasehold serve`, through the real executable")
+        .concurrent()
+        .portable(),
     part("scenarios", Tier::Default, scenarios::run, "The front ends behave alike, and jobs on every store")
         .per_store()
         .portable(),

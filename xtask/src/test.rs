@@ -6,7 +6,7 @@ use crate::parts::runner::STORES;
 use crate::parts::{self, Part, TESTS, sequence};
 
 const HELP_FOOTER: &str = "\
-Parts run in the order above. Servers download in the background, and python, http, java and node run two at a time. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+Parts start in the order above. Servers download in the background. Two parts run at a time from doctests to programs, and from java to http. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
 Attributes in the tests' source assign them to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.

@@ -31,23 +31,23 @@ fn maven(command: CommandLine, project: &str, target: &Path) -> CommandLine {
         .env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
 }
 
-/// Runs Maven up to `phase` with the workspace's own build of the library, unless Java or one of `tools` is missing.
-/// Returns whether that succeeded.
-pub(super) fn build(session: &mut Session<'_>, phase: &str, tools: &[&str]) -> Result<bool> {
+/// Installs the jar with the workspace's own build of the library, unless Java or one of `tools` is missing. Returns
+/// whether that succeeded.
+pub(super) fn install_jar(session: &mut Session<'_>, tools: &[&str]) -> Result<bool> {
     if let Some(missing) = ["javac", "mvn"].iter().chain(tools).find(|tool| !on_path(tool)) {
         session.skipped.push(format!("{missing} is not installed"));
         return Ok(false);
     }
     let target = session.context.target();
-    let build = maven(CommandLine::new("mvn"), CORE, target).args([phase]).timeout(TIME_LIMIT);
-    Ok(build_programs(session)? && session.run_checked(&build)?)
+    let install = maven(CommandLine::new("mvn"), CORE, target).args(["install"]).timeout(TIME_LIMIT);
+    Ok(build_programs(session)? && session.run_once(&install)?)
 }
 
 /// Installs the jar and the starter in a repository under `target`. Returns whether that succeeded.
 pub(super) fn install(session: &mut Session<'_>, tools: &[&str]) -> Result<bool> {
     let target = session.context.target();
     let starter = maven(CommandLine::new("mvn"), STARTER, target).args(["install"]).timeout(TIME_LIMIT);
-    Ok(build(session, "install", tools)? && session.run_checked(&starter)?)
+    Ok(install_jar(session, tools)? && session.run_once(&starter)?)
 }
 
 /// Compiles a project that uses what [`install`] has installed. Returns whether that succeeded.

@@ -47,7 +47,7 @@ fn install(session: &mut Session<'_>, package: &str) -> Result<bool> {
 /// succeeded.
 pub(super) fn build(session: &mut Session<'_>) -> Result<bool> {
     let compile = npm(session, PACKAGE, "run build");
-    if !(build_programs(session)? && install(session, PACKAGE)? && session.run_checked(&compile)?) {
+    if !(build_programs(session)? && install(session, PACKAGE)? && session.run_once(&compile)?) {
         return Ok(false);
     }
     // An installation of this folder leaves a library that would take precedence.
@@ -62,7 +62,7 @@ pub(super) fn build(session: &mut Session<'_>) -> Result<bool> {
 /// Runs the type checker and ESLint on the package and on the dashboard.
 pub(super) fn lint(session: &mut Session<'_>) -> Result<()> {
     // ESLint reads the declarations that the build writes.
-    if install(session, PACKAGE)? && session.run_checked(&npm(session, PACKAGE, "run build"))? {
+    if install(session, PACKAGE)? && session.run_once(&npm(session, PACKAGE, "run build"))? {
         session.run_checked(&npm(session, PACKAGE, "run lint"))?;
     }
     if install(session, DASHBOARD)? {

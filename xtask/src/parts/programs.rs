@@ -34,7 +34,18 @@ fn run_optimized(session: &mut Session<'_>, program: &str, args: &str) -> Result
 }
 
 pub(super) fn doctests(session: &mut Session<'_>) -> Result<()> {
-    run(session, "test --workspace --all-features --no-fail-fast --doc")
+    let mut cargo = "test --workspace --all-features --no-fail-fast --doc".to_owned();
+    // `--doc` overrides `doctest = false`, and would compile libraries that no other test needs.
+    for package in session.context.workspace.members() {
+        if package.targets.iter().any(|target| target.is_lib() && !target.doctest) {
+            cargo += &format!(" --exclude {}", package.name);
+        }
+    }
+    run(session, &cargo)
+}
+
+pub(super) fn build(session: &mut Session<'_>) -> Result<()> {
+    build_programs(session).map(drop)
 }
 
 pub(super) fn libraries(session: &mut Session<'_>) -> Result<()> {
@@ -53,9 +64,7 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
     let build = session.context.cargo(&format!("{BUILD} {WORKSPACE_FEATURES}"))?;
     let build = build.args(PROGRAMS.iter().flat_map(|package| ["--package", package]));
-    let mut built = session.context.programs_built.lock().map_err(|_| "a part panicked")?;
-    *built = *built || session.run_checked(&build.timeout(TIME_LIMIT))?;
-    Ok(*built)
+    session.run_once(&build.timeout(TIME_LIMIT))
 }
 
 /// Returns a command that runs `program` while one server of each store is up.

@@ -122,8 +122,11 @@ fn install_tools(session: &mut Session<'_>, environment: &Path, requirements: &s
     let create = CommandLine::new("python3").args(["-m", "venv", &text(environment)]);
     let install =
         python(environment, "-m pip install --quiet --disable-pip-version-check --only-binary=:all:");
-    Ok((environment.join("bin/pip").exists() || session.run_checked(&create)?)
-        && session.run_checked(&install.args(["--requirement", requirements]))?)
+    let install = install.args(["--requirement", requirements]);
+    session.context.steps.once(&install.to_string(), || {
+        let is_created = environment.join("bin/pip").exists() || session.run_checked(&create)?;
+        Ok(is_created && session.run_checked(&install)?)
+    })
 }
 
 pub(super) fn python(environment: &Path, args: &str) -> CommandLine {

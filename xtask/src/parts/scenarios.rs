@@ -70,7 +70,7 @@ pub(super) fn on_adapters(session: &mut Session<'_>) -> Result<()> {
 
 /// Builds the Java and Node.js packages, and returns whether that succeeded.
 fn build_bindings(session: &mut Session<'_>) -> Result<bool> {
-    Ok(java::build(session, "compile", &[])? && node::build(session)?)
+    Ok(java::install_jar(session, &[])? && node::build(session)?)
 }
 
 fn pytest(session: &Session<'_>, staged: &Staged) -> CommandLine {

@@ -2,19 +2,30 @@
 
 use std::fs;
 
+use crate::idle_priority;
+
 /// The weight of a sample in the moving average, which then covers about half a second.
 const SAMPLE_WEIGHT: f64 = 0.04;
+/// Counting the threads of idle priority reads dozens of files, so one count serves this many samples.
+const SAMPLES_PER_COUNT: u32 = 10;
 
-/// The average number of runnable threads.
+/// The average number of runnable threads, except those of idle priority, which give way to any test.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     average: f64,
+    samples: u32,
+    idle_priority_threads: f64,
 }
 
 impl Load {
     pub(super) fn sample(&mut self) -> f64 {
         let loadavg = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        self.average += SAMPLE_WEIGHT * (other_runnable_threads(&loadavg) - self.average);
+        if self.samples.is_multiple_of(SAMPLES_PER_COUNT) {
+            self.idle_priority_threads = idle_priority::runnable_threads() as f64;
+        }
+        self.samples += 1;
+        let competing = (other_runnable_threads(&loadavg) - self.idle_priority_threads).max(0.0);
+        self.average += SAMPLE_WEIGHT * (competing - self.average);
         self.average
     }
 }
