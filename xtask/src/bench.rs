@@ -9,7 +9,7 @@ use crate::job::{Job, run_job};
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 /// What every run builds, whichever parts it has. The selected packages decide the features of dependencies, so another
 /// selection would compile nearly everything again.
-const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-python";
+const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-node leasehold-python";
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
@@ -35,11 +35,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let has_node = args.only.is_empty() || args.only.iter().any(|part| part == "node");
     let work = |job: &mut Job| {
         let tools = job.tools()?;
-        let packages = if has_node { format!("{PACKAGES} leasehold-node") } else { PACKAGES.to_owned() };
-        let program = job.build_as_installed(&packages, "leasehold-bench")?;
+        let program = job.build_as_installed(PACKAGES, "leasehold-bench")?;
         let mut command = Command::new(program);
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);

@@ -14,6 +14,7 @@ mod speed;
 mod statements;
 mod stores;
 mod trips;
+mod typical;
 
 use leasehold::Clock;
 use leasehold_harness::BoxError;
@@ -39,6 +40,11 @@ const PARTS: &[(&str, Measure)] = &[
     ("python", languages::python),
     ("java", languages::java),
     ("node", languages::node),
+    ("typical-python", typical::python),
+    ("typical-java", typical::java),
+    ("typical-node", typical::node),
+    ("typical-postgres", typical::postgres),
+    ("typical-run", typical::run),
     ("advisory", stores::advisory),
     ("mariadb", stores::mariadb),
     ("etcd", stores::etcd),

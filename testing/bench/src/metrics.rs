@@ -15,7 +15,7 @@ pub(crate) struct Metrics {
     pub(crate) p99: f64,
     /// Client CPU time per operation, in microseconds.
     pub(crate) client: f64,
-    /// Redis CPU time per operation, in microseconds.
+    /// Server CPU time per operation, in microseconds.
     pub(crate) server: f64,
     /// Holder changes per second.
     pub(crate) changes: f64,

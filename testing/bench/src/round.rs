@@ -47,7 +47,7 @@ pub(crate) fn new_name() -> String {
     format!("order:{}", ORDERS.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Runs one round.
+/// Runs one round. Each task takes at least one lock, so a round of 0 ms takes exactly one for each.
 pub(crate) async fn run_round<L: LockClient>(
     client: Arc<L>,
     request: RoundRequest,
@@ -75,7 +75,7 @@ pub(crate) async fn run_round<L: LockClient>(
             let mut changes = 0;
             loop {
                 let begun = clock.now();
-                if begun >= until {
+                if begun >= until && !latencies.is_empty() {
                     return Ok::<_, BoxError>((latencies, changes));
                 }
                 if request.new_names {
@@ -135,5 +135,34 @@ impl RoundResult {
         self.p50_us = at(0.5);
         self.p99_us = at(0.99);
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct AlwaysFree;
+
+    impl LockClient for AlwaysFree {
+        type Lock = ();
+        type Held = ();
+
+        fn lock(&self, _name: &str) {}
+
+        async fn acquire(&self, (): &()) -> Result<(), BoxError> {
+            Ok(())
+        }
+
+        async fn release(&self, (): &(), (): ()) -> Result<(), BoxError> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_round_without_time_takes_one_lock_for_each_task() {
+        let request = RoundRequest { millis: 0, ..RoundRequest::new_names(3) };
+        let result = run_round(Arc::new(AlwaysFree), request).await.unwrap();
+        assert_eq!([result.least, result.most, result.pairs], [1, 1, 3]);
     }
 }

@@ -14,6 +14,7 @@ mod sql_writes;
 mod sqlite;
 mod third_party;
 mod two_writes;
+mod wrapper;
 mod zookeeper;
 
 use std::io::{BufRead as _, Write as _};
@@ -25,6 +26,7 @@ use leasehold_harness::BoxError;
 use tokio::runtime::{Builder, Runtime};
 
 use self::library::{Library, Style};
+use self::wrapper::Wrapper;
 use crate::builds::Build;
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::round::{LockClient, run_round, skip_names_before};
@@ -95,6 +97,8 @@ pub(crate) const HOLDER: Subject = one_thread("Leasehold", "holder");
 pub(crate) const SEMAPHORE: Subject = multi_thread("Leasehold", "semaphore");
 /// Acquire and release requests to `leasehold serve`.
 pub(crate) const HTTP: Subject = one_thread("HTTP client", "http");
+/// The command `leasehold run`.
+pub(crate) const LEASEHOLD_RUN: Subject = one_thread("Leasehold", "run");
 /// The Python package, on one thread.
 pub(crate) const PYTHON_BLOCKING: Subject = subject("Leasehold", Program::Python("blocking"));
 /// The Python package, with asyncio.
@@ -147,6 +151,8 @@ pub(crate) const REDISSON_CONTENDERS: Subject = subject(REDISSON.name, Program::
 /// Redisson's lock with fencing tokens, under contention.
 pub(crate) const REDISSON_FENCED_CONTENDERS: Subject =
     subject(REDISSON_FENCED.name, Program::JavaContenders("redisson-fenced"));
+/// The command `flock`. In place of a URL, it takes the directory of its lock files.
+pub(crate) const FLOCK: Subject = one_thread("`flock`", "flock");
 /// PostgreSQL's advisory lock.
 pub(crate) const ADVISORY_LOCK: Subject = multi_thread("`pg_advisory_lock`", "advisory");
 /// The advisory lock of MySQL and MariaDB.
@@ -235,6 +241,8 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
         "sql-writes" => run(&runtime, runtime.block_on(sql_writes::SqlWrites::open(url))?),
         "two-writes" => run(&runtime, two_writes::TwoWrites::open(url)?),
         "http" => run(&runtime, http::Http { address: url.to_owned() }),
+        "run" => run(&runtime, Wrapper::Leasehold { url: url.to_owned() }),
+        "flock" => run(&runtime, Wrapper::flock(url)?),
         "rslock" => run(&runtime, third_party::Rslock::open(url)?),
         other => Err(format!("unknown subject {other}").into()),
     }

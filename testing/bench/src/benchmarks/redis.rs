@@ -61,7 +61,7 @@ pub(super) fn unbatched(budget: Budget) -> Rows {
     let server = open().start()?;
     let mut runner = Runner::new(url(&server), budget).on_redis(slice::from_ref(&server));
     let [ours, rslock] = runner.measure([LEASEHOLD_UNBATCHED, RSLOCK], &RoundRequest::uncontended(MANY))?;
-    Ok(vec![Row::server_time("256 callers, against `SET NX`", &ours, &rslock)])
+    Ok(vec![Row::server_time("Redis, 256 callers, against `SET NX`", &ours, &rslock)])
 }
 
 pub(super) fn tls(budget: Budget) -> Rows {

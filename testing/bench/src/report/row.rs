@@ -47,7 +47,7 @@ impl Table {
                 "| Workload | Peer | Leasehold | Peer's | Ratio | Part |\n|---|---|--:|--:|--:|---|",
             ),
             Self::ServerTime => (
-                "Redis's CPU time for a lock that is not batched, in µs",
+                "The server's CPU time for a lock that is not batched, in µs",
                 "| Workload | Peer | Leasehold | Peer's | Ratio | Part |\n|---|---|--:|--:|--:|---|",
             ),
             Self::Handoffs => (
