@@ -1,4 +1,4 @@
-"""Limits the sequential round trips to Redis of a job and of an idempotent call. `pytest -s` prints the counts."""
+"""Limits the sequential round trips to Redis of a lock, a job and an idempotent call. `pytest -s` prints the counts."""
 
 import contextlib
 import threading
@@ -10,7 +10,7 @@ from pathlib import Path
 import api
 import pytest
 from features import STORES
-from front_ends import Options
+from front_ends import LIBRARIES, Options
 from programs import library_drivers
 from relay import Relay
 from rows import MINUTE, PERIOD
@@ -19,6 +19,8 @@ from support import TIMEOUT, Processes
 
 Counts = dict[str, int]
 
+# No library can take fewer for an uncontended lock, if it waits for its release.
+LOCK_LIMITS = {"acquire": 1, "release": 1}
 # The command's counts include its login. A server's cache of pauses expires within each of these slow round trips.
 JOB_LIMITS: dict[str, Counts] = {
     "rust": {"plain": 4, "busy": 5, "first": 8, "done": 3, "standby": 8},
@@ -65,6 +67,29 @@ def assert_within(limits: Mapping[str, int], sample: Callable[[], Counts]) -> No
         lowest = {case: min(count, lowest[case]) for case, count in sample().items()}
     print(lowest)
     assert {case: count for case, count in lowest.items() if count > limits[case]} == {}
+
+
+def count_lock(scene: Scene) -> Counts:
+    trips = RoundTrips(scene.relay)
+    scene.configure(top=f'timeout = "{TIMEOUT // 2}s"')
+    call = scene.prepare("lock", ttl=10 * MINUTE, connected=True)
+    before = trips.count
+    assert scene.begin(call).outcome() == "held", call.messages()
+    acquired = trips.count
+    assert call.end() == "released", call.messages()
+    return {"acquire": acquired - before, "release": trips.count - acquired}
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_round_trips_of_a_lock(library: str, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    drivers = library_drivers(tmp_path, with_java=library == "java")
+
+    def sample() -> Counts:
+        directory = tmp_path_factory.mktemp("trips")
+        with contextlib.ExitStack() as cleanup:
+            return count_lock(Scene(STORES["redis"], library, drivers, directory, cleanup, is_relayed=True))
+
+    assert_within(LOCK_LIMITS, sample)
 
 
 def count_jobs(scene: Scene) -> Counts:
