@@ -62,6 +62,8 @@ codes! {
     URL = 102;
     /// The store denied access.
     DENIED = 103;
+    /// The store, or a proxy in front of it, replied with an error that Leasehold does not know.
+    UNRECOGNIZED = 104;
     /// Too few nodes of a quorum responded.
     QUORUM = 110;
     /// The store does not support the operation.

@@ -101,6 +101,38 @@ impl Error {
         matches!(self, Self::Store(error) if error.effect == Effect::Unknown)
     }
 
+    /// Returns whether the store, or a proxy in front of it, replied with an error that Leasehold does not know. Such a
+    /// request is worth repeating, but the error never counts as an outage: a proxy may report a wrong password so too.
+    #[must_use]
+    pub fn is_unrecognized(&self) -> bool {
+        matches!(self, Self::Store(error) if error.code == Code::UNRECOGNIZED)
+    }
+
+    /// Returns whether the store serves no requests just now: it is unreachable, or an
+    /// [unrecognized](Self::is_unrecognized) error has cut off a client that had logged in before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_interruption(&self) -> bool {
+        let Self::Store(error) = self else { return false };
+        if self.is_unrecognized() {
+            matches!(error.detail, Some(ErrorDetail::Connection { .. } | ErrorDetail::NoMajority { .. }))
+        } else {
+            error.kind == StoreErrorKind::Unavailable
+        }
+    }
+
+    /// Returns whether a caller without a time limit, such as a leader or a scheduler, should keep trying. Unlike
+    /// [`is_retryable`](Self::is_retryable), it excludes an unrecognized error that may be a wrong setting.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_worth_waiting_out(&self) -> bool {
+        if self.is_unrecognized() {
+            self.is_interruption()
+        } else {
+            self.is_retryable() || self.outcome_unknown()
+        }
+    }
+
     /// Returns whether the server is up, but refused a connection because it has too many.
     #[must_use]
     pub fn is_server_full(&self) -> bool {
@@ -180,7 +212,7 @@ pub enum StoreErrorKind {
     Protocol,
     /// The store is out of space.
     Full,
-    /// Any other failure: a bug in Leasehold or in the store.
+    /// Any other failure: a bug in Leasehold or in the store, or an [unrecognized](Error::is_unrecognized) reply.
     Unexpected,
 }
 
@@ -298,6 +330,7 @@ impl StoreError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind, StoreErrorKind::Unavailable | StoreErrorKind::Full)
+            || self.code == Code::UNRECOGNIZED
     }
 }
 

@@ -86,7 +86,7 @@ pub struct Leasehold {
 
 /// State shared by all clones of a client.
 pub(crate) struct Client {
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     store_name: String,
     capabilities: Capabilities,
     created: Option<String>,

@@ -39,6 +39,7 @@ pub mod mysql;
 pub mod net;
 pub mod nodes;
 pub mod pgbouncer;
+pub mod pgpool;
 mod port;
 pub mod postgres;
 mod process_tree;

@@ -115,6 +115,7 @@ pub(super) const PROGRAMS: &[Program] = &[
     server("pg_basebackup", POSTGRES_15, &["postgres"]),
     server("psql", POSTGRES_15, &["postgres"]),
     server("pgbouncer", Source::Debian(&["pgbouncer"]), &["postgres"]),
+    server("pgpool", Source::Debian(&["pgpool2"]), &["postgres"]),
     server("mariadbd", MARIADB, MYSQL),
     server("mariadb", MARIADB, MYSQL),
     server("mariadb-install-db", MARIADB, MYSQL),

@@ -174,7 +174,7 @@ impl Candidate<'_> {
             signals.clear_hangup();
             guard::reap_dismissed();
             match &result {
-                Err(failure) if matches!(failure.exit, exit::UNAVAILABLE | exit::NOPERM) => {
+                Err(failure) if failure.is_temporary() || failure.exit == exit::NOPERM => {
                     if reported != Some(failure.exit) {
                         printer.warn(format_args!(
                             "{}: cannot campaign for leadership, retrying: {}",
@@ -266,7 +266,7 @@ impl Candidate<'_> {
                 Code::LOST => NextStep::Retry(Duration::ZERO),
                 // The command may be able to start on another host.
                 Code::NOT_STARTED => NextStep::Backoff,
-                _ if failure.exit == exit::UNAVAILABLE => NextStep::Retry(STORE_RETRY_DELAY),
+                _ if failure.is_temporary() => NextStep::Retry(STORE_RETRY_DELAY),
                 // The login has worked before, so its password is probably being rotated.
                 _ if failure.exit == exit::NOPERM && self.observer.state().was_admitted => {
                     NextStep::Retry(STORE_RETRY_DELAY)

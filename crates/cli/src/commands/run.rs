@@ -131,7 +131,7 @@ async fn open(
         let opened = store_timeout::opening(plan, run.start, plan.wait, open).await;
         let left = run.start.after(standby.unwrap_or_default()).since(run.clock.now());
         match opened {
-            Err(error) if error.is_retryable() && left > Duration::ZERO => {
+            Err(error) if error.is_worth_waiting_out() && left > Duration::ZERO => {
                 printer.debug(format_args!("standing by until the store is back: {error}"));
                 tokio::time::sleep(left.min(plan.ttl / REOPEN_FRACTION)).await;
             }

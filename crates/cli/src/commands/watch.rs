@@ -171,7 +171,7 @@ impl Outage {
                 }
                 Ok(Some(result))
             }
-            Err(failure) if self.has_responded && failure.exit == exit::UNAVAILABLE => {
+            Err(failure) if self.has_responded && failure.is_temporary() => {
                 if self.current.is_none() {
                     printer.warn(format_args!("{}; still trying, and events may be missed", failure.message));
                 }

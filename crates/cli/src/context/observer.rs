@@ -34,6 +34,8 @@ pub(crate) struct ObservedState {
     pub(crate) unreachable: bool,
     /// What else is known about that failure.
     pub(crate) renewal_detail: Option<ErrorDetail>,
+    /// Whether an unrecognized error was printed since the last successful request.
+    has_warned_of_unrecognized: bool,
 }
 
 impl ClientObserver {
@@ -48,6 +50,20 @@ impl ClientObserver {
 
     pub(crate) fn state(&self) -> ObservedState {
         self.lock().clone()
+    }
+
+    /// Prints the first unrecognized error of an interruption, because a wait may outlast it and never report it.
+    fn warn_of_unrecognized(&self, error: Option<&Error>) {
+        match error {
+            None => self.lock().has_warned_of_unrecognized = false,
+            Some(error) if error.is_unrecognized() && error.is_interruption() => {
+                let has_warned = std::mem::replace(&mut self.lock().has_warned_of_unrecognized, true);
+                if !has_warned {
+                    self.printer.warn(format_args!("unknown error from {}; retrying", describe_error(error)));
+                }
+            }
+            Some(_) => {}
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, ObservedState> {
@@ -104,6 +120,7 @@ impl Observer for ClientObserver {
             }
             Event::Asked { op, name, took, error } => {
                 store_activity::observe(*took, error.as_ref());
+                self.warn_of_unrecognized(error.as_ref());
                 let name = name.as_ref().map_or("the store", |name| name.as_str());
                 let response = error.as_ref().map_or_else(|| "ok".to_owned(), ToString::to_string);
                 printer.trace(format_args!("request to {op} {name}: {response} ({} ms)", millis(*took)));

@@ -29,7 +29,7 @@ struct Activity {
     last_response: Option<BootTime>,
     /// When the slowest of the recent ones ended, and how long it took. Others may not have needed the network.
     slowest: Option<(BootTime, Duration)>,
-    /// The last outage error since then.
+    /// The last outage or unrecognized error since then.
     error: Option<Error>,
     /// Whether a request was abandoned since then.
     abandoned: bool,
@@ -56,7 +56,7 @@ pub(crate) fn observe(took: Duration, error: Option<&Error>) {
                 abandoned: false,
             };
         }
-        Some(error) if is_down(error) => activity().error = Some(error.clone()),
+        Some(error) if is_down(error) || error.is_unrecognized() => activity().error = Some(error.clone()),
         Some(_) => {}
     }
 }
@@ -72,7 +72,7 @@ pub(crate) fn is_failing() -> bool {
     activity.error.is_some() || activity.abandoned
 }
 
-/// The last outage error since the last successful request.
+/// The last outage or unrecognized error since the last successful request.
 pub(crate) fn last_outage() -> Option<Error> {
     activity().error.clone()
 }

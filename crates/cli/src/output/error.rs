@@ -24,12 +24,20 @@ pub(crate) struct Failure {
     pub(crate) rows: Vec<(&'static str, String)>,
     pub(crate) hint: Option<String>,
     pub(crate) retryable: bool,
+    /// See [`Error::is_interruption`].
+    pub(crate) is_interruption: bool,
     pub(crate) exit: u8,
 }
 
 impl Failure {
     pub(crate) fn new(code: Code, exit: u8, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), rows: Vec::new(), hint: None, retryable: false, exit }
+        let message = message.into();
+        Self { code, message, rows: Vec::new(), hint: None, retryable: false, is_interruption: false, exit }
+    }
+
+    /// Returns whether the store is expected back, so that a command without a time limit goes on.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.exit == exit::UNAVAILABLE || self.is_interruption
     }
 
     pub(crate) fn usage(code: Code, message: impl Into<String>) -> Self {
@@ -101,7 +109,7 @@ pub(crate) struct ErrorDetails {
 
 impl From<&Failure> for ErrorDetails {
     fn from(failure: &Failure) -> Self {
-        let Failure { code, message, rows: _, hint, retryable, exit } = failure.clone();
+        let Failure { code, message, rows: _, hint, retryable, is_interruption: _, exit } = failure.clone();
         Self { code: code.into(), kind: exit::kind(exit), message, hint, retryable }
     }
 }
@@ -149,6 +157,7 @@ impl From<&Error> for Failure {
             rows: Vec::new(),
             hint: error.help(),
             retryable: error.is_retryable(),
+            is_interruption: error.is_interruption(),
             exit,
         }
     }

@@ -20,8 +20,8 @@ use leasehold_query::format;
 
 use self::options::Options;
 use crate::context::global::Global;
+use crate::context::settings;
 use crate::context::value_parsers::MIN_TTL;
-use crate::context::{connect, settings};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::process::deadlines;
@@ -269,7 +269,7 @@ impl Plan {
             Some(Wait::Forever) => true,
             None => false,
         };
-        if has_time && connect::is_down(error) {
+        if has_time && error.is_interruption() {
             return failure
                 .also("--timeout 1m               waits longer for the store; --wait is for the lock");
         }

@@ -1,9 +1,10 @@
 //! Fails a store request as an outage if the store is silent at its deadline.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use leasehold::config::{Wait, exact};
-use leasehold::{BootTime, Clock, Op, Result, Scheme, StoreError, StoreErrorKind};
+use leasehold::{BootTime, Clock, Leasehold, Op, Result, Scheme, StoreError, StoreErrorKind, bindings};
 use leasehold_query::format::humanize;
 
 use crate::context::store_activity::{SILENT_AFTER, bounded, last_outage};
@@ -12,18 +13,38 @@ use crate::runner::plan::Plan;
 /// Lets the library's own deadline expire first, because its error is more specific.
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// Runs `work`, and fails as an outage if the store is silent once `limit` has passed since `start`.
-pub(crate) async fn within<T>(
+/// Runs `work`, and fails as an outage if the store is silent once the timeout has passed since `start`. A store that
+/// asks for more time, as for a server that is waking up, gets it.
+pub(crate) async fn within_timeout<T>(
+    plan: &Plan,
+    client: &Leasehold,
+    start: BootTime,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    within(plan, start, plan.store.timeout.value, || bindings::extra_time(client), work).await
+}
+
+/// Runs `work`, and fails as an outage if the store is silent once `limit` and `extra_time` have passed since `start`.
+async fn within<T>(
     plan: &Plan,
     start: BootTime,
     limit: Duration,
+    extra_time: impl Fn() -> Duration,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let timeout = plan.store.timeout.value;
     let silent_after = SILENT_AFTER.min(timeout);
     // A login program may have used up the limit before the store was asked anything.
     let deadline = start.after(limit).max(Clock::system().now().after(silent_after));
-    if let Some(done) = bounded(deadline.after(MARGIN), silent_after, work).await {
+    let deadline = deadline.after(MARGIN);
+    let mut work = pin!(work);
+    if let Some(done) = bounded(deadline, silent_after, &mut work).await {
+        return done;
+    }
+    let extra_time = extra_time();
+    if !extra_time.is_zero()
+        && let Some(done) = bounded(deadline.after(extra_time), silent_after, work).await
+    {
         return done;
     }
     let (message, help) = if limit == timeout {
@@ -47,7 +68,7 @@ pub(crate) async fn within_wait<T>(
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     match wait {
-        Some(Wait::For(wait)) => within(plan, start, wait.max(SILENT_AFTER), work).await,
+        Some(Wait::For(wait)) => within(plan, start, wait.max(SILENT_AFTER), || Duration::ZERO, work).await,
         Some(Wait::Forever) | None => work.await,
     }
 }

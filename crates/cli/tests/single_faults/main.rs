@@ -5,6 +5,7 @@
 #![cfg_attr(xtask, heavy)]
 
 mod client;
+mod poolers;
 mod scene;
 mod sweep;
 
@@ -26,7 +27,7 @@ mod extended {
 
 use command::{fixture, tools};
 use extended::{backend, runner, sandbox};
-use leasehold_testbed::faults::proxy::Fault;
+use leasehold_testbed::faults::proxy::{Fault, Protocol};
 
 use crate::backend::Store;
 use crate::client::Work;
@@ -83,6 +84,31 @@ fn a_job_runs_once() {
 #[cfg_attr(xtask, each_store, without(sqlite))]
 fn a_firing_runs_once() {
     sweep::run(selected_store(), Work::Firing, &Phase::ALL, &FAULTS);
+}
+
+/// Replaces each reply in turn, those of the login too, with an error that no list knows.
+fn sweep_unknown_errors(store: Store, work: Work, phases: &[Phase]) {
+    let protocol = match store {
+        Store::Redis | Store::Redlock => Protocol::Redis,
+        Store::Postgres => Protocol::Postgres,
+        Store::MariaDb | Store::MySql => Protocol::MySql,
+        other => panic!("the proxy cannot word an error of {other:?}"),
+    };
+    sweep::run(store, work, phases, &[Fault::UnknownError(protocol)]);
+}
+
+#[test]
+fn a_job_runs_once_after_an_unknown_error_on_postgres() {
+    sweep_unknown_errors(Store::Postgres, Work::Job, &Phase::ALL);
+}
+
+#[test]
+#[cfg_attr(xtask, each_store, without(sqlite, zookeeper, etcd, kubernetes, mongodb), tier(full))]
+fn all_work_survives_an_unknown_error() {
+    for work in [Work::Lock, Work::SharedLease, Work::IdempotentCall, Work::Job, Work::Firing] {
+        sweep_unknown_errors(selected_store(), work, &Phase::ALL);
+    }
+    sweep_unknown_errors(selected_store(), Work::HeldLock, &[Phase::Before]);
 }
 
 /// The renewer and the run each move the lease's node to their own session when they renew it.

@@ -47,6 +47,33 @@ macro_rules! define_failure {
                 Self { kind, code: None, message, help: None, effect, detail: None, source: None, $($field: $initial,)* }
             }
 
+            /// Creates the error for a reply that no list knows. The request may have taken effect, because a proxy can
+            /// fail after it has passed the request on.
+            #[doc(hidden)]
+            #[must_use]
+            $vis fn unrecognized(message: impl Into<String>) -> Self {
+                Self::new($crate::StoreErrorKind::Unexpected, message)
+                    .code($crate::Code::UNRECOGNIZED)
+                    .help("look this error up in the manual of the server, or of a proxy in front of it")
+                    .unknown()
+            }
+
+            pub(crate) fn is_unrecognized(&self) -> bool {
+                self.code == Some($crate::Code::UNRECOGNIZED)
+            }
+
+            /// Notes that an unrecognized reply has refused a login or ended the connection, so that waits outlast it.
+            /// Other errors stay as they are.
+            #[doc(hidden)]
+            #[must_use]
+            $vis fn interrupting(self) -> Self {
+                if !self.is_unrecognized() {
+                    return self;
+                }
+                let reason = self.message.clone();
+                self.detail($crate::ErrorDetail::Connection { reason })
+            }
+
             /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done
             /// or paused.
             pub(crate) fn unreadable_marker() -> Self {

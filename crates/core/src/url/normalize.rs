@@ -2,6 +2,7 @@
 //! that syntax keeps its meaning. Errors here never quote a value.
 
 mod aliases;
+mod dotnet;
 mod ignored;
 mod keywords;
 mod parts;
@@ -23,6 +24,7 @@ pub(super) fn normalize(text: &str) -> Result<(Scheme, String), UrlError> {
         ignored::remove(Scheme::Postgres, &mut parts);
         return Ok((Scheme::Postgres, parts.join()));
     }
+    dotnet::refuse_redis_string(text)?;
     let jdbc = text.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("jdbc"));
     let Some((name, rest)) = jdbc.map_or(text, |(_, url)| url).split_once(':') else {
         return invalid("invalid store URL: it has no scheme", aliases::known());

@@ -35,3 +35,9 @@ pub async fn list_short_names(client: &Leasehold, prefix: &str) -> Result<Vec<St
     let short = |name: &str| strip_namespace(name, client.namespace()).unwrap_or(name).to_owned();
     Ok(client.list(prefix).await?.iter().map(|name| short(name.as_str())).collect())
 }
+
+/// Returns how much longer than the timeout a request may take just now, because the server is slow or waking up.
+#[must_use]
+pub fn extra_time(client: &Leasehold) -> Duration {
+    client.client.store.extra_time()
+}

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{BootTime, Clock, Lost, LostReason, Store};
+use leasehold_core::{BootTime, Clock, Lost, LostReason, Store, StoreError};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -66,6 +66,8 @@ pub(crate) struct Engine {
     /// Locked for as long as the client may sweep.
     pub(super) sweeping: Mutex<()>,
     pub(super) latency: Latency,
+    /// The latest unrecognized error, and when it arrived.
+    pub(super) last_unrecognized: RefCell<Option<(BootTime, StoreError)>>,
     pub(super) stops: Stops,
 }
 
@@ -89,6 +91,7 @@ impl Engine {
             ending: CancellationToken::new(),
             sweeping: Mutex::new(()),
             latency: Latency::new(shared.timeout),
+            last_unrecognized: RefCell::default(),
             stops: Stops::new(shared.clock.clone()),
             shared,
         }

@@ -16,3 +16,4 @@ pub(crate) mod request;
 pub(crate) mod sweep;
 pub(crate) mod transfer;
 pub(crate) mod trial;
+mod unrecognized;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, Owner, Result, StoreErrorKind, Token};
+use leasehold_core::{Ledger, LockName, Marker, MarkerKind, Owner, Result, Token};
 
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
@@ -31,7 +31,7 @@ pub(super) async fn store(client: &Leasehold, short_name: &LockName, token: Toke
         age: Duration::ZERO,
     };
     match client.read_ledger(Store(marker)).await {
-        Err(Error::Store(error)) if error.kind == StoreErrorKind::Unavailable => Err(Error::Store(error)),
+        Err(error) if error.is_interruption() => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
 use leasehold_core::{
-    Error, ErrorDetail, Ledger, LockName, Lost, LostReason, Marker, MarkerKind, Result, StoreErrorKind, Token,
+    Error, ErrorDetail, Ledger, LockName, Lost, LostReason, Marker, MarkerKind, Result, Token,
 };
 
 use super::stopping::{COMMAND_NOTE, MIN_COOLDOWN, SHARED_NOTE};
@@ -223,8 +223,9 @@ fn token_of(key: &str) -> Option<Token> {
     Token::new(key.split_once('.')?.0.parse().ok()?)
 }
 
+/// Returns whether a failed write is worth repeating, as opposed to refused.
 fn is_outage(error: &Error) -> bool {
-    matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Unavailable)
+    error.is_interruption() || error.is_unrecognized()
 }
 
 /// The announcements and intents of one lock.

@@ -212,7 +212,7 @@ impl Election {
     pub(crate) async fn next_term(&self) -> Result<Term> {
         loop {
             match self.campaign().await {
-                Err(error) if error.is_retryable() || error.outcome_unknown() => {
+                Err(error) if error.is_worth_waiting_out() => {
                     tracing::warn!(
                         target: "leasehold::election",
                         %error, "cannot campaign now, trying again"

@@ -250,12 +250,17 @@ impl Failure {
             return Self { category, effect, ..Self::new(kind, message).help(help).because(status.clone()) };
         }
         if text.starts_with("etcdserver:") {
-            return Self::new(StoreErrorKind::Unexpected, text).because(status.clone()).unknown();
+            return Self::unrecognized(text).interrupting().because(status.clone());
         }
         // This is how tonic rejects a message by its announced length.
         if status.code() == Code::OutOfRange {
             let limit = MAX_RESPONSE_BYTES >> 20;
             return Self::too_large(format!("the keys and values to read exceed the limit of {limit} MiB"));
+        }
+        // These are a proxy's HTTP 401, 403 and 404, which may mean a wrong setting.
+        if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented) {
+            let failure = Self::unrecognized(format!("{address}: {}", innermost(status))).interrupting();
+            return Self { category: Category::Unavailable, ..failure.because(status.clone()) };
         }
         let failure = Self::new(StoreErrorKind::Unavailable, format!("{address}: {}", innermost(status)))
             .because(status.clone())

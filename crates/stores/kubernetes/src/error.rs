@@ -87,9 +87,13 @@ pub(crate) fn status(code: StatusCode, body: &Value, namespace: &str) -> Failure
         _ if code.is_client_error() && body["kind"] == "Status" => {
             failure(StoreErrorKind::Unexpected).help(ADMISSION_HELP)
         }
-        _ => failure(StoreErrorKind::Unavailable)
-            .help("check the cluster with: kubectl get --raw /readyz")
-            .unknown(),
+        _ if code.is_server_error() || code == StatusCode::REQUEST_TIMEOUT => {
+            failure(StoreErrorKind::Unavailable)
+                .help("check the cluster with: kubectl get --raw /readyz")
+                .unknown()
+        }
+        // A proxy has answered, perhaps because the kubeconfig is wrong.
+        _ => Failure::unrecognized(reason.clone()).interrupting(),
     }
 }
 

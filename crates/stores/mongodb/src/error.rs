@@ -20,6 +20,18 @@ const WRONG_NAME: [i32; 3] = [73, 166, 13297];
 const FULL: [i32; 2] = [14031, 8000];
 /// `MaxTimeMSExpired`, `WriteConcernTimeout` and `LinearizableReadConcernError`.
 const TIMEOUTS: [i32; 3] = [50, 64, 187];
+/// The codes of a server that cannot serve just now.
+#[rustfmt::skip]
+const OUTAGES: [i32; 27] = [
+    // It cannot reach another member or a shard.
+    6, 7, 89, 133, 202, 384, 9001,
+    // It is shutting down, or is not the primary.
+    91, 134, 189, 10058, 10107, 11600, 11602, 13435, 13436,
+    // It has ended the operation or its cursor.
+    43, 90, 175, 237, 262, 11601,
+    // It is busy, or blocks writes.
+    24, 46, 112, 462, BLOCKED,
+];
 
 fn code_and_message(error: &Error) -> Option<(i32, &str)> {
     match &*error.kind {
@@ -109,7 +121,10 @@ pub(crate) fn classify(error: &Error, database: &str) -> Failure {
             unavailable(if is_unknown { "DNS has no SRV record for the URL's host".to_owned() } else { short(message) })
                 .help("check the host name in the URL, and the DNS server")
         }
-        (_, Some((_, message))) => unavailable(short(message)).unknown(),
+        (_, Some((code, message))) if OUTAGES.contains(&code) || TIMEOUTS.contains(&code) => {
+            unavailable(short(message)).unknown()
+        }
+        (_, Some((code, message))) => Failure::unrecognized(format!("{} (code {code})", short(message))).interrupting(),
         (other, None) => unavailable(short(&other.to_string())).unknown(),
     }
 }

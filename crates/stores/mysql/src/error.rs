@@ -27,7 +27,15 @@ pub(crate) fn number(error: &Error) -> Option<u16> {
 /// Classifies an error from connecting or from running a batch.
 pub(crate) fn classify(error: Error) -> Failure {
     let failure = match &error {
-        Error::Database(cause) => server_error(number(&error).unwrap_or(0), cause.message()),
+        Error::Database(cause) => {
+            let number = number(&error).unwrap_or(0);
+            listed_error(number, cause.message()).unwrap_or_else(|| {
+                let message = format!("the server refused: {} (error {number})", cause.message());
+                Failure::unlisted(&cause.code().unwrap_or_default(), message).help(
+                    "look up the error number in the manual of the server, or of a proxy in front of it",
+                )
+            })
+        }
         // A failed certificate verification is reported as invalid data.
         Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => tls_failure(&error),
         Error::Io(_) => Failure::disconnected(format!("the connection failed: {}", root_cause(&error)))
@@ -76,17 +84,18 @@ pub(crate) fn row_lock() -> Failure {
 
 /// Returns whether a server's error means that it cannot serve requests just now.
 pub(crate) fn is_outage(number: u16) -> bool {
-    matches!(server_error(number, "").recovery(), Recovery::Away | Recovery::Again)
+    listed_error(number, "")
+        .is_some_and(|failure| matches!(failure.recovery(), Recovery::Away | Recovery::Again))
 }
 
-fn server_error(number: u16, cause: &str) -> Failure {
+fn listed_error(number: u16, cause: &str) -> Option<Failure> {
     let classified = |kind, recovery, help: &str| {
         Failure::new(kind, format!("the server refused: {cause} (error {number})"))
             .with_recovery(recovery)
             .help(help)
     };
-    use StoreErrorKind::{Denied, Full, Protocol, Unavailable, Unexpected};
-    match number {
+    use StoreErrorKind::{Denied, Full, Protocol, Unavailable};
+    Some(match number {
         // Lock wait timeout, deadlock or duplicate key. Closing the connection rolls back the transaction.
         LOCK_WAIT_TIMEOUT | 1213 | 1062 => classified(
             Unavailable,
@@ -149,8 +158,13 @@ fn server_error(number: u16, cause: &str) -> Failure {
             Recovery::Again,
             "the statement was interrupted: check max_statement_time and max_execution_time",
         ),
-        _ => classified(Unexpected, Recovery::Final, "look up the error number in the server's manual"),
-    }
+        // ProxySQL has no server for the request. Proxies also pass on their own client's errors: it cannot connect, or
+        // has lost the connection.
+        9001 | 9002 | 2002 | 2003 | 2006 | 2013 => {
+            classified(Unavailable, Recovery::Away, "check the server behind the proxy, and the proxy's log")
+        }
+        _ => return None,
+    })
 }
 
 fn tls_failure(error: &Error) -> Failure {
@@ -171,9 +185,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offline_mode_and_refusals_of_a_group_are_outages() {
-        for number in [3032, 6400, 3100, 3101] {
-            assert_eq!(server_error(number, "").recovery(), Recovery::Away, "{number}");
+    fn offline_mode_and_refusals_of_a_group_or_proxy_are_outages() {
+        for number in [3032, 6400, 3100, 3101, 9001, 2013] {
+            assert_eq!(listed_error(number, "").unwrap().recovery(), Recovery::Away, "{number}");
         }
     }
 }

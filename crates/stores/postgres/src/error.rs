@@ -1,11 +1,14 @@
 //! Classifies PostgreSQL errors and adds help text.
 
+mod poolers;
+
 use std::error::Error as StdError;
 use std::io;
 
 use leasehold_core::{ErrorDetail, StoreErrorKind};
 use leasehold_sql::{Failure, Recovery};
 use tokio_postgres::Error;
+use tokio_postgres::error::Severity;
 
 /// The classification of a SQLSTATE or a SQLSTATE prefix.
 struct ErrorClass {
@@ -20,17 +23,6 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 const LOGIN_HELP: &str =
     "check user and password: postgres://user@host/database?password_file=/path; and pg_hba.conf";
-
-/// PgBouncer reports nearly everything as a protocol violation (08P01). These messages mean a wrong configuration.
-const POOLER_REFUSALS: &[&str] = &[
-    "authentication failed",
-    "no such user",
-    "no such database",
-    "login rejected",
-    "not allowed",
-    "SSL required",
-    "unsupported startup parameter",
-];
 
 const ERROR_CLASSES: &[ErrorClass] = &[
     ErrorClass {
@@ -117,7 +109,11 @@ const ERROR_CLASSES: &[ErrorClass] = &[
 /// Classifies a driver error.
 pub(crate) fn classify(error: &Error, address: &str) -> Failure {
     if let Some(found) = error.as_db_error() {
-        return server_error(found.code().code(), found.message());
+        let failure = server_error(found.code().code(), found.message());
+        // A proxy may send the severity only in the field that servers translate.
+        let is_fatal = matches!(found.parsed_severity(), Some(Severity::Fatal | Severity::Panic))
+            || found.severity() == "FATAL";
+        return if is_fatal { failure.ending_session() } else { failure };
     }
     let mut deepest: &dyn StdError = error;
     while let Some(next) = deepest.source() {
@@ -157,18 +153,13 @@ fn misconfiguration(error: &Error) -> Option<&'static str> {
 
 /// Classifies an error that the server sent.
 pub(crate) fn server_error(state: &str, message: &str) -> Failure {
-    if state == "08P01" && message.contains("statement pooling") {
-        return Failure::new(StoreErrorKind::Denied, message)
-            .help("renewals need transactions: set pool_mode = transaction for this user or database");
-    }
-    if state == "08P01" && POOLER_REFUSALS.iter().any(|refusal| message.contains(refusal)) {
-        return Failure::new(StoreErrorKind::Denied, message).help(
-            "check user, password, database and sslmode= in the URL against the pooler's configuration",
-        );
+    let unlisted = || Failure::unlisted(state, format!("{message} (SQLSTATE {state})"));
+    if poolers::STATES.contains(&state) {
+        return poolers::classify(message).unwrap_or_else(unlisted);
     }
     let found = ERROR_CLASSES.iter().find(|found| state.starts_with(found.state));
     let Some(ErrorClass { state: _, kind, recovery, help }) = found else {
-        return Failure::new(StoreErrorKind::Unexpected, format!("{message} (SQLSTATE {state})"));
+        return unlisted();
     };
     let failure = Failure::new(*kind, message).with_recovery(*recovery).help(*help);
     match state {
@@ -180,6 +171,8 @@ pub(crate) fn server_error(state: &str, message: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use leasehold_core::Op;
+
     use super::*;
 
     #[test]
@@ -198,11 +191,15 @@ mod tests {
     }
 
     #[test]
-    fn full_pooler_is_an_outage_but_a_rejected_login_is_not() {
-        assert_eq!(
-            server_error("08P01", "no more connections allowed (max_client_conn)").recovery(),
-            Recovery::Away
-        );
-        assert_eq!(server_error("08P01", "SASL authentication failed").recovery(), Recovery::Final);
+    fn an_unlisted_error_is_retried_unless_it_blames_the_statement() {
+        let error = |state| server_error(state, "no").into_error(Op::Claim, None, "db");
+        for state in ["XX000", "08P01", "58030", "F0000"] {
+            let error = error(state);
+            assert!(error.is_unrecognized() && error.is_retryable() && error.outcome_unknown(), "{state}");
+            assert_eq!(error.is_interruption(), state == "08P01", "{state}");
+        }
+        for state in ["42601", "22003", "23505", "0A000"] {
+            assert!(!error(state).is_retryable() && !error(state).outcome_unknown(), "{state}");
+        }
     }
 }

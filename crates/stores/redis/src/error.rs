@@ -154,6 +154,35 @@ const CODE_BY_TEXT: &[(&str, &str)] = &[
     ("SELECT is not allowed in cluster mode", "CROSSSLOT"),
 ];
 
+/// Parts of the replies of a proxy that cannot reach its server: twemproxy passes on the operating system's text, and
+/// the last two are Envoy's.
+const PROXY_OUTAGES: &[&str] = &[
+    "Connection refused",
+    "Connection timed out",
+    "Connection reset by peer",
+    "Broken pipe",
+    "No route to host",
+    "Host is down",
+    "upstream host",
+    "upstream failure",
+];
+
+/// Parts of the replies that blame the request itself, so that repeating it cannot help.
+const REQUEST_FAULTS: &[&str] = &[
+    "WRONGTYPE",
+    "NoScript",
+    "NOSCRIPT",
+    "unknown command",
+    "wrong number of arguments",
+    "syntax error",
+    "user_script",
+    "non local key",
+    "cluster support disabled",
+];
+
+/// Words in the reply to `AUTH` that mean a wrong login, in lower case. Servers and proxies each word it differently.
+const LOGIN_REFUSALS: &[&str] = &["auth", "pass", "user", "credential", "token", "denied", "unknown command"];
+
 /// The I/O error for a reply that exceeds a connection's size limit.
 #[derive(Debug)]
 pub(crate) struct Oversized {
@@ -258,11 +287,38 @@ impl Failure {
                 Self::new(StoreErrorKind::Unavailable, "the server has too many clients")
                     .help("raise maxclients on the server")
             }
-            None => Self::new(StoreErrorKind::Unexpected, description.clone()),
+            None if redis_code.is_none() || REQUEST_FAULTS.iter().any(|text| description.contains(text)) => {
+                Self::new(StoreErrorKind::Unexpected, description.clone())
+            }
+            // The proxy may have passed the request on before it lost the server.
+            None if PROXY_OUTAGES.iter().any(|text| description.contains(text)) => Self::new(
+                StoreErrorKind::Unavailable,
+                format!("the proxy cannot reach its server: {description}"),
+            )
+            .help("check the server behind the proxy, and the proxy's log")
+            .unknown(),
+            None => Self::unrecognized(description.clone()),
         };
         let redis_code = known.map(|known| known.redis_code.to_owned()).or(redis_code);
         let redirect = error.redirect_node().map(|(node, slot)| Box::new((slot, node.to_owned())));
         Self { redis_code, redirect, ..failure.because(error.clone()) }
+    }
+
+    /// Classifies the error of a login. The library calls every error reply to `AUTH` a wrong password, so the cause is
+    /// taken from the connection's `first_line`.
+    pub(crate) fn from_login(error: &RedisError, first_line: &str) -> Self {
+        let reply = first_line.strip_prefix('-').filter(|reply| {
+            let reply = reply.to_lowercase();
+            !LOGIN_REFUSALS.iter().any(|word| reply.contains(word))
+        });
+        let failure = match reply {
+            Some(reply) if error.kind() == ErrorKind::AuthenticationFailed => {
+                let (code, detail) = reply.split_once(' ').unwrap_or((reply, ""));
+                Self::from_redis(&redis::make_extension_error(code.to_owned(), Some(detail.to_owned())))
+            }
+            _ => Self::from_redis(error),
+        };
+        failure.interrupting()
     }
 
     /// Creates the error for a slot migration that did not finish within the timeout.
@@ -359,7 +415,17 @@ impl Failure {
 
     /// Returns whether this is an error reply that is not one of the known errors.
     pub(crate) fn is_unexplained(&self) -> bool {
-        self.is_reply() && self.kind == StoreErrorKind::Unexpected && !self.is_unknown()
+        self.is_reply() && self.kind == StoreErrorKind::Unexpected
+    }
+
+    /// Returns whether a request may have been executed without any reply, so that its connection cannot be trusted.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.is_unknown() && !self.is_reply()
+    }
+
+    /// Returns whether an unrecognized reply has turned out to be the answer to every request.
+    pub(crate) fn is_interrupting(&self) -> bool {
+        self.is_unrecognized() && self.detail.is_some()
     }
 
     /// Returns whether the underlying error's text contains `text`.
@@ -403,6 +469,28 @@ mod tests {
             assert_eq!((failure.kind, failure.effect), (known.kind, Effect::None), "{}", known.redis_code);
             assert!(failure.help.is_some());
         }
+    }
+
+    #[test]
+    fn an_unlisted_reply_may_have_been_executed_and_is_no_outage() {
+        let outcome = |detail| {
+            let failure = server_error("ERR", detail);
+            (failure.is_unrecognized(), failure.is_unavailable(), failure.effect)
+        };
+        assert_eq!(outcome("backend 7 is restarting"), (true, false, Effect::Unknown));
+        assert_eq!(outcome("Connection refused"), (false, true, Effect::Unknown));
+        assert_eq!(outcome("unknown command 'WAIT'"), (false, false, Effect::None));
+    }
+
+    #[test]
+    fn only_a_reply_about_the_login_is_a_wrong_password() {
+        let error = RedisError::from((ErrorKind::AuthenticationFailed, "Password authentication failed"));
+        let kind = |line| Failure::from_login(&error, line).kind;
+        for refusal in ["-WRONGPASS invalid username-password pair", "-ERR invalid password", ""] {
+            assert_eq!(kind(refusal), StoreErrorKind::Denied, "{refusal}");
+        }
+        assert_eq!(kind("-ERR max number of clients reached"), StoreErrorKind::Unavailable);
+        assert!(Failure::from_login(&error, "-ERR backend 7 is restarting").is_interrupting());
     }
 
     #[test]

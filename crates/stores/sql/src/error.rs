@@ -10,6 +10,12 @@ define_failure! {
     }
 }
 
+/// The classes of SQLSTATE that blame the statement itself, so that repeating it cannot help: an unsupported feature,
+/// invalid data, a violated constraint, a syntax or access error, and a trigger's exception in PostgreSQL and in MySQL.
+const STATEMENT_FAULTS: [&str; 6] = ["0A", "22", "23", "42", "P0", "45"];
+/// The class of SQLSTATE for a failed connection.
+const CONNECTION_EXCEPTION: &str = "08";
+
 /// A result whose error type defaults to [`Failure`].
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -31,6 +37,29 @@ impl Failure {
     #[must_use]
     pub fn disconnected(message: impl Into<String>) -> Self {
         Self::new(StoreErrorKind::Unavailable, message).with_recovery(Recovery::Away)
+    }
+
+    /// Creates the error for a reply with a number or SQLSTATE that the store does not list.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unlisted(state: &str, message: impl Into<String>) -> Self {
+        if STATEMENT_FAULTS.iter().any(|class| state.starts_with(class)) {
+            return Self::new(StoreErrorKind::Unexpected, message);
+        }
+        let failure = Self::unrecognized(message);
+        if state.starts_with(CONNECTION_EXCEPTION) { failure.ending_session() } else { failure }
+    }
+
+    /// Notes that the reply has ended the session. That matters only for an unrecognized one, as the others tell.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ending_session(self) -> Self {
+        if self.is_unrecognized() { self.interrupting().with_recovery(Recovery::Away) } else { self }
+    }
+
+    /// Notes that the error has ended a login, before any request was sent.
+    pub(crate) fn at_login(self) -> Self {
+        if self.is_unrecognized() { self.ending_session().not_executed() } else { self }
     }
 
     /// Creates an error for a request whose task was dropped.

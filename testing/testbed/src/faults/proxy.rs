@@ -3,6 +3,8 @@
 //! It produces cases such as a lost reply to an executed command, or a connection that stays open but silent.
 //! Faults apply per piece: the bytes of one read, usually one request or reply.
 
+mod unknown_error;
+
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -16,6 +18,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Sleep;
+
+pub use self::unknown_error::{Protocol, UNKNOWN_ERROR};
 
 /// The maximum size of a piece.
 const CHUNK: usize = 64 * 1024;
@@ -48,6 +52,8 @@ pub enum Mode {
     Duplicate(Duration),
     /// Closes existing connections, and new ones right after accepting them.
     Refuse,
+    /// Forwards requests, but sends an [unknown error](UNKNOWN_ERROR) instead of a reply and then closes the connection.
+    UnknownErrors(Protocol),
 }
 
 /// A fault that starts at a chosen request: see [`Proxy::fail_at_request`].
@@ -64,6 +70,9 @@ pub enum Fault {
     /// The request, and all that follows on its connection, is held back until [`Proxy::deliver_late_request`],
     /// even if the client closes the connection. The mode does not change.
     LateRequest,
+    /// The request arrives. An [unknown error](UNKNOWN_ERROR) is sent instead of the next reply, and then the connection
+    /// is closed. The mode does not change.
+    UnknownError(Protocol),
 }
 
 /// Per-message fault probabilities in percent, drawn from the seed.
@@ -301,6 +310,18 @@ async fn connect(shared: Arc<Shared>, client: TcpStream) {
 struct ReplyFaults {
     lose: AtomicBool,
     withhold: AtomicBool,
+    replace: Mutex<Option<Protocol>>,
+}
+
+impl ReplyFaults {
+    /// Returns the error that replaces a reply, if one does.
+    fn error_instead_of(&self, reply: &[u8], mode: Mode) -> Option<Vec<u8>> {
+        let protocol = match mode {
+            Mode::UnknownErrors(protocol) => protocol,
+            _ => (*self.replace.lock().ignore_poison())?,
+        };
+        protocol.error_instead_of(reply)
+    }
 }
 
 /// Tracks whether `FreezeOld` applies to a connection.
@@ -348,6 +369,9 @@ async fn receive(
             Some(Fault::LostReply) => reply_faults.lose.store(true, Ordering::SeqCst),
             Some(Fault::WithheldReply) => reply_faults.withhold.store(true, Ordering::SeqCst),
             Some(Fault::LateRequest) => hold_back(shared).await,
+            Some(Fault::UnknownError(protocol)) => {
+                *reply_faults.replace.lock().ignore_poison() = Some(protocol)
+            }
             None => {}
         }
         if direction == Direction::Reply && reply_faults.withhold.load(Ordering::SeqCst) {
@@ -363,6 +387,13 @@ async fn receive(
             return;
         }
         let delay = Box::pin(tokio::time::sleep(delay_for(shared, mode)));
+        if direction == Direction::Reply
+            && let Some(bytes) = reply_faults.error_instead_of(&buffer[..length], mode)
+        {
+            shared.counters.dropped.fetch_add(1, Ordering::SeqCst);
+            drop(in_flight.send(Chunk { bytes, mode, delay }).await);
+            return;
+        }
         if in_flight.send(Chunk { bytes: buffer[..length].to_vec(), mode, delay }).await.is_err() {
             return;
         }

@@ -76,6 +76,7 @@ pub(super) fn remedy(missing: &str) -> String {
         "node" => "nodejs",
         "nsenter" | "setpriv" | "unshare" => "util-linux",
         "postgres" | "psql" => "postgresql",
+        "pgpool" => "pgpool2",
         "script" => "bsdutils",
         "zookeeper-java" => "libzookeeper-java",
         "lua5.4" | "pgbouncer" | "python3" | "redis-server" | "strace" => missing,

@@ -19,7 +19,7 @@ use crate::runner::store_timeout;
 /// Returns the pause that currently covers the lock. An unresponsive store costs one timeout.
 pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Marker>> {
     let read = ledger::read_state(client, &plan.name, None, false);
-    Ok(store_timeout::within(plan, client.clock().now(), plan.store.timeout.value, read).await?.paused)
+    Ok(store_timeout::within_timeout(plan, client, client.clock().now(), read).await?.paused)
 }
 
 /// Returns once the lock is no longer paused, or fails when the plan's wait ends at `deadline`.
@@ -45,7 +45,7 @@ pub(super) async fn wait_until_resumed(
                 return Err(paused_failure(client, plan, &marker, global));
             }
             Err(error) if error.is_server_full() && !left().is_zero() => {}
-            Err(error) if left().is_zero() || !connect::is_down(&error) || !rides_out_outages(plan) => {
+            Err(error) if left().is_zero() || !error.is_interruption() || !rides_out_outages(plan) => {
                 return Err(connect::failure(&error, NOT_ACQUIRED, false));
             }
             Ok(Some(_)) | Err(_) => {}

@@ -54,7 +54,9 @@ impl Stores {
 async fn connect(entry: Rc<Entry>, printer: Printer) -> Result<Connection, Failure> {
     match open(&entry, printer).await {
         Ok(client) => Ok(ready(client).boxed_local().shared()),
-        Err(error) if error.is_retryable() => Ok(reopen(entry, error, printer).boxed_local().shared()),
+        Err(error) if error.is_worth_waiting_out() => {
+            Ok(reopen(entry, error, printer).boxed_local().shared())
+        }
         Err(error) => Err(connect::failure(&error, "the file's jobs were not scheduled", false)),
     }
 }

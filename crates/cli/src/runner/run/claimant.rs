@@ -11,8 +11,8 @@ use leasehold_query::deadlines::Deadline;
 use tokio::sync::Mutex;
 
 use super::Run;
-use crate::context::connect;
 use crate::context::leases::Leases;
+use crate::context::{connect, store_activity};
 use crate::output::log::Log;
 use crate::process::guard::{Guard, orphans};
 use crate::runner::wait::{self, WaitResult};
@@ -174,7 +174,8 @@ impl Claimant for RunClaimant<'_> {
                 Some(checked) => Ok(checked?),
                 None => {
                     let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store());
-                    Err(Halt::Error(error.with_message("no response").into()))
+                    let unrecognized = store_activity::last_outage().filter(Error::is_unrecognized);
+                    Err(Halt::Error(unrecognized.unwrap_or_else(|| error.with_message("no response").into())))
                 }
             },
             Phase::Claim | Phase::Confirm | Phase::HandOver => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Error, StoreErrorKind};
+use leasehold_core::{BootTime, Error};
 
 use crate::engine::errors::is_permanent;
 
@@ -100,11 +100,10 @@ impl Policy {
         if is_permanent(error) {
             return Some(*failed);
         }
-        let is_down = matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Unavailable);
         let is_outlasted = match self.outlasts {
             Outlasts::Nothing => false,
             Outlasts::FullServer => error.is_server_full(),
-            Outlasts::Outage => error.is_server_full() || is_down && self.has_reached,
+            Outlasts::Outage => error.is_server_full() || error.is_interruption() && self.has_reached,
         };
         // One dead connection must not end a long wait, so a queued caller gets time for a second request.
         let is_queued = self.has_reached && self.on_busy == OnBusy::Wait && !self.has_fallback;

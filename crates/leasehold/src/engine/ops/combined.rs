@@ -102,7 +102,7 @@ pub(crate) fn report_claim(
 
 fn is_refusal(error: &Error) -> bool {
     let is_outage = matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Unavailable);
-    !is_outage && !error.outcome_unknown()
+    !is_outage && !error.is_unrecognized() && !error.outcome_unknown()
 }
 
 /// The channels of [`release`].

@@ -193,7 +193,7 @@ pub(super) async fn send(engine: &Engine, renews: &[Renew]) -> Vec<Result<Option
             Ok(Some(ttl))
         }
         Some(Ok(Renewal::Lost)) => Ok(None),
-        Some(Err(error)) => Err(error),
+        Some(Err(error)) => Err(engine.review(error)),
         None => Err(engine.no_response(Op::Renew, Some(&renew.claim.name), Duration::ZERO)),
     };
     renews.iter().map(result).collect()

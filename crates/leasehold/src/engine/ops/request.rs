@@ -103,11 +103,14 @@ impl Engine {
     ) -> Result<T> {
         let mut request = pin!(self.guarded(op, name, request));
         if let Some(response) = self.stops.within(deadline, request.as_mut()).await {
-            return response;
+            return response.map_err(|error| self.review(error));
         }
         let extra = self.store.extra_time();
         let response = if extra.is_zero() { None } else { self.stops.within(extra, request).await };
-        response.unwrap_or_else(|| Err(self.no_response(op, name, deadline.saturating_add(extra))))
+        match response {
+            Some(response) => response.map_err(|error| self.review(error)),
+            None => Err(self.no_response(op, name, deadline.saturating_add(extra))),
+        }
     }
 
     /// Makes one attempt to persist a fresh claim. It is not measured, because many stores have nothing to do.
@@ -118,12 +121,12 @@ impl Engine {
 
     pub(crate) fn no_response(&self, op: Op, name: Option<&LockName>, deadline: Duration) -> Error {
         if let Some(error) = self.store.timeout_error(op, name) {
-            return error;
+            return self.review(error);
         }
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.store_name)
             .with_message(format!("no response in {deadline:.1?}"))
             .unknown();
-        name.map_or(error.clone(), |name| error.about(name)).into()
+        self.review(name.map_or(error.clone(), |name| error.about(name)).into())
     }
 
     /// Awaits a call to the store. A panic in it is an error with an unknown outcome.
@@ -182,6 +185,7 @@ impl Engine {
         tokio::select! {
             biased;
             changed = self.store.changed(name, cursor) => {
+                let changed = changed.map_err(|error| self.review(error));
                 changed.inspect_err(|error| self.shared.report_request(Op::Wait, Some(name), started, Some(error)))?;
                 Ok(true)
             }
@@ -220,7 +224,7 @@ impl Engine {
                 }
                 for (index, result) in results.drain(..) {
                     if index < requests.len() && !std::mem::replace(&mut answered[index], true) {
-                        report(index, result);
+                        report(index, result.map_err(|error| self.review(error)));
                     }
                 }
                 poll.map(Ok)

@@ -6,7 +6,6 @@ use futures_util::FutureExt as _;
 use leasehold_core::{Error, LockName, Op, Result, Store};
 
 use crate::client::Leasehold;
-use crate::engine::errors::is_permanent;
 
 /// Fails if the store refuses the client in a way that waiting cannot help. A schedule would otherwise look healthy, and
 /// never run.
@@ -17,9 +16,17 @@ pub(crate) async fn check_login(client: &Leasehold, job: &str) -> Result<()> {
     }
     let name = LockName::parse(job)?.within(client.namespace())?;
     let target = name.clone();
-    let inspect = move |store: Arc<dyn Store>| async move { store.inspect(&target).await }.boxed();
-    match client.client.request(Op::Inspect, Some(name), inspect).await {
-        Err(error @ Error::Store(_)) if is_permanent(&error) => return Err(error),
+    let inspect = move |store: Arc<dyn Store>| {
+        let target = target.clone();
+        async move { store.inspect(&target).await }.boxed()
+    };
+    let mut inspected = client.client.request(Op::Inspect, Some(name.clone()), inspect.clone()).await;
+    // An unknown error may be a refusal, but counts as one only if it lasts for the client's timeout.
+    if inspected.as_ref().is_err_and(|error| error.is_unrecognized() && !error.is_interruption()) {
+        inspected = client.client.request_with_retry(Op::Inspect, Some(name), inspect).await;
+    }
+    match inspected {
+        Err(error @ Error::Store(_)) if !error.is_worth_waiting_out() => return Err(error),
         Err(Error::Store(_)) => schedulers.note_unanswered_login(client.clock().now()),
         // The schedule of a closed client ends by itself.
         _ => {}

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{BootTime, Error, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
+use leasehold_core::{BootTime, Code, Error, Marker, MarkerOutcome, Op, Result, StoreError, StoreErrorKind};
 
 use crate::client::Leasehold;
 use crate::config::exact;
@@ -27,7 +27,7 @@ pub(crate) struct Patience<'a> {
 pub(crate) struct Retries<'a> {
     patience: Patience<'a>,
     until: BootTime,
-    last_error: Option<String>,
+    last_error: Option<Error>,
     /// Whether one of them may have taken effect.
     pub(crate) was_unknown: bool,
 }
@@ -79,15 +79,30 @@ impl Retries<'_> {
     pub(crate) fn allow(&mut self, error: &Error) -> bool {
         (self.patience.on_retry)(error);
         self.was_unknown |= error.outcome_unknown();
-        self.last_error =
-            Some(if let Error::Store(error) = error { error.message.clone() } else { error.to_string() });
+        self.last_error = Some(error.clone());
         self.patience.client.clock().now() < self.until
     }
 
     pub(crate) fn timed_out(&self, limit: Duration) -> Error {
-        let reason = self.last_error.as_deref().unwrap_or("no response");
-        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.patience.client.store());
+        let reason = match &self.last_error {
+            Some(Error::Store(error)) => error.message.clone(),
+            Some(error) => error.to_string(),
+            None => "no response".to_owned(),
+        };
+        let error = ledger_error(self.patience.client, self.last_error.as_ref());
         error.with_message(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
+    }
+}
+
+/// Starts the error for a change that was given up. It is an outage, unless its `cause` is an unrecognized error.
+pub(crate) fn ledger_error(client: &Leasehold, cause: Option<&Error>) -> StoreError {
+    match cause {
+        Some(Error::Store(cause)) if cause.code == Code::UNRECOGNIZED => {
+            let mut error = StoreError::new(cause.kind, Op::Ledger, client.store()).code(cause.code);
+            error.detail.clone_from(&cause.detail);
+            error
+        }
+        _ => StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, client.store()),
     }
 }
 

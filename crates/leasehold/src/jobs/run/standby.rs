@@ -17,7 +17,6 @@ use crate::jobs::decide::next::{self, Next};
 use crate::jobs::decide::observations::{Observations, Watching};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::read::{Facts, Scope};
-use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::OwnSchedules;
 use crate::jobs::outcome::{GiveUp, Refusal};
 use crate::jobs::policy::Role;
@@ -93,7 +92,7 @@ impl Standby {
     pub(super) fn stays_after(&mut self, client: &Leasehold, error: &Error) -> bool {
         let is_passing = match error {
             Error::Busy(busy) => !busy.holder.as_ref().is_some_and(|it| outer::has_started_this(it, client)),
-            error => may_pass(error),
+            error => error.is_worth_waiting_out(),
         };
         let is_outage = matches!(error, Error::Store(_));
         let observations = &mut self.observations;

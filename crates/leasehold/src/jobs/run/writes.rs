@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join3;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{BootTime, Code, Error, Lost, Op, Result, StoreError, StoreErrorKind};
+use leasehold_core::{BootTime, Code, Error, Lost, Result};
 
 use super::spec::{RunSpec, Runner};
 use crate::client::Leasehold;
@@ -14,7 +14,7 @@ use crate::config::OnceAfter;
 use crate::jobs::facts::attempts::{AttemptText, Count};
 use crate::jobs::facts::entry;
 use crate::jobs::facts::marker::{OwnMarker, Progress};
-use crate::jobs::facts::retry::Patience;
+use crate::jobs::facts::retry::{Patience, ledger_error};
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, Warning};
 use crate::markers::new_key;
@@ -202,7 +202,7 @@ pub(super) fn marker_error(client: &Leasehold, spec: &RunSpec, failed: Error, lo
         )
     };
     let why = lost.as_ref().map_or_else(String::new, |lost| format!("{lost}: "));
-    let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, client.store())
+    let error = ledger_error(client, Some(&failed))
         .about(&spec.full_name(client).unwrap_or_else(|_| spec.name().clone()))
         .with_message(format!("{what}: {why}{failed}"))
         .code(if lost.is_some() { Code::LOST } else { failed.code() })

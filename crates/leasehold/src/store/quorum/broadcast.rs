@@ -184,6 +184,7 @@ impl Quorum {
             // A node that denies access is misconfigured, not down, so the error must not trigger fail-open.
             _ => match refusal {
                 Some((StoreErrorKind::Denied, code)) => (StoreErrorKind::Denied, *code),
+                Some((kind, Code::UNRECOGNIZED)) => (*kind, Code::UNRECOGNIZED),
                 Some((kind, _)) => (*kind, Code::QUORUM),
                 None => (StoreErrorKind::Unavailable, Code::QUORUM),
             },

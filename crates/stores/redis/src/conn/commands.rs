@@ -39,7 +39,7 @@ impl Scan {
         }
         match node.link.run_on(&conn, &SCAN, &SCAN.call_with(&[], &self.0)).await {
             Ok(reply) => parse_page(reply).map(Some),
-            Err(failure) if failure.is_unknown() || failure.is_unavailable() => Err(failure),
+            Err(failure) if failure.is_unanswered() || failure.is_unavailable() => Err(failure),
             Err(_) => Ok(None),
         }
     }

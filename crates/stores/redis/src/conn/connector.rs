@@ -24,6 +24,7 @@ use tokio_rustls::client::TlsStream;
 use crate::config::ServerAddr;
 use crate::conn::bounded::{Bounded, MAX_MESSAGE_BYTES, MAX_REPLY_BYTES};
 use crate::conn::dial::{Dialer, Transport};
+use crate::conn::first_line::FirstLine;
 use crate::conn::proxy::detect_command_filter;
 use crate::conn::timed_wire::TimedWire;
 use crate::error::{Failure, Result};
@@ -211,7 +212,9 @@ impl Connector {
                 within(|| self.patience.request() + self.patience.extra_time(), self.open_stream(dialer))
                     .await;
             let wire = opened.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))??;
-            Ok(start(info, wire).await?)
+            let first_line = FirstLine::default();
+            let started = start(info, first_line.record(wire)).await;
+            started.map_err(|error| Failure::from_login(&error, &first_line.text()))
         };
         Box::pin(Failure::log_in(self.login.password.as_ref(), self.request_timeout, attempt)).await
     }

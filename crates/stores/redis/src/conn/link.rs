@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 
 use self::connection::InFlight;
 pub(crate) use self::connection::{Connection, LossSignals};
+use self::replicas::explain_wait;
 pub(crate) use self::replicas::wait_command;
 
 use crate::config::{Settings, Topology};
@@ -245,7 +246,7 @@ impl Link {
                         conn.mark_dead();
                         self.loss_signals.replaced.notify_one();
                     }
-                    Err(failure) if failure.is_unknown() => conn.mark_dead(),
+                    Err(failure) if failure.is_unanswered() => conn.mark_dead(),
                     _ => {
                         conn.record_reply(sent);
                         self.meter.record(self.clock.now().since(sent));
@@ -278,7 +279,7 @@ impl Link {
     async fn is_healthy(&self, conn: &Connection) -> bool {
         if conn.is_usable()
             && self.is_idle(conn)
-            && self.call_on(conn, &redis::cmd("PING")).await.is_err_and(|failure| failure.is_unknown())
+            && self.call_on(conn, &redis::cmd("PING")).await.is_err_and(|failure| failure.is_unanswered())
         {
             conn.mark_dead();
         }
@@ -458,7 +459,8 @@ impl Link {
     pub(crate) async fn wait_for_replicas(&self, conn: &Connection, replicas: u32) -> Result<bool> {
         let wait = wait_command(replicas, self.request_timeout);
         let request = async {
-            let confirmed = crate::schema::reply::number(&self.call_on(conn, &wait).await?)?;
+            let reply = self.call_on(conn, &wait).await.map_err(explain_wait)?;
+            let confirmed = crate::schema::reply::number(&reply)?;
             Ok(confirmed >= i64::from(replicas))
         };
         conn.replica_wait.join(request).await

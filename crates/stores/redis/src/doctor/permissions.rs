@@ -76,7 +76,7 @@ impl Missing {
             self.denied.push(command);
         } else if failure.is_unknown_command() {
             self.disabled.extend(Some(command).filter(|command| !SHARDED.contains(command)));
-        } else if failure.is_unknown() || !failure.is_reply() {
+        } else if !failure.is_reply() {
             return Err(failure);
         }
         Ok(false)

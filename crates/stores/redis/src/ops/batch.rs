@@ -307,12 +307,13 @@ async fn run_batches(
     for reply in &mut replies {
         match reply {
             Ok(_) => {}
-            Err(failure) if failure.is_unknown() => {
+            Err(failure) if failure.is_unknown() && !failure.is_unrecognized() => {
                 if let Err(explained) = route.on_failure(attempt, failure.clone()).await {
                     *failure = explained;
                 }
             }
-            // The server may have rejected just one key, or redirected the slot. Single requests handle both.
+            // The server may have rejected just one key, or redirected the slot. Single requests handle both, explain an
+            // unrecognized reply, and are safe to send even if the batch was executed.
             Err(_) => *reply = Ok(Value::Nil),
         }
     }

@@ -50,7 +50,7 @@ impl Context {
         let sent = self.clock.now();
         let mut guard = DiscardIfUnanswered { conn: &attempt.conn, answered: false };
         let reply = attempt.node.link.call_pipeline(&attempt.conn, &pipeline).await;
-        guard.answered = !reply.as_ref().is_err_and(|failure| failure.is_unknown());
+        guard.answered = !reply.as_ref().is_err_and(|failure| failure.is_unanswered());
         let renewed: Vec<Option<ServerTime>> = match reply {
             Ok(reply) => {
                 let mut reply = Reply::new(reply)?;
@@ -58,7 +58,7 @@ impl Context {
                 let now = ServerTime::from_micros(time.unsigned()? * 1_000_000 + time.unsigned()?);
                 reply.rest().map(|set| (set == Value::Okay).then_some(now)).collect()
             }
-            Err(failure) if failure.is_unknown() => return Err(failure),
+            Err(failure) if failure.is_unanswered() => return Err(failure),
             // A full server refuses the command, for example.
             Err(_) => Vec::new(),
         };

@@ -26,21 +26,22 @@ impl Context {
     /// Succeeds if new grants were confirmed, and releases them if too few replicas did so.
     pub(crate) async fn keep_or_undo(&self, confirmed: error::Result<bool>, claims: &[&Claim]) -> Result<()> {
         let name = claims.first().map(|claim| &claim.name);
-        match confirmed {
-            Ok(true) => Ok(()),
-            Ok(false) => {
-                let mut undone = true;
-                for claim in claims {
-                    // An upgrade, downgrade or transfer changes a lease that is in use, which must not be released.
-                    // Any other claim is retried under the same id, which is then spent.
-                    undone &= claim.succeeds.is_none()
-                        && Box::pin(self.release(&claim.name, claim.id, ReleaseMode::Open)).await.is_ok();
-                }
-                let failure = too_few_replicas(self.settings.min_replicas);
-                Err(self.error_for(Op::Claim, name)(if undone { failure } else { failure.unknown() }))
-            }
-            Err(failure) => Err(self.error_for(Op::Claim, name)(failure.unknown())),
+        let to_error = self.error_for(Op::Claim, name);
+        let failure = match confirmed {
+            Ok(true) => return Ok(()),
+            Ok(false) => too_few_replicas(self.settings.min_replicas),
+            // The server refuses `WAIT`, so a retry cannot confirm the grants either.
+            Err(failure) if failure.kind() == StoreErrorKind::Denied => failure,
+            Err(failure) => return Err(to_error(failure.unknown())),
+        };
+        let mut undone = true;
+        for claim in claims {
+            // An upgrade, downgrade or transfer changes a lease that is in use, which must not be released.
+            // Any other claim is retried under the same id, which is then spent.
+            undone &= claim.succeeds.is_none()
+                && Box::pin(self.release(&claim.name, claim.id, ReleaseMode::Open)).await.is_ok();
         }
+        Err(to_error(if undone { failure } else { failure.unknown() }))
     }
 
     /// Waits until `min_replicas` replicas have everything written during this visit.

@@ -267,7 +267,7 @@ impl Waiters {
                 self.lock().notify_key_watchers(node, &channel)
             }
             (Ok(Ok(())), KeyspaceCommand::Unsubscribe(_)) => {}
-            (Ok(Err(failure)), _) if !failure.is_unknown() => {
+            (Ok(Err(failure)), _) if !failure.is_unanswered() => {
                 if let Some(subscriber) = self.lock().subscribers.get_mut(&node) {
                     subscriber.keyspace.disable();
                 }

@@ -90,7 +90,8 @@ impl<D: Database> Client<D> {
         };
         match version {
             Ok(Some(version)) if version >= D::DIALECT.schema.len() => conn.recycle(),
-            Err(failure) if failure.recovery() != Recovery::Missing => return Err(failure),
+            // A pooler may refuse a login only at its first query.
+            Err(failure) if failure.recovery() != Recovery::Missing => return Err(failure.at_login()),
             _ => {
                 drop(conn);
                 return self.migrate().await;

@@ -1,5 +1,7 @@
 //! Measures how fast the server responds, and stretches the default timeouts for one that is slow.
 
+mod long_logins;
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -10,6 +12,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{BootTime, Clock, RoundTrip, ServerTime, StoreUrl};
+
+use self::long_logins::{LongLogins, PendingLogin};
 
 /// From this round-trip time on, the usual idle timeout of a transaction is too short.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(400);
@@ -22,13 +26,28 @@ pub struct Pace {
     round_trip: Mutex<RoundTrip>,
     /// Whether timeouts may grow. One that the user has set does not.
     stretches: bool,
+    long_logins: LongLogins,
 }
 
 impl Pace {
     /// Creates the estimate for a store that has yet to connect.
     #[must_use]
     pub fn for_url(url: &StoreUrl) -> Self {
-        Self { round_trip: Mutex::default(), stretches: !url.options.contains_key("timeout") }
+        Self {
+            round_trip: Mutex::default(),
+            stretches: !url.options.contains_key("timeout"),
+            long_logins: LongLogins::for_url(url),
+        }
+    }
+
+    /// Notes that a login has started, for which requests may be waiting.
+    pub(crate) fn begin_login(&self) -> PendingLogin<'_> {
+        self.long_logins.begin(Clock::system().now())
+    }
+
+    /// Returns whether the URL gives logins a time of their own.
+    pub(crate) fn allows_long_logins(&self) -> bool {
+        self.long_logins.are_allowed()
     }
 
     /// Records the duration of a request that was answered.
@@ -59,14 +78,18 @@ impl Pace {
         self.round_trip() >= SLOW_ROUND_TRIP
     }
 
-    /// Returns how much longer a call of several round trips may take. It is zero on a fast link.
+    /// Returns how much longer a call may take. It is zero on a fast link, unless a server is waking up.
     pub(crate) fn extra_time(&self) -> Duration {
+        self.time_for_slow_link().max(self.long_logins.extra_time(Clock::system().now()))
+    }
+
+    fn time_for_slow_link(&self) -> Duration {
         self.round_trip.lock().ignore_poison().extra_time()
     }
 
     /// Returns how much is added to the time limit of a login.
     pub(crate) fn extension(&self) -> Duration {
-        if self.stretches { self.extra_time() } else { Duration::ZERO }
+        if self.stretches { self.time_for_slow_link() } else { Duration::ZERO }
     }
 
     /// Brings a reading of the server's clock up to date, which arrived at `seen`. The deadlines of later claims follow from

@@ -133,7 +133,8 @@ impl<D: Database> MarkedClaims<D> {
                 if failure.recovery() != Recovery::Again {
                     self.pause.begin(client.clock.now(), PAUSE);
                 }
-                return Ok(BTreeMap::new());
+                // A proxy may have failed after the commit.
+                return if failure.is_unrecognized() { Err(failure) } else { Ok(BTreeMap::new()) };
             }
         };
         let results = results.into_iter().skip(transaction.first_result);

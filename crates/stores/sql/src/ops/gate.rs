@@ -83,7 +83,7 @@ impl Passage {
 
 /// Returns whether a failure may mean that the gate cannot be used.
 fn may_be_refusal(failure: &Failure) -> bool {
-    failure.kind() == StoreErrorKind::Unexpected
+    failure.kind() == StoreErrorKind::Unexpected && failure.recovery() != Recovery::Away
         || failure.kind() == StoreErrorKind::Denied && failure.message().contains("function")
 }
 

@@ -358,7 +358,8 @@ impl<D: Database> Context<D> {
                     why = failure.message(),
                     "the server refused a statement: using full transactions for a while"
                 );
-                Ok(Vec::new())
+                // A proxy may have failed after the commit.
+                if failure.is_unrecognized() { Err(failure) } else { Ok(Vec::new()) }
             }
         }
     }

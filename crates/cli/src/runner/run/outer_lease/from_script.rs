@@ -62,7 +62,8 @@ pub(super) async fn run(
         let open = connect::open_with(config, &plan.store, &observer, printer, Builder::detached);
         let client = store_timeout::opening(plan, start, Some(Wait::For(timeout)), open).await?;
         let found =
-            store_timeout::within(plan, start, timeout, find(&client, plan, &inherited, printer)).await?;
+            store_timeout::within_timeout(plan, &client, start, find(&client, plan, &inherited, printer))
+                .await?;
         leasehold::Result::Ok((client, found))
     };
     let searched = tokio::select! {
@@ -99,7 +100,7 @@ pub(super) async fn run(
             let joined = tokio::select! {
                 biased;
                 signal = signals.next_termination() => Err(signal),
-                joined = store_timeout::within(plan, Clock::system().now(), timeout, sharer.join(ticket)) => Ok(joined),
+                joined = store_timeout::within_timeout(plan, &client, Clock::system().now(), sharer.join(ticket)) => Ok(joined),
             };
             if let Ok(Ok(Joined { lease, announced: _ })) = &joined {
                 adapt_plan(plan, lease, argv, printer);

@@ -38,9 +38,14 @@ impl Link {
         let role = role.map_err(setup_error)?.and_then(Role::from_role);
         conn.answers_role = role.is_some();
         conn.is_known_master = self.check_role(conn, role).await.map_err(setup_error)?;
-        // If the rule stays unknown, a claim asks again and reports why.
         let rule = match keys {
-            Some(accepted) => Box::pin(self.deduce_key_rule(conn, accepted)).await.ok(),
+            Some(accepted) => match Box::pin(self.deduce_key_rule(conn, accepted)).await {
+                Ok(rule) => Some(rule),
+                // The server refuses everything just now, so the other answers say nothing about it either.
+                Err(failure) if failure.is_interrupting() => return Err(setup_error(failure)),
+                // A claim asks again, and reports why the rule is unknown.
+                Err(_) => None,
+            },
             None => Some(KeyRule::SameSlot),
         };
         conn.key_rule = OnceCell::new_with(rule);
@@ -131,7 +136,7 @@ impl Link {
         let (keys, args) = quorum.script_input();
         match self.run_on(conn, &QUORUM_MEMBERS, &QUORUM_MEMBERS.call_with(&keys, &args)).await {
             Ok(response) => quorum.record_reply(&self.label, response),
-            Err(failure) if failure.is_unknown() => Err(failure),
+            Err(failure) if failure.is_unanswered() => Err(failure),
             Err(_) => Ok(()),
         }
     }

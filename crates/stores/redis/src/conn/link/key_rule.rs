@@ -112,10 +112,27 @@ impl Link {
 
     /// Returns whether the server runs a script, and an error if its answer says nothing about the script.
     async fn accepts(&self, conn: &Connection, source: &str, keys: &[String]) -> Result<bool> {
-        match self.call_on(conn, &eval(source, keys)).await {
+        let script = eval(source, keys);
+        let mut reply = self.call_on(conn, &script).await;
+        // A proxy whose server is down refuses everything, so a refusal counts only if it recurs after a success.
+        if reply.as_ref().is_err_and(Failure::is_unrecognized) {
+            self.check_is_serving(conn, &keys[0]).await?;
+            reply = self.call_on(conn, &script).await;
+        }
+        match reply {
             Ok(_) => Ok(true),
             Err(failure) if failure.is_unexplained() || failure.is("CROSSSLOT") => Ok(false),
             Err(failure) => Err(failure),
+        }
+    }
+
+    /// Fails if even the simplest command gets an unrecognized reply. A proxy would answer `PING` by itself.
+    async fn check_is_serving(&self, conn: &Connection, key: &str) -> Result<()> {
+        match self.call_on(conn, redis::cmd("EXISTS").arg(key)).await {
+            Err(failure) if failure.is_unrecognized() || failure.is_unavailable() => {
+                Err(failure.interrupting())
+            }
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -128,13 +145,15 @@ impl Link {
 
     /// Names the cause of a script's failure, if it is an ability that the server lacks. `key` is one that it used.
     pub(super) async fn explain(&self, conn: &Connection, key: &str, failure: Failure) -> Failure {
-        if !(failure.is("ERR") && failure.is_unexplained()) || failure.is_key_migrated() {
+        let is_unexplained = failure.is_unrecognized() || failure.is("ERR") && failure.is_unexplained();
+        if !is_unexplained || failure.is_key_migrated() {
             return failure;
         }
         for Ability { source, message, help } in ABILITIES {
             match self.accepts(conn, source, &[key.to_owned()]).await {
                 Ok(true) => {}
                 Ok(false) => return Failure::new(StoreErrorKind::Denied, message).help(help).after(failure),
+                Err(probe) if probe.is_interrupting() => return failure.interrupting(),
                 Err(_) => break,
             }
         }

@@ -34,7 +34,7 @@ impl Link {
                 .for_each(|(old, new)| *old = new);
         }
         // The database may have been sharded since the handshake, which the next connection finds out.
-        let is_fatal = |failure: &Failure| failure.is("CROSSSLOT") || failure.is_unknown();
+        let is_fatal = |failure: &Failure| failure.is("CROSSSLOT") || failure.is_unanswered();
         if replies.iter().any(|reply| reply.as_ref().is_err_and(is_fatal)) {
             conn.mark_dead();
         }

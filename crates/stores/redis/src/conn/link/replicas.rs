@@ -6,16 +6,34 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use leasehold_core::{Code, StoreErrorKind};
 use redis::Cmd;
 use tokio::sync::Mutex;
 
-use crate::error::Result;
+use crate::error::{Failure, Result};
 
 /// Builds a `WAIT` that ends within half of the request's `timeout`.
 pub(crate) fn wait_command(replicas: u32, timeout: Duration) -> Cmd {
     let mut wait = redis::cmd("WAIT");
     wait.arg(replicas).arg(u64::try_from(timeout.as_millis() / 2).unwrap_or(1).max(1));
     wait
+}
+
+/// Adds advice to the error of a `WAIT`, if the server or the user lacks the command.
+pub(super) fn explain_wait(failure: Failure) -> Failure {
+    let message = "min_replicas needs the WAIT command, which this server does not have";
+    let help = "remove min_replicas from the URL; serverless services and some proxies have no WAIT";
+    if failure.is_unknown_command() {
+        return Failure::new(StoreErrorKind::Denied, message).code(Code::URL).help(help);
+    }
+    if failure.is_unrecognized() {
+        return failure
+            .help("this was the reply to WAIT: if the service lacks it, remove min_replicas from the URL");
+    }
+    if failure.is("NOPERM") {
+        return failure.help("min_replicas needs the WAIT command: grant this user +wait");
+    }
+    failure
 }
 
 /// The `WAIT` requests of one connection, numbered from 1.

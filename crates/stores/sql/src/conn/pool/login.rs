@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::{Found, MAX_CONNECTIONS, Pool, SetUp, closed};
 use crate::conn::database::{Connection as _, Database};
-use crate::error::Result;
+use crate::error::{Failure, Result};
 
 /// The approximate number of round trips to open a connection.
 const CONNECT_ROUND_TRIPS: u32 = 4;
@@ -98,8 +98,11 @@ impl<D: Database> Pool<D> {
                 Some(connection) = self.log_in_again(set_up) => Ok(connection),
             }
         };
+        let pending = self.pace.begin_login();
         let connection = self.pace.within(self.database.connect_timeout(), connecting).await;
-        let connection = connection.map_err(|limit| self.no_response(limit)).flatten();
+        let connection =
+            connection.map_err(|limit| self.no_response(limit)).flatten().map_err(Failure::at_login);
+        pending.end(connection.is_ok());
         self.unreachable.store(connection.is_err(), Ordering::Release);
         let connection = connection?;
         self.second_logins.store(MAX_SECOND_LOGINS, Ordering::Relaxed);
@@ -131,8 +134,8 @@ impl<D: Database> Pool<D> {
     }
 }
 
-/// A login that can outlive its request. On a slow link it does so even if the request is cancelled, because it may take
-/// longer than any one caller waits.
+/// A login that can outlive its request. On a slow link or with a long `connect_timeout`, it does so even if the request
+/// is cancelled, because it may take longer than any one caller waits.
 struct Login<'a, D: Database> {
     pool: &'a Arc<Pool<D>>,
     started: BootTime,
@@ -172,7 +175,7 @@ impl<'a, D: Database> Login<'a, D> {
 
 impl<D: Database> Drop for Login<'_, D> {
     fn drop(&mut self) {
-        if self.pool.pace.is_slow() {
+        if self.pool.pace.is_slow() || self.pool.pace.allows_long_logins() {
             self.leave_to_pool();
         }
     }
