@@ -188,8 +188,11 @@ impl Breaker<'_> {
             None => bindings::break_lease(client, name.as_str(), token, Duration::ZERO, note, by).await,
         };
         let failed = |error| {
-            let hint = if is_row_lock(&error) { self.doctor_hint() } else { self.status_hint() };
-            connect::failure(&error, "the lease may have been ended", false).also(&hint)
+            let mut failure = connect::failure(&error, "the lease may have been ended", false);
+            if is_row_lock(&error) {
+                failure = failure.hint(self.session_hint());
+            }
+            failure.also(&self.status_hint())
         };
         let Some(Broken { holder, recorded }) = broken.map_err(failed)? else {
             return Err(self.stale_token(Some(token), &self.inspect().await?));

@@ -20,7 +20,7 @@ impl Breaker<'_> {
         // This process has started no cooldown, so the request only waits for the row.
         match client.end_cooldown(name, client.owner()).await {
             Err(error) if is_row_lock(&error) => {
-                let mut failure = connect::failure(&error, NOTHING_DONE, false).also(&self.doctor_hint());
+                let mut failure = connect::failure(&error, NOTHING_DONE, false).hint(self.session_hint());
                 failure.message = format!(
                     "{name} has no lease, but nobody can acquire it: another session's open transaction has locked its row"
                 );
@@ -31,7 +31,7 @@ impl Breaker<'_> {
     }
 
     /// Returns how to find the session that has locked the row.
-    pub(super) fn doctor_hint(&self) -> String {
+    pub(super) fn session_hint(&self) -> String {
         if self.scheme != Scheme::Postgres {
             return "information_schema.innodb_trx lists the open transactions, and KILL ends one".to_owned();
         }
