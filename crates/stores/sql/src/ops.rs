@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 
 use self::gate::Gate;
 use self::group_commit::Lanes;
+use self::refresh::Refreshes;
 use self::shortcuts::ShortcutState;
 use crate::conn::Client;
 use crate::conn::database::Database;
@@ -33,6 +34,7 @@ pub(crate) struct Context<D: Database> {
     pub(crate) client: Arc<Client<D>>,
     pub(crate) watcher: Arc<Watcher<D>>,
     lanes: Lanes,
+    refreshes: Refreshes,
     /// Limits the renewals that may wait for a row lock, so that one connection is left for the others.
     renewal_waits: Semaphore,
     /// Lets one withdrawal at a time wait in the server, so that a connection is left for releases.
@@ -56,6 +58,7 @@ impl<D: Database> Context<D> {
             watcher,
             client,
             lanes: Lanes::default(),
+            refreshes: Refreshes::new(),
             renewal_waits: Semaphore::new(MAX_RENEWAL_CONNECTIONS - 1),
             withdrawal_waits: Semaphore::new(1),
             known: KnownLocks::default(),

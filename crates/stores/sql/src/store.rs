@@ -110,7 +110,9 @@ impl<D: Database> SqlStore<D> {
 
     async fn send_claim(&self, claim: &Claim, kind: ClaimKind, is_fresh: bool) -> Result<ClaimStatus> {
         let status = self.context().claim(claim, kind, is_fresh).await;
-        status.map_err(self.failed(Op::Claim, Some(&claim.name)))?
+        let status = status.map_err(self.failed(Op::Claim, Some(&claim.name)))??;
+        self.client().pool.leases.note_status(claim, &status);
+        Ok(status)
     }
 
     /// Returns a function that converts a failure of `op` to the public error type.
@@ -165,24 +167,34 @@ impl<D: Database> Store for SqlStore<D> {
             return Ok(BatchResult::All(Vec::new()));
         }
         self.capabilities().check_all(claims)?;
-        self.context().claim_all(claims).await.map_err(self.failed(Op::Claim, None))?
+        let result = self.context().claim_all(claims).await.map_err(self.failed(Op::Claim, None))??;
+        if let BatchResult::All(statuses) = &result {
+            for (claim, status) in claims.iter().zip(statuses) {
+                self.client().pool.leases.note_status(claim, status);
+            }
+        }
+        Ok(result)
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let Some(watch) = Watch::parse(since) else { return Ok(()) };
-        self.context().watcher.wait(name, watch).await.map_err(self.failed(Op::Wait, Some(name)))
+        self.context().wait(name, watch).await.map_err(self.failed(Op::Wait, Some(name)))
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        self.context().renew(batch).await
+        let results = self.context().renew(batch).await;
+        self.client().pool.leases.note_renewals(batch, &results);
+        results
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.client().pool.leases.remove(id);
         self.context().release(name, id, mode, false).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
     async fn release_settled(&self, leases: &[(LockName, ClaimId)], on_result: OnResult<'_, Release>) {
         join_all(leases.iter().enumerate().map(|(index, (name, id))| async move {
+            self.client().pool.leases.remove(*id);
             let released = self.context().release(name, *id, ReleaseMode::Open, true).await;
             on_result(index, released.map_err(self.failed(Op::Release, Some(name))));
         }))
@@ -239,10 +251,15 @@ impl<D: Database> Store for SqlStore<D> {
 #[async_trait]
 impl<D: Database> Combined for SqlStore<D> {
     async fn claim_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
-        self.0.marked_claims.claim(claim, marker).await.map_err(self.failed(Op::Claim, Some(&claim.name)))
+        let result = self.0.marked_claims.claim(claim, marker).await;
+        if let Ok(UnlessMarked::Granted(status)) = &result {
+            self.client().pool.leases.note_status(claim, status);
+        }
+        result.map_err(self.failed(Op::Claim, Some(&claim.name)))
     }
 
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
+        self.client().pool.leases.remove(id);
         let result = combined::mark_and_release(self.context(), marker, id).await;
         result.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }

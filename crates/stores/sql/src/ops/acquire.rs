@@ -25,6 +25,7 @@ impl<D: Database> Context<D> {
         self.client.pool.keep_connection(true);
         let early = self.watcher.subscribe_early(claim);
         self.ungranted.insert(claim.id);
+        let sent = self.client.clock.now();
         let result = self.send_claim(claim, kind, is_fresh).await?;
         let is_granted = result.as_ref().is_ok_and(|timed| matches!(timed.status.state, State::Granted(_)));
         let waits = result
@@ -43,7 +44,7 @@ impl<D: Database> Context<D> {
         {
             shortcuts.note_lease(claim.id);
         }
-        self.watcher.waiters.update(claim, result.as_ref().ok(), early);
+        self.watcher.waiters.update(claim, sent, result.as_ref().ok(), early);
         let label = self.client.label();
         let status = result.map(|mut timed| {
             self.client.pool.pace.advance(&mut timed.status.server_time, timed.seen);

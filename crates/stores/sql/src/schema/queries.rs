@@ -50,6 +50,8 @@ pub(crate) struct Queries {
     pub(crate) commit: Vec<Arc<str>>,
     pub(crate) rollback: Vec<Arc<str>>,
     pub(crate) read_queue: Arc<str>,
+    /// Like `read_queue`, for the entries from one place to another.
+    pub(crate) read_places: Arc<str>,
     pub(crate) delete_claim: Arc<str>,
     pub(crate) insert_claims: Template,
     pub(crate) update_claim: Arc<str>,
@@ -100,6 +102,11 @@ impl Queries {
             "SELECT n.name, n.version, n.last_token, n.used, {cooldown} FROM {{t}}name n
              WHERE n.name IN ([[?|, ]]) ORDER BY n.name FOR UPDATE"
         );
+        // A single statement, so that it reads a consistent snapshot.
+        let queue = format!(
+            "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, {claim} FROM (SELECT 1 AS one) o
+             LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ?"
+        );
         let record = format!(
             "SELECT id, substr(kind, 1, 16), name, {made_by}, body, made, {{now}} FROM {{t}}record
              WHERE octet_length(body) <= {MAX_RECORD_BYTES}"
@@ -132,7 +139,7 @@ impl Queries {
             // The nulls withdraw any offer that an older client made under this id to accept a direct grant.
             refresh: expand(
                 "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = NULL, renewals = NULL, tenure = NULL
-                 WHERE name = ? AND id = ? AND token IS NULL AND until_at > {now}",
+                 WHERE name = ? AND place BETWEEN ? AND ? AND id = ? AND token IS NULL AND until_at > {now}",
             ),
             // Not the present time, which a refresh that has already read the clock would take for the future.
             expire_waiter: expand("UPDATE {t}claim SET until_at = 0 WHERE name = ? AND id = ? AND token IS NULL"),
@@ -143,12 +150,8 @@ impl Queries {
             now: expand("SELECT {now}"),
             commit: all(dialect.commit),
             rollback: dialect.commit.iter().map(|text| expand(&text.replace("COMMIT", "ROLLBACK"))).collect(),
-            // A single statement, so that it reads a consistent snapshot.
-            read_queue: expand(&format!(
-                "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, {claim} FROM (SELECT 1 AS one) o
-                 LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ? LIMIT {}",
-                MAX_QUEUE_ENTRIES + 1
-            )),
+            read_queue: expand(&format!("{queue} LIMIT {}", MAX_QUEUE_ENTRIES + 1)),
+            read_places: expand(&format!("{queue} AND c.place BETWEEN ? AND ?")),
             // One row at a time. For several, MySQL may scan the table and wait for any row that is locked.
             delete_claim: expand("DELETE FROM {t}claim WHERE name = ? AND place = ?"),
             insert_claims: template(&format!(

@@ -60,6 +60,13 @@ pub(crate) fn read_statement(queries: &Queries, name: &LockName) -> Statement {
     Statement::new(&queries.read_queue, vec![name.as_str().into(), name.as_str().into()])
 }
 
+/// Like [`read_statement`], for only the entries from the first of these places to the second.
+pub(crate) fn read_places_statement(queries: &Queries, name: &LockName, places: [u64; 2]) -> Statement {
+    let mut values = vec![name.as_str().into(); 2];
+    values.extend(places.map(number));
+    Statement::new(&queries.read_places, values)
+}
+
 /// Decodes the response to [`read_statement`].
 pub(crate) fn load(rows: Vec<Row>) -> Result<Loaded> {
     let mut loaded = None;
