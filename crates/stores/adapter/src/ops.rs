@@ -162,19 +162,52 @@ pub(crate) async fn claim<B: Backend>(
     claim: &Claim,
     kind: ClaimKind,
 ) -> Result<ClaimStatus> {
+    let may_be_refresh =
+        client.link.profile.has_refresh && claim.turn != QueuePolicy::Now && kind != ClaimKind::Woken;
+    if may_be_refresh && let Some(status) = refresh_out_of_turn(client, claim, kind).await? {
+        return Ok(status);
+    }
     let mut has_tried_write = false;
-    let apply = |view: &mut View| {
-        let lifetime = view.refreshable_for(claim.id).filter(|_| client.link.profile.has_refresh);
-        let (result, effect) = apply_claim(client, view, claim, kind);
-        let Some(lifetime) = lifetime.filter(|_| effect == Effect::Wait) else { return (result, effect) };
-        // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
-        let wanted = view.lifetime_of(claim.id);
-        let is_enough = (wanted..=wanted * 2).contains(&lifetime)
-            || !view.may_rewrite(claim.id)
-            || std::mem::replace(&mut has_tried_write, true);
-        (result, if is_enough { Effect::Refresh(claim.id) } else { effect })
-    };
+    let apply = |view: &mut View| apply_claim_or_refresh(client, view, claim, kind, &mut has_tried_write);
     finish_claim(change(client, &claim.name, Op::Claim, apply).await)
+}
+
+/// Answers a claim that only needs a refresh, if it would otherwise wait for another request of this client.
+async fn refresh_out_of_turn<B: Backend>(
+    client: &Client<B>,
+    claim: &Claim,
+    kind: ClaimKind,
+) -> Result<Option<ClaimStatus>> {
+    let key = Key::of(Kind::Lock, &claim.name);
+    let refreshed = client.refresh_out_of_turn(&key, claim.id, |loaded| {
+        let mut view = View::load(client, &key.name, loaded).ok()?;
+        view.queue.sweep(view.at.boot, |_| false);
+        let (result, effect) = apply_claim_or_refresh(client, &mut view, claim, kind, &mut false);
+        if effect == Effect::Refresh(claim.id) { result.ok() } else { None }
+    });
+    refreshed.await.map_err(client.error(Op::Claim, Some(&claim.name)))
+}
+
+/// Like [`apply_claim`], but a waiter's write becomes a refresh where that is enough.
+fn apply_claim_or_refresh<B: Backend>(
+    client: &Client<B>,
+    view: &mut View,
+    claim: &Claim,
+    kind: ClaimKind,
+    has_tried_write: &mut bool,
+) -> (Result<ClaimStatus>, Effect) {
+    let lifetime = view.refreshable_for(claim.id);
+    let (result, effect) = apply_claim(client, view, claim, kind);
+    if effect != Effect::Wait || !client.link.profile.has_refresh {
+        return (result, effect);
+    }
+    let Some(lifetime) = lifetime else { return (result, effect) };
+    // A refresh keeps the entry's lifetime. Another allowance is worth one attempt at a write.
+    let wanted = view.lifetime_of(claim.id);
+    let is_enough = (wanted..=wanted * 2).contains(&lifetime)
+        || !view.may_rewrite(claim.id)
+        || std::mem::replace(has_tried_write, true);
+    (result, if is_enough { Effect::Refresh(claim.id) } else { effect })
 }
 
 pub(crate) async fn claim_each<B: Backend>(

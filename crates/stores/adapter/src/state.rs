@@ -212,6 +212,27 @@ impl<B: Backend> Client<B> {
         self.link.write(Lane::Ordinary, request).await.map(drop)
     }
 
+    /// Refreshes a waiter beside this client's update of the same lock. A refresh conflicts with no write, and in turn the
+    /// refreshes of a long queue would be ahead of each grant and release.
+    ///
+    /// `decide` returns a result if a refresh is all that the waiter needs. On `None`, the caller makes an
+    /// [update](Self::update), which it also does if no other is in progress.
+    pub(crate) async fn refresh_out_of_turn<T>(
+        &self,
+        key: &Key,
+        waiter: ClaimId,
+        decide: impl FnOnce(&Loaded<Version<B>>) -> Option<T>,
+    ) -> Result<Option<T>> {
+        if !self.turns.is_taken(key) {
+            return Ok(None);
+        }
+        let _admission = self.admissions[Lane::Ordinary as usize].acquire().await.ok();
+        let loaded = self.read(key, Lane::Ordinary, true).await?;
+        let Some(result) = decide(&loaded) else { return Ok(None) };
+        self.refresh(key, waiter).await?;
+        Ok(Some(result))
+    }
+
     /// Changes a document as `step` decides, and starts over whenever another client has changed it first.
     pub(crate) async fn update<T>(
         &self,

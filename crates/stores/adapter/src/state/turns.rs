@@ -19,6 +19,10 @@ impl Turns {
         self.mutex(key).lock_owned().await
     }
 
+    pub(super) fn is_taken(&self, key: &Key) -> bool {
+        self.0.lock().ignore_poison().get(key).is_some_and(|mutex| mutex.strong_count() > 0)
+    }
+
     fn mutex(&self, key: &Key) -> Arc<tokio::sync::Mutex<()>> {
         let mut all = self.0.lock().ignore_poison();
         if let Some(mutex) = all.get(key).and_then(Weak::upgrade) {
