@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 use leasehold_core::{
     Error, Ledger, LockName, MarkerKind, Record, RecordId, RecordKind, Result, StoreErrorKind, Sweeper, Swept,
 };
 
 use crate::config::{Config, MIN_HISTORY_KEEP};
-use crate::history::{RecordText, WINDOW};
+use crate::history::{RecordText, WINDOW, digest};
 use crate::namespace::strip_namespace;
 
 /// The most locks whose records are read at once.
@@ -41,6 +41,19 @@ impl Retention {
     /// Returns a name within the namespace.
     pub(crate) fn name(&self, name: &str) -> Result<LockName> {
         Ok(LockName::parse(name)?.within(&self.namespace)?)
+    }
+
+    /// Returns the name under which clients take turns at removing old records. Only clients with the same limits share
+    /// it, because a pass applies only its own client's limits.
+    pub(crate) fn turn_name(&self) -> Result<LockName> {
+        let limits = match (self.keep, &self.config) {
+            (Some(keep), _) => vec![("*", keep)],
+            (None, Some(config)) => config.history_limits(),
+            (None, None) => Vec::new(),
+        };
+        let lines: Vec<_> =
+            limits.iter().map(|(pattern, keep)| format!("{pattern} {}", keep.as_secs())).collect();
+        self.name(&format!("lh:prune:{}", digest(&lines.join("\n"))))
     }
 
     /// Takes one step of removing old records. `seen` has the locks that this pass has dealt with.
@@ -75,10 +88,12 @@ impl Retention {
         let rules = self.config.as_ref().map(|config| config.lock(short)).unwrap_or_default();
         let Some(keep) = self.keep.or(rules.history_keep.map(|keep| keep.value)) else { return Ok(None) };
         let keep = keep.max(MIN_HISTORY_KEEP);
-        let mut records = ledger.records(Some(name), RecordId(0), WINDOW).await?;
+        // Reads that start together share a connection. One that followed the first response would open another.
+        let newest = ledger.records(Some(name), RecordId(0), WINDOW);
+        let (mut records, job_markers) = try_join(newest, ledger.marks(MarkerKind::Job, name)).await?;
         let is_job = rules.overdue.is_some()
             || records.iter().any(|(_, record)| RecordText::of(record).shows_a_job())
-            || !ledger.marks(MarkerKind::Job, name).await?.is_empty();
+            || !job_markers.is_empty();
         if !is_job {
             return Ok(Some(keep));
         }

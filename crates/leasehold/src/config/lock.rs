@@ -154,9 +154,16 @@ impl Config {
     /// Returns the shortest `history_keep` of any table, if one has that key.
     #[must_use]
     pub fn shortest_history_keep(&self) -> Option<Duration> {
-        let contents = self.files.iter().map(|file| &file.contents);
-        let tables = contents.flat_map(|file| file.rules.iter().map(Rule::options).chain([file.run.clone()]));
-        tables.filter_map(|table| table.history_keep).map(Duration::from).min()
+        self.history_limits().into_iter().map(|(_, keep)| keep).min()
+    }
+
+    /// Returns each `history_keep` with its pattern, in order of precedence. `[run]` has `*`.
+    pub(crate) fn history_limits(&self) -> Vec<(&str, Duration)> {
+        let contents = || self.files.iter().map(|file| &file.contents);
+        let rules = contents().flat_map(|file| file.rules.iter().rev());
+        let of_rules = rules.map(|rule| (rule.pattern.as_str(), rule.options().history_keep));
+        let of_all = contents().map(|file| ("*", file.run.history_keep));
+        of_rules.chain(of_all).filter_map(|(pattern, keep)| Some((pattern, keep?.into()))).collect()
     }
 
     /// Returns a warning for each setting that is valid, but probably not what was meant.

@@ -1,7 +1,10 @@
 //! Sweeps the store in the background, and before a client ends if a sweep is due. No request waits for it.
 //!
 //! A pass that is left unfinished stores its position as a marker, from which any client continues. So even clients that
-//! take only a few steps each get through a large store.
+//! take only a few steps each get through a large store. Clients take [turns](turn), and skip a pass that another is making
+//! or has just made.
+
+mod turn;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -51,6 +54,7 @@ pub(crate) async fn run(engine: Rc<Engine>) {
     }
     let _running = engine.sweeping.lock().await;
     sweeps.enable();
+    let mut waiting_since = clock.now();
     while !engine.ending.is_cancelled() {
         let wait = async {
             sweeps.written().await;
@@ -61,9 +65,10 @@ pub(crate) async fn run(engine: Rc<Engine>) {
             return;
         }
         sweeps.reset();
+        let waited = clock.now().since(waiting_since);
         let mut left = passes.clone();
         while let Some(pass) = left.pop() {
-            match sweep.round(pass).await {
+            match sweep.round_in_turn(pass, waited).await {
                 Ok(Some(_)) if !engine.ending.is_cancelled() => left.insert(0, pass),
                 Ok(_) => {}
                 Err(error) => {
@@ -72,6 +77,7 @@ pub(crate) async fn run(engine: Rc<Engine>) {
             }
         }
         delay = MIN_INTERVAL;
+        waiting_since = clock.now();
     }
 }
 
@@ -92,6 +98,31 @@ impl<'a> Sweep<'a> {
     pub(crate) fn new(engine: &'a Engine) -> Option<Self> {
         let ledger = engine.store.ledger()?;
         Some(Self { engine, ledger, sweeper: ledger.sweeper()? })
+    }
+
+    /// Makes a [round](Self::round), unless it is another client's turn.
+    async fn round_in_turn(&self, pass: Pass, waited: Duration) -> Result<Option<String>> {
+        let shared = &self.engine.shared;
+        let name = match pass {
+            Pass::Expired => LockName::parse("lh:sweep:turn")?,
+            Pass::History => shared.sweeps.retention.turn_name()?,
+        };
+        let marker = match self.request(turn::take(self.ledger, name, shared.owner.id(), waited)).await {
+            Ok(Some(marker)) => marker,
+            Ok(None) => return Ok(None),
+            // A full store refuses the marker, and needs its sweep most.
+            Err(_) => return self.round(pass).await,
+        };
+        let result = self.round(pass).await;
+        let leaves_pass_unfinished = match &result {
+            Ok(position) => position.is_some() && self.engine.ending.is_cancelled(),
+            Err(_) => true,
+        };
+        if leaves_pass_unfinished {
+            // If the marker stays, the next client only continues later.
+            drop(self.request(self.ledger.unmark(marker.kind, &marker.name, &marker.key)).await);
+        }
+        result
     }
 
     /// Continues a pass for a while. Returns its position, unless it has ended.
