@@ -13,6 +13,7 @@ mod contention;
 mod direct_calls;
 mod every_store;
 mod faults;
+mod fleets;
 mod former_names;
 mod hard_conditions;
 mod host_faults;
