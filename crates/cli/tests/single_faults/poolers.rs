@@ -11,7 +11,7 @@ use leasehold_testbed::wait;
 use rustix::process::Signal;
 
 use crate::backend::{Backend, Store};
-use crate::fixture::binary;
+use crate::fixture::{Fixture, binary};
 use crate::runner::{self, Case};
 use crate::sandbox::{Running, Sandbox};
 use crate::tools;
@@ -175,11 +175,16 @@ fn a_restart_behind_pgpool_leaves_one_run() {
     restart_behind(Pgpool::start_for);
 }
 
-/// In this mode, Pgpool-II 4.3 opens a transaction for a write that has none, and never commits it.
+/// In this mode, Pgpool-II opens a transaction for a write that has none, and never commits it.
 #[test]
-#[cfg_attr(xtask, tier(full))]
-fn a_restart_behind_pgpool_in_raw_mode_leaves_one_run() {
-    restart_behind(Pgpool::start_raw_for);
+fn pgpool_in_raw_mode_is_refused() {
+    let Some(server) = or_skip(Postgres::default().start()) else { return };
+    let Some(mut pooler) = or_skip(Pgpool::start_raw_for(&server)) else { return };
+    let url = postgres::url(&pooler);
+    let run = Fixture::sqlite().run(&["-s", &url, "run", "job", "--store-down", "run", "--", "echo", "ran"]);
+    pooler.stop(Signal::INT).unwrap();
+    assert_eq!((run.code, run.stdout.as_str()), (Some(77), ""), "{run:?}");
+    assert!(run.stderr.contains("backend_clustering_mode"), "{run:?}");
 }
 
 #[test]

@@ -29,6 +29,8 @@ mod shutdown;
 mod slow_store;
 mod stopped;
 mod suspend;
+mod sweeps;
 mod transfer;
+mod unknown_errors;
 mod user_code;
 mod waits;

@@ -120,9 +120,11 @@ fn listed_error(number: u16, cause: &str) -> Option<Failure> {
         1180 | 3100 | 3101 | 3781..=3783 | 3796..=3799 => {
             classified(Unavailable, Recovery::Away, "check the state of the server in its group or cluster")
         }
-        _ if TOO_MANY_CONNECTIONS.contains(&number) => {
-            classified(Unavailable, Recovery::Final, "raise max_connections of the server, or of the user")
-        }
+        _ if TOO_MANY_CONNECTIONS.contains(&number) => classified(
+            Unavailable,
+            Recovery::Final,
+            "add few_connections=true to the URL, or raise max_connections of the server or user",
+        ),
         // The server, the transaction, InnoDB or the database is read-only.
         1036 | 1290 | 1792 | 1836 | 1874 | 1881 | 3989 => {
             classified(Unavailable, Recovery::Away, READ_ONLY_HELP)

@@ -1,6 +1,7 @@
 //! Opens connections and runs pipelined batches of statements on them.
 
 mod alerts;
+mod autocommit;
 mod direct;
 mod prepared;
 mod probe;

@@ -78,7 +78,7 @@ const ERROR_CLASSES: &[ErrorClass] = &[
         state: TOO_MANY_CONNECTIONS,
         kind: StoreErrorKind::Unavailable,
         recovery: Recovery::Final,
-        help: "the server is out of connections: use a pooler, or raise max_connections",
+        help: "the server is out of connections: add few_connections=true to the URL, use a pooler, or raise max_connections",
     },
     ErrorClass {
         state: "53",

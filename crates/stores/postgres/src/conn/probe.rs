@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::join;
 use leasehold_sql::{Failure, Recovery, Result, Timeline};
 use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, Severity};
 
+use super::autocommit;
 use super::direct::announced_process;
 use crate::error::classify;
 
@@ -58,7 +60,9 @@ impl Probes {
         let allowed: Vec<_> = allowed
             .map(|(probe, refused)| if refused.load(Ordering::Relaxed) { "NULL" } else { probe.as_str() })
             .collect();
-        let answers = match select(client, &allowed).await? {
+        let (answers, autocommit) = join(select(client, &allowed), autocommit::check(client)).await;
+        autocommit?;
+        let answers = match answers? {
             Some(answers) => answers,
             None => self.run_each(client, &probes).await?,
         };

@@ -33,6 +33,17 @@ async fn too_few_replicas_prevent_a_grant() {
     assert_eq!(command::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "the grant must be released");
 }
 
+#[tokio::test]
+#[cfg_attr(xtask, tier(default))]
+async fn min_replicas_without_wait_is_refused_with_advice() {
+    let server = server!("--rename-command", "WAIT", "\"\"");
+    let store = store(&server, "?min_replicas=1");
+    let error = store.claim(&non_blocking(claim("alone"))).await.unwrap_err();
+    assert!(error.code() == Code::URL && !error.is_retryable() && !error.outcome_unknown(), "{error}");
+    assert!(error.help().unwrap().contains("remove min_replicas"), "{error}");
+    assert_eq!(command::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "the grant must be released");
+}
+
 /// Returns whether the replica acknowledges current writes. It shows as `online` earlier, and can go silent
 /// for a second after acknowledging the initial sync, so this checks twice.
 fn has_caught_up(master: &Server) -> bool {
