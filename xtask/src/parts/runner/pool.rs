@@ -1,5 +1,6 @@
 //! Runs tests in parallel. Most of them wait for timers, so more start while the processors are idle.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -21,8 +22,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the tests, counts them, and writes their times beside the log.
 pub(super) fn run(session: &mut Session<'_>, mut tests: Vec<Test>) -> Result<()> {
-    // Otherwise the run would end with the long tests alone.
-    tests.sort_by_key(|test| (!test.is_series(), !test.is_heavy));
+    put_long_tests_first(&mut tests);
     let (alone, shared) = tests.into_iter().partition(|test| test.is_alone);
     let cpus = std::thread::available_parallelism()?.get();
     let max_parallel = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
@@ -31,6 +31,11 @@ pub(super) fn run(session: &mut Session<'_>, mut tests: Vec<Test>) -> Result<()>
         run_batch(session, tests, (cpus, max_parallel), &mut times)?;
     }
     Ok(std::fs::write(session.log_path_with_extension("times.tsv"), times)?)
+}
+
+/// Otherwise the run would end with a few long tests, and idle processors. A test of a larger tier tends to take longer.
+fn put_long_tests_first(tests: &mut [Test]) {
+    tests.sort_by_key(|test| Reverse((test.is_series(), test.is_heavy, test.tier)));
 }
 
 fn run_batch(
@@ -117,4 +122,26 @@ fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&
     }
     session.fail(&command, &format!("{} {problem}\n", test.id), &outcome.output);
     Ok("failed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::CommandLine;
+
+    #[test]
+    fn series_and_heavy_tests_start_first_and_quick_tests_last() {
+        let test = |id: &str| Test::new(id.to_owned(), CommandLine::new("true"));
+        let mut tests = [
+            test("core/lib::unit"),
+            test("redis/integration::server"),
+            Test { is_heavy: true, ..test("core/lib::heavy") },
+            Test { names: vec!["a".to_owned(), "b".to_owned()], ..test("cli/command::series") },
+        ];
+        put_long_tests_first(&mut tests);
+        assert_eq!(
+            tests.map(|test| test.id),
+            ["cli/command::series", "core/lib::heavy", "redis/integration::server", "core/lib::unit"]
+        );
+    }
 }
