@@ -80,7 +80,7 @@ pub(crate) fn print(parts: &[Part]) {
 }
 
 pub(crate) const LINTS: &[Part] = &[
-    part("fmt", Tier::Default, lints::fmt, "The formatting of Rust and Go"),
+    // xtask does these two itself, at normal priority. They are first, so that they end before any test of a deadline.
     part(
         "structure",
         Tier::Default,
@@ -88,6 +88,7 @@ pub(crate) const LINTS: &[Part] = &[
         "Imports, features, file sizes, links and contract numbers",
     ),
     part("deny", Tier::Default, lints::deny, "Licences, banned crates and sources, by deny.toml"),
+    part("fmt", Tier::Default, lints::fmt, "The formatting of Rust and Go"),
     part("clippy", Tier::Default, lints::clippy, "Lints for all Rust targets and features"),
     part("eslint", Tier::Default, node::lint, "ESLint and tsc for the Node.js package and the dashboard")
         .concurrent(),
