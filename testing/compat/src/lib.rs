@@ -1,4 +1,5 @@
-//! Compile-time pins of the public Rust API as released in commits 45515a8, fd507719, 344ab8f8, 858e688e and 4a380eb3.
+//! Compile-time pins of the public Rust API as released in commits 45515a8, fd507719, 344ab8f8, 858e688e, 4a380eb3 and
+//! a41cfafe.
 //!
 //! No pin runs. Each uses the API as a downstream program can: it calls a function with the released
 //! signature, builds a struct from all its fields, matches an enum without a wildcard, implements a trait with only
@@ -29,6 +30,7 @@ mod api_0_1_1;
 mod api_0_1_2;
 mod api_0_1_3;
 mod api_0_1_4;
+mod api_0_1_5;
 #[cfg(test)]
 mod features;
 #[cfg(all(test, feature = "metrics"))]
