@@ -11,7 +11,7 @@ use crate::workspace::Workspace;
 use crate::{Result, shell};
 
 /// Oldest first. `crates/cli/tests/compat/version.rs` has the same list.
-pub(crate) const COMMITS: [&str; 5] = ["45515a8", "fd507719", "344ab8f8", "858e688e", "4a380eb3"];
+pub(crate) const COMMITS: [&str; 6] = ["45515a8", "fd507719", "344ab8f8", "858e688e", "4a380eb3", "a41cfafe"];
 const CLIENT: &str = "testing/compat/src/bin/client.rs";
 const EXPORTER: &str = "testing/compat/released/export.rs";
 /// The releases that cannot export a lease.

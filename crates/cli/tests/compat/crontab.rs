@@ -54,31 +54,36 @@ fn firings(from: Timestamp, zone: &str, days: &str, times: &str) -> impl Iterato
 }
 
 /// Returns the jobs that `cron --check` prints on a host in Tokyo.
-fn check(fixture: &Fixture, crontab: &str) -> Vec<Value> {
+fn check(fixture: &Fixture, crontab: &str, flags: &[&str]) -> Vec<Value> {
     std::fs::write(fixture.path("crontab"), crontab).unwrap();
     let mut command = fixture.leasehold(&["cron", "--check", "--json", "crontab"]);
-    let finished = Process::spawn(command.env("TZ", "Asia/Tokyo")).wait();
+    let finished = Process::spawn(command.args(flags).env("TZ", "Asia/Tokyo")).wait();
     assert_eq!(finished.code, Some(0), "{finished:?}");
     finished.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 #[test]
 fn released_schedules_keep_their_firings() {
-    assert_names_and_firings("schedules.crontab");
+    assert_names_and_firings("schedules.crontab", &[]);
 }
 
 #[test]
 fn released_plain_lines_keep_their_names() {
-    assert_names_and_firings("plain.crontab");
+    assert_names_and_firings("plain.crontab", &[]);
 }
 
-fn assert_names_and_firings(file: &str) {
+#[test]
+fn released_lines_of_a_named_crontab_keep_their_names() {
+    assert_names_and_firings("named.crontab", &["--name", "app"]);
+}
+
+fn assert_names_and_firings(file: &str, flags: &[&str]) {
     let crontab = std::fs::read_to_string(data(file)).unwrap();
     let expected = expectations(&crontab);
     let fixture = Fixture::sqlite();
     for (start, line_end) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
         let before = Timestamp::now();
-        let jobs = check(&fixture, &format!("{start}{}", crontab.trim_end().replace('\n', line_end)));
+        let jobs = check(&fixture, &format!("{start}{}", crontab.trim_end().replace('\n', line_end)), flags);
         let after = Timestamp::now();
         assert_eq!(jobs.len(), expected.len(), "{jobs:?}");
         for (job, (line, columns)) in jobs.iter().zip(&expected) {
@@ -136,6 +141,7 @@ fn sixth_field_may_require_both_days() {
     let jobs = check(
         &Fixture::sqlite(),
         "0 9 13 * +FRI leasehold run a -- true\n0 0 9 13 * +FRI leasehold run b -- true\n",
+        &[],
     );
     assert!(jobs[0]["next"].is_array(), "{jobs:?}");
     assert_eq!(jobs[1]["next"], jobs[0]["next"]);

@@ -2,7 +2,10 @@
 
 mod attempts;
 mod clients;
+mod crontabs;
 mod db;
+mod edits;
+mod entries;
 mod epoch;
 mod export;
 mod idempotent;
@@ -222,8 +225,11 @@ fn check(release: Version, target: Target) {
         attempts::check_periods(&store);
     }
     if release >= Version::V0_1_4 {
-        db::check(&store, &kept["db"]);
+        db::check(&store, release, &kept["db"]);
         skips::check(&store);
+    }
+    if release >= Version::V0_1_5 {
+        edits::check(&store);
     }
     for (name, flags) in MARKERS {
         assert_eq!(report(&store, name, flags)["reason"], "done", "the marker of {name}");
@@ -259,6 +265,10 @@ fn check(release: Version, target: Target) {
         output::check(&store);
         sharers::check(&store);
         triggers::check(&store);
+    }
+    if release >= Version::V0_1_5 {
+        crontabs::check(&store);
+        entries::check(&store);
     }
     if release >= Version::V0_1_2 {
         let webhook = Webhook::start();
@@ -301,6 +311,7 @@ fn record(target: Target) {
     let store = Store::start(target).unwrap();
     let began = now_within_one_hour();
     past::record_earlier(&store);
+    edits::record_earlier(&store);
     let earlier = began..Timestamp::now();
     past::record(&store);
     epoch::record(&store);
@@ -309,6 +320,8 @@ fn record(target: Target) {
     output::record(&store);
     sharers::record(&store);
     triggers::record(&store);
+    crontabs::record(&store);
+    edits::record(&store);
     skips::record(&store);
     assert_eq!(store.run(&["pause", "paused:*", "--for", "2h", "--note", "maintenance"]).code, Some(0));
     report(&store, "history", &[]);
@@ -323,6 +336,7 @@ fn record(target: Target) {
     attempts::record_limit(&service);
     drop(service);
     jobs::record(&store);
+    entries::record(&store);
 
     if store.has_counter() {
         report(&store, "counter", &[]);
@@ -393,7 +407,8 @@ release!(data_of_0_1_0_still_counts: V0_1_0);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_1_still_counts: V0_1_1);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_2_still_counts: V0_1_2);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_3_still_counts: V0_1_3);
-release!(data_of_0_1_4_still_counts: V0_1_4);
+release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_4_still_counts: V0_1_4);
+release!(data_of_0_1_5_still_counts: V0_1_5);
 
 mod record {
     use super::*;

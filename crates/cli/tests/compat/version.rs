@@ -11,12 +11,13 @@ pub(crate) enum Version {
     V0_1_2,
     V0_1_3,
     V0_1_4,
+    V0_1_5,
     Current,
 }
 
 impl Version {
-    pub(crate) const RELEASES: [Self; 5] =
-        [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3, Self::V0_1_4];
+    pub(crate) const RELEASES: [Self; 6] =
+        [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3, Self::V0_1_4, Self::V0_1_5];
 
     /// The commit of a release.
     pub(crate) fn name(self) -> &'static str {
@@ -26,6 +27,7 @@ impl Version {
             Self::V0_1_2 => "344ab8f8",
             Self::V0_1_3 => "858e688e",
             Self::V0_1_4 => "4a380eb3",
+            Self::V0_1_5 => "a41cfafe",
             Self::Current => "current",
         }
     }

@@ -1,5 +1,6 @@
 //! Each release and the current code share each store, as in a half-upgraded fleet.
 
+mod crontabs;
 mod db;
 mod export;
 mod http;
@@ -102,6 +103,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     let has_idempotency = has_service && store.has_queue() && store != Store::Zookeeper;
     let has_jobs = first.min(second) >= Version::V0_1_2;
     let has_attempts = first.min(second) >= Version::V0_1_3;
+    let has_named_crontabs = first.min(second) >= Version::V0_1_5;
     let label = |what: &str| format!("{what}, {} then {}", first.name(), second.name());
     let mut cases = Vec::new();
     let mut add = |what: &str, is_supported: bool, body: fn(&Sandbox, Version, Version)| {
@@ -116,6 +118,7 @@ fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
     add("history", has_ledger, history);
     add("list of jobs", has_jobs, list_of_jobs);
     add("attempts", has_attempts, attempts);
+    add("scheduler, deployment of a named crontab", has_named_crontabs, crontabs::deployment);
     add("export", has_jobs && store.has_transfers(), export::ticket);
     add("library holder", true, library::holder);
     add("library ticket", true, library::ticket);

@@ -101,3 +101,19 @@ impl fmt::Debug for Handle {
         f.debug_struct("Handle").field("token", &self.token).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Release 0.1.4 has issued this handle. Do not change it.
+    #[test]
+    fn the_handle_of_an_older_versions_call_needs_no_digest() {
+        let text = "v1.nhKNquoxbOHrzIxUWNiazQ.1798866820090006.eyJvbmNlIjoiZG9uZSIsImlzX2tleSI6ZmFsc2UsInR6IjoiVVRDI\
+            iwiYXQiOjE3OTg4NjY4MjAwNzMzNjIsImtlZXBfbXMiOjE3MjgwMDAwMCwiaWRlbXBvdGVudCI6eyJmaW5nZXJwcmludCI6I\
+            mU0MmNjOWEyNjkxOTQ4OGQ3YzViN2JlZDM4YWVjZDljM2JhMzRiZjg4YmQ5ZThlMTAwYzhlZmIwNzQ5MGE5MGYifX0";
+        let handle = Handle::decode(text).unwrap();
+        assert!(handle.is_job() && handle.idempotent.is_some());
+        assert!(!handle.is_for_other_lock(&Leasehold::memory(), &LockName::parse("charge:http").unwrap()));
+    }
+}

@@ -114,3 +114,26 @@ fn describe(event: Event, job: &JobStatus) -> String {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Release 0.1.5 has sent these keys. `crates/cli/tests/compat` pins the notifications that come within seconds.
+    #[test]
+    fn released_notifications_of_an_outage_keep_their_keys() {
+        let client = Leasehold::memory();
+        let outage =
+            Outage { since: 1_798_761_600_000_000, error: "refused".to_owned(), ..Outage::default() };
+        for (change, event) in [(Change::Down, "store_down"), (Change::Up, "store_up")] {
+            let message = Message::of_outage(&client, change, &outage);
+            let released = json!({
+                "v": 1, "id": message.id, "event": event, "namespace": "", "store": client.store(),
+                "server": client.owner().id(), "since": "2027-01-01T00:00:00Z", "error": "refused",
+            });
+            for (key, value) in released.as_object().unwrap() {
+                assert_eq!(&message.json[key], value, "{key} of {event}");
+            }
+        }
+    }
+}

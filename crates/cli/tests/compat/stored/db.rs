@@ -3,7 +3,9 @@
 //! The user's database is on the store's own server if that is PostgreSQL or MariaDB, and otherwise in SQLite.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
+use leasehold::backend::MarkerKind;
 use leasehold::db::{Database as _, done_table, fence_table};
 use leasehold::{Code, Job, JobOutcome, JobRun, Leasehold, Skip};
 use serde_json::Value;
@@ -11,6 +13,8 @@ use serde_json::Value;
 use super::{COUNTER, Store, TIMEOUT, Target, block_on};
 use crate::database::UserDatabase;
 use crate::fixture::Kind;
+use crate::markers;
+use crate::version::Version;
 
 /// The second is not the name of a lock, so its row has a hash.
 const KEYS: [&str; 2] = ["charge:17", "charge: 17/ä"];
@@ -18,6 +22,10 @@ const FINGERPRINT: &str = "49.90";
 /// A row stores it in ASCII.
 const RECEIPT: &str = "reçu '17' \u{1F9FE}";
 const REPEATED: &str = "repeated";
+/// The key of a call that is remembered for ever. Dumps have this since 0.1.5.
+const FOREVER: &str = "db:forever";
+const FORGOTTEN_FOREVER: &str = "lh:forgot:18468b9bcffef986";
+const DECADES: Duration = Duration::from_secs(40 * 365 * 86_400);
 
 fn open(store: &Store) -> UserDatabase {
     match store.target {
@@ -84,6 +92,9 @@ pub(super) fn record(store: &Store) -> Value {
         for key in ["db:marked", "db:forgotten"] {
             call(&client, &mut database, key, RECEIPT).await;
         }
+        let forever = client.idempotent(FOREVER).fingerprint(FINGERPRINT).remember_forever();
+        let run = forever.run_in(&mut database, async |_, _| Ok::<_, Infallible>(RECEIPT.to_owned()));
+        Box::pin(run).await.unwrap().unwrap();
         assert!(client.idempotent("db:forgotten").forget().await.unwrap());
         client.close().await.unwrap();
     });
@@ -92,7 +103,7 @@ pub(super) fn record(store: &Store) -> Value {
     script.into()
 }
 
-pub(super) fn check(store: &Store, script: &Value) {
+pub(super) fn check(store: &Store, release: Version, script: &Value) {
     let mut database = open(store);
     for statement in script.as_array().unwrap() {
         database.run_script(statement.as_str().unwrap());
@@ -107,6 +118,22 @@ pub(super) fn check(store: &Store, script: &Value) {
         assert!(client.idempotent("db:marked").forget().await.unwrap());
         assert_eq!(call(&client, &mut database, "db:marked", REPEATED).await, REPEATED);
         client.close().await.unwrap();
+    });
+    if release >= Version::V0_1_5 {
+        check_forever(store, &mut database);
+    }
+}
+
+/// The call's marker lasts for a day, but the record of its `forget` must last as long as the row.
+fn check_forever(store: &Store, database: &mut UserDatabase) {
+    let client = store.client();
+    assert!(client.idempotent(FOREVER).forget().unwrap());
+    let forgotten = markers::only(&client, MarkerKind::Once, FORGOTTEN_FOREVER);
+    assert!(forgotten.lasting > DECADES, "{forgotten:?}");
+    block_on(async {
+        // This client does not see that record.
+        let client = Leasehold::connect("memory:").await.unwrap();
+        assert_eq!(call(&client, database, FOREVER, REPEATED).await, RECEIPT);
     });
 }
 

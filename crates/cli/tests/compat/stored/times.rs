@@ -8,8 +8,10 @@ use leasehold_testbed::wait;
 use regex::{Captures, Regex};
 
 const DAY: i64 = 86_400;
-/// A number is a time if it is this near to the recording. The marker of a past pause lasts for 100 days.
-const NEAR: SignedDuration = SignedDuration::from_secs(200 * DAY);
+/// A number is a time if it is at most this long before the recording.
+const EARLIEST: SignedDuration = SignedDuration::from_secs(200 * DAY);
+/// Or this long after it. The marker of a crontab's version lasts for 400 days.
+const LATEST: SignedDuration = SignedDuration::from_secs(500 * DAY);
 const PERIOD_KEYS: [&str; 4] = ["%Y-%m-%dT%H", "%Y-%m-%d", "%Y-%m", "%G-W%V"];
 
 /// Matches a period key or a number. It also matches the end of an epoch, which is an id and must keep its time.
@@ -35,7 +37,7 @@ fn day(time: Timestamp) -> i64 {
 /// Moves the timestamps and period keys in a dump, as if it had been written at `now`.
 pub(super) fn shift(dump: &str, recorded: Timestamp, now: Timestamp) -> String {
     let keys = PERIOD_KEYS.map(|format| [recorded, now].map(|time| time.strftime(format).to_string()));
-    let near = recorded - NEAR..recorded + NEAR;
+    let near = recorded - EARLIEST..recorded + LATEST;
     let shifted =
         TOKEN.replace_all(dump, |found: &Captures<'_>| match keys.iter().find(|[old, _]| *old == found[0]) {
             Some([_, new]) => new.clone(),

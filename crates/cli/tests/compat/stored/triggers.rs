@@ -16,7 +16,7 @@ const PLAIN: &str = "echo-c7aec8b054";
 const HOURLY: [&str; 4] = ["--once", "0 * * * *", "--tz", "UTC"];
 const OPEN_FIRING: &str = "2020-01-01";
 /// A Friday.
-const CLOSED_FIRING: &str = "2021-01-01";
+pub(super) const CLOSED_FIRING: &str = "2021-01-01";
 
 /// `weekdays` are those of the job `edited`.
 fn crontab(weekdays: &str) -> String {
@@ -27,11 +27,11 @@ fn crontab(weekdays: &str) -> String {
     )
 }
 
-fn trigger(store: &Store, args: &[&str]) -> Process {
+pub(super) fn trigger(store: &Store, args: &[&str]) -> Process {
     Process::spawn(&mut store.leasehold(&[&["trigger", "--json"], args].concat()))
 }
 
-fn answer(trigger: Process) -> Value {
+pub(super) fn answer(trigger: Process) -> Value {
     let finished = trigger.wait();
     assert_eq!(finished.code, Some(0), "{finished:?}");
     serde_json::from_str(&finished.stdout).unwrap()
