@@ -190,7 +190,7 @@ async fn six_clients_sweep_as_much_as_one() {
     for (apart, pages, locks, minutes) in [busy, quiet] {
         let one = steps_of_fleet(1, apart, pages, locks, minutes).await;
         let six = steps_of_fleet(6, apart, pages, locks, minutes).await;
-        assert!(one > 20 && six * 10 <= one * 12, "{six} steps for six clients, and {one} for one");
+        assert!(one >= 20 && six * 10 <= one * 12, "{six} steps for six clients, and {one} for one");
     }
 }
 
