@@ -264,11 +264,13 @@ fn check(release: Version, target: Target) {
         attempts::check_limit(&store);
         output::check(&store);
         sharers::check(&store);
-        triggers::check(&store);
     }
     if release >= Version::V0_1_5 {
-        crontabs::check(&store);
         entries::check(&store);
+        // Both checks wait five seconds for a scheduler, so they overlap.
+        crontabs::check(&store, || triggers::check(&store));
+    } else if release == Version::V0_1_4 {
+        triggers::check(&store);
     }
     if release >= Version::V0_1_2 {
         let webhook = Webhook::start();

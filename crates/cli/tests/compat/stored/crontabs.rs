@@ -67,7 +67,8 @@ pub(super) fn record(store: &Store) {
     assert!(is_listed(store, REMOVED));
 }
 
-pub(super) fn check(store: &Store) {
+/// `meanwhile` runs while a scheduler with a third version answers a trigger.
+pub(super) fn check(store: &Store, meanwhile: impl FnOnce()) {
     let kept = || json_lines(store, &[&["jobs", KEPT], &NAMESPACE[..]].concat());
     let summary = |jobs: Vec<Value>| jobs.iter().map(|job| json!([job["name"], job["origin"]])).collect();
     let recorded: Vec<_> = summary(kept());
@@ -82,6 +83,7 @@ pub(super) fn check(store: &Store) {
     // A request that is already there is answered at the scheduler's first read.
     wait::until("the request is listed", || requests() > recorded_requests);
     let scheduler = start_version(store, "current", "MON-FRI");
+    meanwhile();
     let repeated = answer(repeated);
     assert_eq!(json!([repeated["request"], repeated["succeeded"]]), json!([null, true]));
 
