@@ -38,15 +38,29 @@ pub(crate) fn warn_about_fallback(config: &Config, choice: &StoreChoice, printer
 
 /// Builds a command line for a hint: `words`, plus the flags that select the same store and names.
 pub(crate) fn command(global: &Global, words: &[&str]) -> String {
-    let config = global.config.as_ref().map(|path| path.to_string_lossy());
-    let flags = [
-        ("--store", global.store.as_deref()),
-        ("--namespace", global.namespace.as_deref()),
-        ("--config", config.as_deref()),
-    ];
-    let flags = flags.into_iter().filter_map(|(flag, value)| Some([flag, value?])).flatten();
-    let line = ["leasehold"].into_iter().chain(words.iter().copied()).chain(flags);
-    format::command_line(line.chain(global.raw_name.then_some("--raw-name")).map(OsStr::new))
+    let mut line = vec!["leasehold"];
+    line.extend(words);
+    if let Some(store) = &global.store {
+        line.extend(["--store", store]);
+    }
+    let namespace_flags = namespace_flags(global);
+    line.extend(namespace_flags.iter().map(String::as_str));
+    if global.raw_name {
+        line.push("--raw-name");
+    }
+    format::command_line(line.into_iter().map(OsStr::new))
+}
+
+/// Returns the flags that have chosen the namespace, directly or through a configuration file.
+pub(crate) fn namespace_flags(global: &Global) -> Vec<String> {
+    let mut flags = Vec::new();
+    if let Some(namespace) = &global.namespace {
+        flags.extend(["--namespace".to_owned(), namespace.clone()]);
+    }
+    if let Some(config) = &global.config {
+        flags.extend(["--config".to_owned(), config.to_string_lossy().into_owned()]);
+    }
+    flags
 }
 
 /// Sets the log destination from the flag or the environment. Commands that take a lock apply the config

@@ -69,6 +69,8 @@ pub(crate) struct Plan {
     pub(crate) at_most: Option<Duration>,
     pub(crate) note: Note,
     pub(crate) store: StoreChoice,
+    /// The flags besides `--store` that a hint's command needs to find the same lock.
+    namespace_flags: Vec<String>,
     pub(crate) options: Options,
 }
 
@@ -188,6 +190,7 @@ impl Plan {
         }
         Ok(Self {
             store,
+            namespace_flags: settings::namespace_flags(global),
             // `--busy replace` implies waiting for the lock.
             wait: options.job.wait.or((busy == OnBusy::Replace).then_some(Wait::Forever)),
             // Shared locks are always fair. Otherwise a stream of readers would starve a waiting writer.
@@ -299,6 +302,7 @@ impl Plan {
         if matches!(store.origin, Origin::Flag(_)) {
             argv.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }
+        argv.extend(self.namespace_flags.iter().cloned());
         argv.push(name.to_string());
         if LockName::parse_plain(name.as_str()).is_err() {
             argv.push("--raw-name".to_owned());

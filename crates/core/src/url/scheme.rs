@@ -131,8 +131,8 @@ schemes! {
     /// PostgreSQL.
     Postgres "postgres" Hosts [
         "schema", "layout", "sslmode", "sslrootcert", "application_name", "options", "host", "password_file",
-        "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "passfile", "server_name",
-        "tls_verify", "few_connections",
+        "timeout", "sslcert", "sslkey", "channel_binding", "connect_timeout", "few_connections", "server_name",
+        "tls_verify", "passfile",
         // Other clients' spellings.
         "ca", "cert", "key", "ssl", "sslaccept", "sslfactory", "channelBinding", "gssencmode", "gssEncMode",
         "sslnegotiation", "ApplicationName", "currentSchema", "search_path", "schema_search_path",

@@ -76,6 +76,8 @@ pub fn invalid_option(name: &str, value: &str, help: &str) -> UrlError {
 pub fn connect_timeout(url: &StoreUrl, timeout: Duration) -> Result<Duration, UrlError> {
     let Some(value) = url.options.get("connect_timeout") else { return Ok(timeout) };
     let help = "write whole seconds, such as connect_timeout=10";
-    let seconds = value.parse().map_err(|_| invalid_option("connect_timeout", value, help))?;
+    // Other clients take a bare number, and Leasehold's other options a unit.
+    let seconds = value.strip_suffix('s').unwrap_or(value);
+    let seconds = seconds.parse().map_err(|_| invalid_option("connect_timeout", value, help))?;
     Ok(Duration::from_secs(seconds).min(MAX_CONNECT_TIMEOUT).max(timeout))
 }

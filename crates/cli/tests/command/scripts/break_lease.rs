@@ -62,4 +62,7 @@ fn hints_carry_the_store_and_namespace_on_sqlite() {
     ] {
         expect(&run(&fixture, &format!("{flags} {line}")), 75, &format!("leasehold {hint} {flags}"));
     }
+    let job = format!("{flags} -v run job --once daily -- true");
+    expect(&run(&fixture, &job), 0, "");
+    expect(&run(&fixture, &job), 0, &format!("leasehold forget {flags} job --once daily"));
 }

@@ -98,7 +98,10 @@ pub(super) fn classify(message: &str) -> Option<Failure> {
         return Some(Failure::new(StoreErrorKind::Denied, message).help(help));
     }
     // Pgpool-II says no more than this for a wrong password.
-    if text == "authentication failed" || is_among(REFUSALS) {
+    let is_wrong_password = text == "authentication failed";
+    // PgBouncer passes on its server's text, but not its SQLSTATE.
+    let is_missing = is_among(&["database \"", "role \""]) && text.contains("\" does not exist");
+    if is_wrong_password || is_missing || is_among(REFUSALS) {
         let help =
             "check user, password, database and sslmode= in the URL against the pooler's configuration";
         return Some(Failure::new(StoreErrorKind::Denied, message).help(help));
@@ -141,16 +144,12 @@ mod tests {
             "SASL authentication failed",
             "authentication failed",
             "server login has been failing, cached error: password authentication failed for user \"locks\"",
+            "server login has been failing, cached error: database \"x\" does not exist (server_login_retry)",
             "Tenant or user not found",
         ] {
             assert_eq!(code(refusal), Some(Code::DENIED), "{refusal}");
         }
-        // Either may be an outage or a wrong setting.
-        for unknown in [
-            "backend authentication failed",
-            "server login has been failing, cached error: database \"x\" does not exist (server_login_retry)",
-        ] {
-            assert_eq!(code(unknown), None, "{unknown}");
-        }
+        // Pgpool-II says this for a wrong password, and also while its server is starting.
+        assert_eq!(code("backend authentication failed"), None);
     }
 }

@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn calls_get_more_time_only_during_a_long_login_and_just_after_it() {
-        let logins = logins("?connect_timeout=30");
+        let logins = logins("?connect_timeout=30s");
         let extra = |now| logins.extra_time(at(now)).as_secs();
         assert_eq!(extra(0), 0);
         let login = logins.begin(at(0));
