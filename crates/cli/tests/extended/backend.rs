@@ -40,6 +40,8 @@ impl Store {
 
 pub(crate) struct Backend {
     pub(crate) store: Store,
+    /// Whether clients of MySQL turn TLS off. Its user must have logged in once with TLS.
+    pub(crate) is_unencrypted: bool,
     servers: Servers,
 }
 
@@ -72,7 +74,7 @@ impl Backend {
             Store::Kubernetes => Servers::Kubernetes(Box::new(or_skip(Kubernetes::start())?)),
             Store::MongoDb => Servers::MongoDb(or_skip(MongoDb::one_member())?),
         };
-        Some(Self { store, servers })
+        Some(Self { store, is_unencrypted: false, servers })
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
@@ -98,6 +100,7 @@ impl Backend {
             Store::Redlock => {
                 nodes::url(addresses.iter().map(ToString::to_string), "?restart_delay=0s&node_timeout=1s")
             }
+            Store::MySql if self.is_unencrypted => url + "?ssl-mode=disabled",
             Store::Redisson => url + "?layout=redisson",
             Store::RedissonFenced => url + "?layout=redisson-fenced",
             Store::Sqlite

@@ -25,9 +25,11 @@ pub(crate) fn run(store: Store, work: Work, phases: &[Phase], faults: &[Fault]) 
     if !tools::has("flock") {
         return;
     }
-    let Some(backend) = Backend::start(store) else { return };
+    let Some(mut backend) = Backend::start(store) else { return };
     // The first run creates the tables and loads the scripts.
     Sandbox::new(&backend, "setup").spawn("run NAME --once key --timeout 50s -- true").exits(0);
+    // The proxy cannot put an error into an encrypted connection.
+    backend.is_unencrypted = faults.iter().any(|fault| matches!(fault, Fault::UnknownError(_)));
 
     let sweep = Arc::new(Sweep { work, starting: Mutex::new(()), fired: 0.into(), missed: 0.into() });
     let sandbox = Sandbox::new(&backend, "count");
