@@ -108,6 +108,14 @@ impl Error {
         matches!(self, Self::Store(error) if error.code == Code::UNRECOGNIZED)
     }
 
+    /// Returns whether the store may be down, as opposed to having refused the request for a known reason.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_outage(&self) -> bool {
+        self.is_unrecognized()
+            || matches!(self, Self::Store(error) if error.kind == StoreErrorKind::Unavailable)
+    }
+
     /// Returns whether the store serves no requests just now: it is unreachable, or an
     /// [unrecognized](Self::is_unrecognized) error has cut off a client that had logged in before.
     #[doc(hidden)]

@@ -11,7 +11,6 @@ use std::time::Duration;
 use leasehold::bindings::IgnorePoison as _;
 use leasehold::{BootTime, Clock, Error};
 
-use crate::context::connect::is_down;
 use crate::sys::os;
 
 /// A store that sends nothing for this long counts as silent, unless it is known to be slow.
@@ -56,7 +55,7 @@ pub(crate) fn observe(took: Duration, error: Option<&Error>) {
                 abandoned: false,
             };
         }
-        Some(error) if is_down(error) || error.is_unrecognized() => activity().error = Some(error.clone()),
+        Some(error) if error.may_be_outage() => activity().error = Some(error.clone()),
         Some(_) => {}
     }
 }

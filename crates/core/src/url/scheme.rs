@@ -157,7 +157,9 @@ impl Scheme {
     }
 
     /// Returns whether the store is a SQL server.
-    pub(super) const fn is_sql(self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_sql(self) -> bool {
         matches!(self, Self::Postgres | Self::Mysql | Self::Mariadb)
     }
 

@@ -223,11 +223,6 @@ fn token_of(key: &str) -> Option<Token> {
     Token::new(key.split_once('.')?.0.parse().ok()?)
 }
 
-/// Returns whether a failed write is worth repeating, as opposed to refused.
-fn is_outage(error: &Error) -> bool {
-    error.is_interruption() || error.is_unrecognized()
-}
-
 /// The announcements and intents of one lock.
 #[derive(Debug, Clone)]
 struct Markers {
@@ -265,7 +260,7 @@ impl Markers {
             age: Duration::ZERO,
         };
         match self.client.read_ledger(Exchange(marker)).await {
-            Err(error) if !is_outage(&error) => Ok(Exchanged { written: Err(error), keys: Vec::new() }),
+            Err(error) if !error.may_be_outage() => Ok(Exchanged { written: Err(error), keys: Vec::new() }),
             exchanged => exchanged,
         }
     }
@@ -312,7 +307,7 @@ impl AsyncLedger<Exchanged> for Exchange {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Exchanged>> {
         Box::pin(async move {
             let written = match ledger.mark(&self.0).await {
-                Err(error) if is_outage(&error) => return Err(error),
+                Err(error) if error.may_be_outage() => return Err(error),
                 written => written.map(drop),
             };
             Ok(Exchanged { written, keys: Keys(self.0.name).run(ledger).await? })

@@ -14,7 +14,7 @@ impl Breaker<'_> {
     /// Fails if an open transaction keeps everyone from a lock that looks free. Reading the lock does not show that.
     pub(super) async fn check_row_is_free(&self) -> Result<(), Failure> {
         let Self { client, name, .. } = self;
-        if !matches!(self.scheme, Scheme::Postgres | Scheme::Mysql | Scheme::Mariadb) {
+        if !self.scheme.is_sql() {
             return Ok(());
         }
         // This process has started no cooldown, so the request only waits for the row.

@@ -31,7 +31,7 @@ impl Run<'_> {
 
     /// Counts the shared timeout as spent if `error` is an outage, which has taken one timeout already.
     pub(super) fn note_failure(&self, error: &Error) {
-        if error.is_interruption() || error.is_unrecognized() {
+        if error.may_be_outage() {
             self.cleanup_deadline.set(Some(self.clock.now()));
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use leasehold_core::{
     BootTime, Busy, Claim, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op, Release,
-    ReleaseMode, Renew, Result, State, StoreErrorKind, UnlessMarked,
+    ReleaseMode, Renew, Result, State, UnlessMarked,
 };
 use tokio::sync::oneshot;
 
@@ -101,8 +101,7 @@ pub(crate) fn report_claim(
 }
 
 fn is_refusal(error: &Error) -> bool {
-    let is_outage = matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Unavailable);
-    !is_outage && !error.is_unrecognized() && !error.outcome_unknown()
+    !error.may_be_outage() && !error.outcome_unknown()
 }
 
 /// The channels of [`release`].
