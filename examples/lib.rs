@@ -20,7 +20,7 @@ mod jobs {}
 mod idempotent {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/reference/older-apis.md")]
+#[doc = include_str!("../OLDER_VERSIONS.md")]
 mod older_apis {}
 
 #[cfg(doctest)]

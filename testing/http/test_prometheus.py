@@ -35,7 +35,7 @@ def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli):
 
     text = scrape(server, 'job="report"')
     promtool("check", "metrics", stdin=text)
-    documented = set(re.findall(r"leasehold_\w+", (DIRECTORY / "metrics.md").read_text() + RULES.read_text()))
+    documented = set(re.findall(r"leasehold_\w+", (DIRECTORY / "../reference/metrics.md").read_text() + RULES.read_text()))
     assert documented == set(re.findall(r"^# TYPE (\w+)", text, re.MULTILINE))
 
 
@@ -53,7 +53,7 @@ def test_scrape_configuration_and_rules_are_valid(tmp_path):
     secret, config = tmp_path / "secret", tmp_path / "prometheus.yml"
     secret.touch()
     paths = {"/etc/prometheus/leasehold.secret": secret, "alerts.yml": RULES}
-    config.write_text(adapt(block("yaml", page="metrics.md"), paths))
+    config.write_text(adapt(block("yaml", page="../reference/metrics.md"), paths))
     promtool("check", "config", config)
     promtool("check", "rules", "--lint-fatal", RULES)
 

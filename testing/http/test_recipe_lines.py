@@ -507,7 +507,7 @@ def test_a_replacement_for_flock_never_exits_with_0_without_its_command(tmp_path
         cut_off(trial)
         trial.expect(trial.start(), UNAVAILABLE, "start", "done")
 
-    commands = commands_in(code_of((GUIDES / "migrating.md").read_text()))
+    commands = commands_in(code_of((GUIDES / "../migrating/README.md").read_text()))
     lines = [Line("migrating.md", text.replace("CMD", "./report")) for text in commands if text.endswith("-- CMD")]
     assert len(lines) >= 4
     run_together(dict.fromkeys(lines, check), tmp_path)

@@ -45,7 +45,7 @@ class Prometheus:
             "/etc/prometheus/leasehold.secret": secret,
             '"10.0.0.11:7070", "10.0.0.12:7070"': f'"127.0.0.1:{target}"',
         }
-        scrape = adapt(block("yaml", page="metrics.md"), places)
+        scrape = adapt(block("yaml", page="../reference/metrics.md"), places)
         config.write_text(f"global: {{scrape_interval: 10s, evaluation_interval: 2s}}\n{scrape}")
         self._port = cleanup.enter_context(reserved_port())
         flags = [f"--config.file={config}", f"--storage.tsdb.path={directory / 'data'}"]

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: benchmarks Leasehold and other libraries, and writes `docs/bench`.
+//! `cargo xtask bench`: benchmarks Leasehold and other libraries, and writes `testing/bench`.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::Result;
 use crate::job::{Job, run_job};
 
-pub(crate) const SPEED: &str = "docs/bench/README.md";
+pub(crate) const SPEED: &str = "testing/bench/README.md";
 /// What every run builds, whichever parts it has. The selected packages decide the features of dependencies, so another
 /// selection would compile nearly everything again.
 const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-node leasehold-python";

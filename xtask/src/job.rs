@@ -28,7 +28,7 @@ pub(crate) const DURATION_LABEL: &str = "seconds after the build: ";
 /// The duration in seconds, the seed and the `--only` filters.
 type Options<'a> = (Option<u64>, Option<u64>, &'a [String]);
 
-/// Runs a job and logs its output. Updates its row in `docs/proof.md`, if it has one.
+/// Runs a job and logs its output. Updates its row in `testing/RESULTS.md`, if it has one.
 pub(crate) fn run_job(
     name: &str,
     about: &str,
@@ -82,7 +82,7 @@ pub(crate) struct Job {
     pub(crate) only: Vec<String>,
     /// Commit, date, seed and machine.
     pub(crate) conditions: String,
-    /// Summary and failure lines, for the row in `docs/proof.md`.
+    /// Summary and failure lines, for the row in `testing/RESULTS.md`.
     summary: Vec<String>,
     /// The time spent on builds and downloads.
     setup_time: Cell<Duration>,
@@ -116,7 +116,7 @@ impl Job {
         self.reported_seconds.unwrap_or_else(|| elapsed.saturating_sub(self.setup_time.get()).as_secs())
     }
 
-    /// Writes this run's row in `docs/proof.md`.
+    /// Writes this run's row in `testing/RESULTS.md`.
     fn publish(&self, name: &str, elapsed: u64, passed: bool) -> Result<()> {
         // Other runs may be updating the page concurrently.
         let lock = File::create(self.workspace.target_directory.join("xtask/ledger.lock"))?;

@@ -1,6 +1,6 @@
-//! The result tables of `docs/proof.md`.
+//! The result tables of `testing/RESULTS.md`.
 
-pub(crate) const PAGE: &str = "docs/proof.md";
+pub(crate) const PAGE: &str = "testing/RESULTS.md";
 const LATEST_HEADING: &str = "## The last run of each proof";
 /// Rows under this heading are never replaced.
 const FAILED_HEADING: &str = "## Failed runs";

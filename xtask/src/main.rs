@@ -68,11 +68,11 @@ enum Command {
     Measure(measure::Args),
     /// Injects every known fault into a store, and reports the results
     Torture(torture::Args),
-    /// Runs every test that has a row in docs/proof.md
+    /// Runs every test that has a row in testing/RESULTS.md
     Nightly(nightly::Args),
-    /// Benchmarks Leasehold and other libraries, and writes docs/bench
+    /// Benchmarks Leasehold and other libraries, and writes testing/bench
     Bench(bench::Args),
-    /// Checks that docs/proof.md and docs/bench have every result
+    /// Checks that testing/RESULTS.md and testing/bench have every result
     ReleaseCheck,
     /// Builds archives, wheels, the jar and other packages
     Package(package::Args),

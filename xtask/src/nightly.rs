@@ -1,11 +1,11 @@
-//! `cargo xtask nightly`: runs every test that has a row in `docs/proof.md`, in turn.
+//! `cargo xtask nightly`: runs every test that has a row in `testing/RESULTS.md`, in turn.
 
 use std::process::Command;
 
 use crate::Result;
 use crate::ledger::{PROVEN, Proven};
 
-/// Runs every test that has a row in docs/proof.md; takes most of a night.
+/// Runs every test that has a row in testing/RESULTS.md; takes most of a night.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The random seed, to repeat a run

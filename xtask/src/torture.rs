@@ -26,7 +26,7 @@ pub(crate) struct Args {
     at_once: u32,
 }
 
-/// Returns the stores that have a torture row in `docs/proof.md`.
+/// Returns the stores that have a torture row in `testing/RESULTS.md`.
 fn stores() -> impl Iterator<Item = &'static str> {
     ledger::PROVEN.iter().filter_map(|proven| proven.name.strip_prefix("torture "))
 }

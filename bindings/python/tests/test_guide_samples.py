@@ -18,8 +18,8 @@ PAGES = [
     "docs/guide/python.md",
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
-    "docs/pitfalls.md",
-    "docs/reference/older-apis.md",
+    "docs/why.md",
+    "OLDER_VERSIONS.md",
 ]
 SAMPLE = re.compile(r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 SEPARATOR = "--- next sample ---"

@@ -16,7 +16,7 @@ CONTINUED = [
     "docs/guide/python.md",
     "docs/guide/jobs.md",
     "docs/guide/idempotent.md",
-    "docs/pitfalls.md",
+    "docs/why.md",
 ]
 """The pages whose samples form one program."""
 API = ["README.md", *CONTINUED]

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::ledger;
 
 /// Where runs write their results, which changes nothing that the next run tests.
-const RESULTS: [&str; 2] = [ledger::PAGE, "docs/bench"];
+const RESULTS: [&str; 3] = [ledger::PAGE, crate::bench::SPEED, "testing/bench/chart.svg"];
 
 /// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
@@ -64,8 +64,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         stdout_of(root, "git", &["init"]);
-        std::fs::create_dir_all(root.join("docs/bench")).unwrap();
-        for path in [ledger::PAGE, crate::bench::SPEED, "docs/bench/chart.svg"] {
+        std::fs::create_dir_all(root.join("testing/bench")).unwrap();
+        for path in [ledger::PAGE, crate::bench::SPEED, "testing/bench/chart.svg"] {
             std::fs::write(root.join(path), "").unwrap();
             stdout_of(root, "git", &["add", path]);
         }

@@ -3,7 +3,7 @@
 //!
 //! Implement [`Backend`] and [`Connection`], and pass the backend to [`Adapter::new`]. The adapter keeps each lock, each
 //! lock's markers and each lock's history in documents of its own format. It has the queue, tokens, expiry, retries on a
-//! conflict, timeouts and sweeping. `docs/guide/write-a-store.md` has a complete example.
+//! conflict, timeouts and sweeping. The crate's `README.md` has a complete example.
 //!
 //! # What this crate does not do
 //!

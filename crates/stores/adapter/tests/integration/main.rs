@@ -319,8 +319,6 @@ async fn oversized_markers_are_refused_and_history_stays_within_its_limit() {
 
 #[test]
 fn the_guide_shows_the_example() {
-    let guide =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/guide/write-a-store.md"))
-            .unwrap();
+    let guide = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")).unwrap();
     assert!(guide.contains(include_str!("../example/map.rs").split_once("\n\n").unwrap().1));
 }

@@ -56,7 +56,7 @@ class GuideTest {
     void theSamplesRun(@TempDir Path project) throws Exception {
         List<String> samples = new ArrayList<>(blocks("java.md", "java"));
         samples.addAll(blocks("jobs.md", "java"));
-        samples.addAll(blocks("../reference/older-apis.md", "java"));
+        samples.addAll(blocks("../../OLDER_VERSIONS.md", "java"));
         Path sources = Files.createDirectories(project.resolve("src/main/java"));
         Files.writeString(project.resolve("pom.xml"), POM.formatted(blocks("java.md", "xml").get(0)));
         Files.writeString(sources.resolve("Stock.java"), samples.get(0));
