@@ -1,6 +1,7 @@
-"""Runs the curl samples of docs/guide/http.md, and the Node and Go clients of examples/http."""
+"""Runs the curl samples of the HTTP guide and reference, and the Node and Go clients of examples/http."""
 
 import contextlib
+import json
 import os
 import re
 import signal
@@ -12,6 +13,7 @@ from guide import DEFAULT_URL, DIRECTORY, EXAMPLES, adapt, block, blocks
 from proxies import reserved_port
 from support import TIMEOUT, until
 
+REFERENCE = "../reference/http.md"
 LOCK = "/v1/locks/reports%2Fdaily"
 SECRET = "the-secret-of-this-test"
 AUTH = {"Authorization": f"Bearer {SECRET}"}
@@ -29,8 +31,8 @@ def running(*command, **variables):
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def shell(server, containing):
-    script = adapt(block("sh", containing), {DEFAULT_URL: server.url})
+def shell(server, containing, page="http.md"):
+    script = adapt(block("sh", containing, page), {DEFAULT_URL: server.url})
     return running("bash", "-e", "-o", "pipefail", "-c", script)
 
 
@@ -47,7 +49,7 @@ def state(server, path, headers=None):
 
 def test_curl_samples(serve):
     server = serve()
-    assert len(blocks("sh")) == 4, "run the new sample here"
+    assert len(blocks("sh") + blocks("sh", REFERENCE)) == 4, "run the new sample here"
 
     first = output(shell(server, "locks/demo"))
     assert first.startswith("held\n") and '"left_ms"' in first
@@ -55,17 +57,23 @@ def test_curl_samples(serve):
 
     assert output(shell(server, "once_key")) == "done\n"
 
-    token, repeated = output(shell(server, "Idempotency-Key")).split()
+    token, repeated = output(shell(server, "Idempotency-Key", REFERENCE)).split()
     assert int(token) == int(repeated)
 
-    with shell(server, "/hold"):
+    with shell(server, "/hold", REFERENCE):
         until(lambda: state(server, "/v1/locks/migration") == "held")
     until(lambda: state(server, "/v1/locks/migration") == "free")
 
 
+def test_a_grant_has_the_fields_that_the_guide_shows(serve):
+    grant = serve().request("POST", "/v1/locks/demo", {"ttl": "5m"}).json
+    for field, shown in json.loads(block("json")).items():
+        assert type(grant[field]) is type(shown), field
+
+
 def test_the_page_names_every_route_and_option(serve):
     api = serve().request("GET", "/openapi.json").json
-    page = (DIRECTORY / "http.md").read_text()
+    page = (DIRECTORY / REFERENCE).read_text()
     sections = {section.partition("\n")[0]: section for section in page.split("\n## ")}
 
     routes = {f"{method.upper()} {path}" for path, methods in api["paths"].items() for method in methods}

@@ -178,12 +178,11 @@ fn background_jobs_and_daemons_do_not_keep_the_lock() {
     }
 }
 
-/// Starts a sample of the guide's section on scripts, with `step` in place of its first step.
-fn start_sample(index: usize, step: &str) -> Scene {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guide/cli.md");
+/// Starts the sample script of a page of the manual, with `step` in place of its first step.
+fn start_sample(page: &str, step: &str) -> Scene {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
     let page = std::fs::read_to_string(page).unwrap();
-    let section = page.split_once("\n## Scripts\n").unwrap().1;
-    let sample = section.split("```sh\n").nth(index + 1).unwrap().split_once("```").unwrap().0;
+    let sample = page.split("```sh\n").nth(1).unwrap().split_once("```").unwrap().0;
     let first_step = sample.lines().find(|line| line.starts_with("echo \"step one")).unwrap();
     let env = Fixture::sqlite().initialized();
     env.write("step", STEP);
@@ -200,8 +199,8 @@ fn start_sample(index: usize, step: &str) -> Scene {
 #[test]
 fn the_samples_of_the_guide_keep_the_lock_for_a_step_that_outlives_the_shell() {
     let step = "sh -c 'trap \"\" TERM; . ./step'";
-    let mut whole = start_sample(0, &format!("echo $$ > shell; {step}"));
-    let mut part = [start_sample(1, step)];
+    let mut whole = start_sample("guide/cli.md", &format!("echo $$ > shell; {step}"));
+    let mut part = [start_sample("reference/running.md", step)];
     part[0].wait_for_step();
     part[0].script.signal("TERM");
     assert_steps_keep_the_lock(&mut part);
