@@ -5,7 +5,6 @@ import datetime
 import http.client
 import json
 import os
-import re
 import signal
 import socket
 import sqlite3
@@ -17,6 +16,7 @@ from urllib.parse import urlsplit
 import celery
 import pytest
 from conftest import TIMEOUT, is_free, output, until
+from pages import FRAMEWORKS, block
 
 import leasehold
 
@@ -112,8 +112,7 @@ def interrupted_report(start, name, tmp_path, monkeypatch):
     monkeypatch.setenv("CELERY_RESULT_BACKEND", broker)
     starts = tmp_path / "starts"
     starts.touch()
-    guide = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text()
-    [sample] = re.findall(r"^## Celery\n.*?^```python\n(.*?)^```", guide, re.DOTALL | re.MULTILINE)
+    sample = block(FRAMEWORKS, "Celery(")
     # Only the first start hangs.
     body = """import os, pathlib, time
     with open("starts", "a") as starts:

@@ -1,9 +1,8 @@
-"""Runs each sample of the guide to frameworks under its framework."""
+"""Runs each sample of the pages on frameworks and transactions under its framework."""
 
 import asyncio
 import contextlib
 import os
-import re
 import sqlite3
 import subprocess
 import sys
@@ -16,17 +15,27 @@ import psycopg
 import pytest
 import sqlalchemy.ext.asyncio
 from conftest import call_asgi, is_free, output, until
+from pages import FRAMEWORKS, block, blocks
 from relay import Relay
 from stores import url_of
 
 import leasehold
 
-# test_redis_frameworks.py runs the samples of the last section.
-GUIDE = (Path(__file__).parents[3] / "docs/guide/python-frameworks.md").read_text().partition("\n## redis-py\n")[0]
-SAMPLES = dict(re.findall(r"^## (\w+)\n.*?^```python\n(?!# )(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+SAMPLES = {
+    "FastAPI": block(FRAMEWORKS, "/ship"),
+    "dependency": block(FRAMEWORKS, "Depends(import_lease)"),
+    "lifespan": block(FRAMEWORKS, "def lifespan"),
+    "Celery": block(FRAMEWORKS, "Celery("),
+    "Django": block(FRAMEWORKS, "HttpRequest"),
+    "SQLAlchemy": block(FRAMEWORKS, "AsyncSession"),
+    "psycopg": block(FRAMEWORKS, "import psycopg"),
+}
 # The samples that begin with the name of their file.
-FILES = dict(re.findall(r"^```python\n# (\S+)\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
-FASTAPI_COMMANDS, DJANGO_COMMANDS = re.findall(r"^```console\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
+FILES = {
+    file: block(FRAMEWORKS, f"# {file}\n") for file in ["main.py", "test_main.py", "shop/models.py", "shop/tests.py"]
+}
+FASTAPI_COMMANDS = block(FRAMEWORKS, "alembic", "console") + block(FRAMEWORKS, "pytest", "console")
+DJANGO_COMMANDS = block(FRAMEWORKS, "manage.py", "console")
 
 
 @pytest.fixture(autouse=True)
@@ -51,9 +60,8 @@ def load(section):
 
 
 def test_every_sample_is_tested():
-    assert list(SAMPLES) == ["FastAPI", "Celery", "Django", "SQLAlchemy"]
-    assert list(FILES) == ["main.py", "test_main.py", "shop/models.py", "shop/tests.py"]
-    assert GUIDE.count("```python") == len(SAMPLES) + len(FILES)
+    published = [code for page in FRAMEWORKS for code in blocks(page)]
+    assert sorted(published) == sorted([*SAMPLES.values(), *FILES.values()])
 
 
 @pytest.fixture
@@ -117,10 +125,11 @@ def test_a_new_django_project(project):
 
 
 def test_fastapi(client):
-    app = load("FastAPI").app
+    shipping, importing = load("FastAPI").app, load("dependency").app
+    requests = [(shipping, "/orders/17/ship"), (shipping, "/orders/18/ship"), (importing, "/import")]
 
     def statuses():
-        return [asyncio.run(call_asgi(app, path))[0] for path in ["/orders/17/ship", "/orders/18/ship", "/import"]]
+        return [asyncio.run(call_asgi(app, path))[0] for app, path in requests]
 
     with client.lock_all("order:17", "import"):
         assert statuses() == [503, 200, 409]
@@ -129,8 +138,8 @@ def test_fastapi(client):
 
 @pytest.mark.parametrize("state", ["leading", "waiting", "elected unawares"])
 def test_fastapi_leaves_the_election_before_its_lifespan_ends(state, name, monkeypatch, capsys):
-    sample = SAMPLES["FastAPI"].replace('"indexer"', repr(name)).replace('sleep("5s")', 'sleep("10ms")')
-    monkeypatch.setitem(SAMPLES, "FastAPI", sample)
+    sample = SAMPLES["lifespan"].replace('"indexer"', repr(name)).replace('sleep("5s")', 'sleep("10ms")')
+    monkeypatch.setitem(SAMPLES, "lifespan", sample)
 
     async def serve(app):
         rival = other.lock(name).acquire()
@@ -149,7 +158,7 @@ def test_fastapi_leaves_the_election_before_its_lifespan_ends(state, name, monke
 
     with Relay(url_of("redis")) as relay, leasehold.connect(url_of("redis")) as other:
         monkeypatch.setenv("LEASEHOLD_STORE", relay.url)
-        asyncio.run(serve(load("FastAPI").app))
+        asyncio.run(serve(load("lifespan").app))
 
 
 @pytest.mark.full
@@ -192,3 +201,30 @@ def test_sqlalchemy(shop, caplog):
 
     asyncio.run(main())
     assert not caplog.records
+
+
+@pytest.mark.parametrize("empty_database", ["postgres"], indirect=True)
+def test_psycopg(empty_database):
+    async def main():
+        refund = load("psycopg").refund
+        async with await psycopg.AsyncConnection.connect(empty_database.replace("+psycopg", "")) as db:
+            await db.execute(leasehold.done_table("postgres"))
+            await db.execute("CREATE TABLE payment (order_id integer, cents integer)")
+            await db.commit()
+            for _ in range(2):
+                await refund(db, 17, 4990)
+            return await (await db.execute("SELECT * FROM payment")).fetchall()
+
+    assert asyncio.run(main()) == [(17, -4990)]
+
+
+def test_a_lock_inside_a_call_with_sqlite3(client, shop):
+    @client.idempotent(lambda key: f"deposit:{key}", db=lambda db: db, remember="forever")
+    def deposit(db, key):
+        with client.lock("account:17", db=db):
+            [balance] = db.execute("SELECT balance FROM account").fetchone()
+            db.execute("UPDATE account SET balance = ?", (balance + 1,))
+        return balance + 1
+
+    with contextlib.closing(sqlite3.connect(shop)) as db:
+        assert deposit(db, "a") == deposit(db, "a") == 1

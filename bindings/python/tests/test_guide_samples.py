@@ -7,20 +7,12 @@ and may print others too.
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from conftest import TIMEOUT
+from pages import CONTINUED, ROOT
 
-ROOT = Path(__file__).parents[3]
-PAGES = [
-    "README.md",
-    "docs/guide/python.md",
-    "docs/guide/jobs.md",
-    "docs/guide/idempotent.md",
-    "docs/why.md",
-    "OLDER_VERSIONS.md",
-]
+PAGES = ["README.md", "OLDER_VERSIONS.md", *CONTINUED]
 SAMPLE = re.compile(r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 SEPARATOR = "--- next sample ---"
 

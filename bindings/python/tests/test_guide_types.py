@@ -8,24 +8,17 @@ import sys
 from pathlib import Path
 
 import pytest
+from pages import CONTINUED, FRAMEWORKS, REDIS_PY, blocks
 
 import leasehold
 
-ROOT = Path(__file__).parents[3]
-CONTINUED = [
-    "docs/guide/python.md",
-    "docs/guide/jobs.md",
-    "docs/guide/idempotent.md",
-    "docs/why.md",
-]
-"""The pages whose samples form one program."""
 API = ["README.md", *CONTINUED]
-LIBRARIES = ["docs/guide/python-frameworks.md"]
+LIBRARIES = [*FRAMEWORKS, REDIS_PY]
 CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict", "--explicit-package-bases"]}
 
 
 def programs(page: str) -> list[str]:
-    samples = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+    samples = blocks(page)
     assert samples
     return ["\n".join(samples)] if page in CONTINUED else samples
 

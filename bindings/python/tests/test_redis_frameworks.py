@@ -1,15 +1,11 @@
-"""Runs the guide's samples of `leasehold.redis`, with the real django-redis and RedBeat."""
-
-import re
-from pathlib import Path
+"""Runs the manual's samples of `leasehold.redis`, with the real django-redis and RedBeat."""
 
 import pytest
 import redis_servers
+from pages import REDIS_PY, block, blocks
 from redis_servers import HOST
 
 r, script, server = redis_servers.r, redis_servers.script, redis_servers.server
-
-PAGE = Path(__file__).parents[3] / "docs/guide/python-frameworks.md"
 
 
 @pytest.fixture
@@ -17,10 +13,13 @@ def sample(server, r):
     """Returns the one sample that contains a text."""
 
     def find(text):
-        (found,) = [code for code in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL) if text in code]
-        return found.replace("localhost", HOST).replace("6379", str(server.port))
+        return block([REDIS_PY], text).replace("localhost", HOST).replace("6379", str(server.port))
 
     return find
+
+
+def test_every_sample_is_tested():
+    assert len(blocks(REDIS_PY)) == 5
 
 
 @pytest.mark.parametrize("text", ["lock_class=CompatLock) as lock:  #", "asyncio.run", "do_release"])
