@@ -16,7 +16,7 @@ mod library {}
 mod jobs {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/guide/idempotent.md")]
+#[doc = include_str!("../docs/reference/idempotent.md")]
 mod idempotent {}
 
 #[cfg(doctest)]
@@ -24,5 +24,5 @@ mod idempotent {}
 mod older_apis {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/guide/fencing.md")]
-mod fencing {}
+#[doc = include_str!("../docs/reference/fenced-resources.md")]
+mod fenced_resources {}

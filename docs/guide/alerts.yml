@@ -1,4 +1,4 @@
-# Example Prometheus rules for `leasehold serve`. metrics.md has the scrape configuration that they expect.
+# Example Prometheus rules for `leasehold serve`. docs/reference/metrics.md has the scrape configuration that they expect.
 # `last_over_time` keeps an alert firing while a server restarts. Keep its range no longer than the rule's `for`.
 groups:
   - name: leasehold

@@ -217,7 +217,7 @@ def test_only_an_idempotent_acquire_with_the_right_gets_the_result(serve, cli, t
 
 def test_the_guide_s_sample_charges_once_and_leaves_no_history(serve):
     server = serve()
-    script = adapt(block("sh", "idempotent", "idempotent.md"), {DEFAULT_URL: server.url})
+    script = adapt(block("sh", "idempotent", "../reference/idempotent.md"), {DEFAULT_URL: server.url})
     command = ["env", "no_proxy=*", "bash", "-e", "-o", "pipefail", "-c", script]
     run = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
     assert run.stdout.split() == ['{"receipt":4711}']

@@ -1,4 +1,4 @@
-//! Decides whether `docs/guarantees.md` allows the work to start again after a success.
+//! Decides whether `docs/reference/job-guarantees.md` allows the work to start again after a success.
 //!
 //! It does not if the process that has succeeded lives, and reaches the store again no later than the others.
 
