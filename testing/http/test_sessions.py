@@ -178,8 +178,7 @@ def test_only_varying_details_may_differ() -> None:
     assert not has_lines(printed, ["exit 3", "report ..."])
 
 
-def test_the_scheduler_guide_has_the_unit_of_the_recipe() -> None:
-    [unit] = blocks("ini", "cron.md")
-    [recipe] = DIRECTORY.parent.glob("recipes/*/scheduler.service")
-    settings = {line for line in unit.splitlines() if not line.startswith("Environment=")}
-    assert settings <= set(recipe.read_text().splitlines())
+def test_the_crontab_guide_has_the_units_of_the_recipes() -> None:
+    for name, unit in zip(["scheduler", "alerts"], blocks("ini", "cron.md"), strict=True):
+        [recipe] = DIRECTORY.parent.glob(f"recipes/*/{name}.service")
+        assert set(unit.splitlines()) <= set(recipe.read_text().splitlines())

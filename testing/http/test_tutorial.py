@@ -1,4 +1,4 @@
-"""Runs docs/tutorial.md as a reader does: block by block, in one shell."""
+"""Runs the tutorial and the set-up of the crontab guide as a reader does: block by block, in one shell."""
 
 import contextlib
 import os
@@ -9,15 +9,16 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 import pytest
 from guide import DIRECTORY, adapt
 from proxies import reserved_port
-from stores import url_of
+from stores import own_store, url_of
 from support import TIMEOUT, Processes, until
 
-SIMULATION, REAL_SET_UP = (DIRECTORY.parent / "tutorial.md").read_text().split("\n## The real set-up\n")
+SIMULATION, REAL_SET_UP = (DIRECTORY.parent / "tutorial.md").read_text().split("\n## On real servers\n")
+CRONTAB_CHECK, CRONTAB_SET_UP = (DIRECTORY / "cron.md").read_text().split("\n## Connect each host to Redis\n")
 EXECUTABLE = Path(os.environ["LEASEHOLD_TEST_EXECUTABLE"])
 ANY_PORT = {"leasehold serve": "leasehold serve --listen 127.0.0.1:0"}
 DONE = "[end of block]"
@@ -114,27 +115,33 @@ def test_three_hosts_on_one_machine(terminal: Terminal, chat_port: int) -> None:
     assert terminal.attempts() == ["1", "1", "2", "1", "1"]
 
 
-def test_the_real_set_up(terminal: Terminal, chat_port: int, tmp_path: Path) -> None:
-    """The test stands in for cron, systemd and the user `app`."""
+def start_chat(terminal: Terminal, port: int) -> None:
+    chat, _ = adapt(simulation_block("chat.py"), {"7071": port}).split("leasehold serve")
+    terminal.run(chat)
+
+
+def settings_of(unit: str) -> dict[str, str]:
+    return dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
+
+
+def test_the_line_for_real_servers(terminal: Terminal, tmp_path: Path) -> None:
+    """The test stands in for cron and the user `app`."""
     postgres = urlsplit(url_of("postgres"))
     changes = {
-        **ANY_PORT,
-        "/etc/leasehold": tmp_path,
+        "/etc/leasehold": tmp_path / "etc",
         "@db-1": f"@{postgres.hostname}:{postgres.port}",
-        "https://hooks.slack.com": f"http://127.0.0.1:{chat_port}",
         "sudo -u app ": "",
         "-o app ": "",
         "-- /opt/app/report.sh": "--ttl 6s -- sh report.sh",
     }
-    sql, connect, crontab, secret, unit, fail, retire = (text for _, text in blocks(adapt(REAL_SET_UP, changes)))
-    chat, _ = adapt(simulation_block("chat.py"), {"7071": chat_port}).split("leasehold serve")
-    terminal.run(simulation_block("cat > report.sh") + chat)
-    terminal.run(f"unset LEASEHOLD_STORE; export LEASEHOLD_CONFIG={tmp_path}/config.toml")
-
+    sql, connect, crontab = (text for _, text in blocks(adapt(REAL_SET_UP, changes)))
+    terminal.run(simulation_block("cat > report.sh"))
     run_as_administrator(postgres.port, sql)
     terminal.run(connect)
 
-    _, command = crontab.strip().split("0 2 * * *  app  ")
+    _, store, scope, line = crontab.splitlines()
+    command = line.removeprefix("0 2 * * *")
+    terminal.run(f"export '{store}' '{scope}'")
     terminal.run(f"{command} web-1 600 & web1=$!")
     terminal.expect("web-1 starts attempt 1")
     terminal.run(f"{command} web-2 0 & web2=$!; {command} web-3 0 & web3=$!")
@@ -142,10 +149,52 @@ def test_the_real_set_up(terminal: Terminal, chat_port: int, tmp_path: Path) -> 
     terminal.expect("has sent the report")
     assert terminal.attempts() == ["1", "2"]
 
-    service = dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
-    terminal.run(f"{secret}env $(cat {service['EnvironmentFile']}) {service['ExecStart']} &")
-    terminal.expect("listening on")
-    terminal.run(fail)
-    terminal.expect("chat: job alert-test has failed on ...: exit 1")
+
+@pytest.fixture
+def own_redis() -> Iterator[str]:
+    """The crontab guide uses no namespace, so it would see the jobs of other tests in a shared store."""
+    with own_store("redis") as url:
+        yield url
+
+
+def test_a_crontab_on_three_hosts(own_redis: str, terminal: Terminal, chat_port: int, tmp_path: Path) -> None:
+    """The test stands in for systemd and the user `app`."""
+    redis = urlsplit(own_redis)
+    changes = {
+        **ANY_PORT,
+        "/etc/": f"{tmp_path}/",
+        "redis-1:6379": f"{redis.username}@{redis.hostname}:{redis.port}",
+        "your-redis-password": unquote(redis.password),
+        "https://hooks.slack.com": f"http://127.0.0.1:{chat_port}",
+        "/usr/bin/": "",
+        "sudo -u app ": "",
+        "-o app ": "",
+    }
+    samples = (text for _, text in blocks(adapt(CRONTAB_SET_UP, changes)))
+    connect, scheduler_unit, list_and_trigger, shown, secret, alerts_unit, fail, retire = samples
+    [(_, session)] = blocks(CRONTAB_CHECK)
+    crontab, _ = session.removeprefix("$ cat crontab\n").split("$ leasehold")
+    (tmp_path / "crontab.app").write_text(crontab + "0 0 1 1 *  exit 3\n")
+
+    terminal.run(f"export LEASEHOLD_CONFIG={tmp_path}/leasehold/config.toml\n{connect}")
+    for _ in range(3):
+        terminal.run(settings_of(scheduler_unit)["ExecStart"] + " &")
+        terminal.expect("scheduling 3 jobs")
+    terminal.run('until [ "$(leasehold jobs --json | wc -l)" = 3 ]; do sleep 0.1; done')
+    terminal.run(list_and_trigger)
+    terminal.expect(re.sub(r"\d{4}-\d\d-\d\d|web-1|25h59m", "...", shown))
+
+    start_chat(terminal, chat_port)
+    alerts = settings_of(alerts_unit)
+    terminal.run(secret)
+    for _ in range(2):
+        terminal.run(f"env $(cat {alerts['EnvironmentFile']}) {alerts['ExecStart']} &")
+        terminal.expect("listening on")
+
+    # A line needs no comment to raise an alert.
+    terminal.run(f"leasehold trigger $(leasehold jobs | grep '0 0 1 1' | cut -d ' ' -f 1)\n{fail}")
+    terminal.expect("chat: job app:... has failed on ...: exit 3\nchat: job alert-test has failed on ...: exit 1")
     terminal.run(retire)
     terminal.expect("retired alert-test")
+    printed = terminal.log.read_text()
+    assert (len(re.findall("^report for", printed, re.MULTILINE)), printed.count("chat: ")) == (1, 2)

@@ -1,4 +1,4 @@
-"""Gives each option in the jobs guide to each front end that has it, and requires that the job runs."""
+"""Gives each option in the reference of jobs to each front end that has it, and requires that the job runs."""
 
 import re
 import subprocess
@@ -47,7 +47,7 @@ JAVA_NAMES = {"tz": "zone", "wait": "waitFor"}
 
 
 def documented_options() -> dict[str, Option]:
-    page = (ROOT / "docs/guide/jobs.md").read_text()
+    page = (ROOT / "docs/reference/jobs.md").read_text()
     [section] = re.findall(r"^## Options$(.*?)^## ", page, re.DOTALL | re.MULTILINE)
     rows = re.findall(r"^\| `(\w+)` \| `(\w+)` \| (?:`(\w+)` )?\|", section, re.MULTILINE)
     assert len(rows) == section.count("\n| `"), "a row of the table has another form"

@@ -1,4 +1,4 @@
-//! Five hosts start the README's crontab line together, and the job runs exactly once.
+//! Five hosts start the tutorial's crontab line together, and the job runs exactly once.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::sandbox::{Running, Sandbox};
 
 sweep!(5 at once);
 
-const README: &str = include_str!("../../../../README.md");
+const TUTORIAL: &str = include_str!("../../../../docs/tutorial.md");
 const SCRIPT: &str = "/opt/app/report.sh";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,8 +40,8 @@ fn cases(backend: &Backend) -> Vec<Case> {
 
 /// Starts the line as cron does: through `sh`, with the crontab's variables.
 fn start_host(sandbox: &Sandbox, host: usize) -> Running<'_> {
-    let mut crontab = README.lines().skip_while(|line| !line.starts_with("LEASEHOLD_STORE="));
-    assert!(crontab.next().is_some(), "the README's crontab names no store");
+    let mut crontab = TUTORIAL.lines().skip_while(|line| !line.starts_with("LEASEHOLD_STORE="));
+    assert!(crontab.next().is_some(), "the tutorial's crontab names no store");
     let scope = crontab.next().unwrap().strip_prefix("LEASEHOLD_SCOPE=").unwrap();
     let line = crontab.find_map(|line| line.strip_prefix("0 2 * * *")).unwrap();
     assert!(line.contains(SCRIPT), "{line}");
