@@ -6,6 +6,7 @@ Each line needs a class in `CLASSES`, which says what must happen in each of tho
 import contextlib
 import functools
 import re
+import shlex
 import signal
 import time
 import traceback
@@ -16,7 +17,7 @@ from pathlib import Path
 
 import pytest
 from guide import DIRECTORY as GUIDES
-from guide import blocks
+from guide import adapt, block, blocks
 from recipes import CRONTAB, DIRECTORY, Line, Run, Trial, code_of, commands_in, files, lines_of
 from stores import url_of
 from support import TIMEOUT, Processes, until
@@ -24,6 +25,7 @@ from webhooks import Webhook
 
 UNAVAILABLE = 69
 BUSY = 75
+MISCONFIGURED = 78
 LOST = 79
 KILLED = -signal.SIGKILL
 STOPPED = 128 + signal.SIGTERM
@@ -417,13 +419,13 @@ def test_a_replaced_deployment_fails(tmp_path: Path) -> None:
     def replace(trial: Trial) -> None:
         # The holder notices at its next renewal, which a shorter TTL brings forward.
         older = trial.start_held({"--ttl 1m": "--ttl 12s"})
-        newer = trial.start({"--wait 20m": "--busy replace"})
+        newer = trial.start({old: new})
         trial.await_work("start", "stopped", "start")
         trial.let_work_finish()
         trial.expect(newer, 0, "start", "stopped", "start", "done")
         trial.expect(older, LOST, "start", "stopped", "start", "done")
 
-    assert "`--busy replace` instead of `--wait 20m`" in (DIRECTORY / "README.md").read_text()
+    [(new, old)] = re.findall(r"`(--busy replace.*?)` instead of `(.*?)`", (DIRECTORY / "README.md").read_text())
     run_together({line_with("ci/gitlab-ci.yml", "deploy"): replace}, tmp_path)
 
 
@@ -513,19 +515,47 @@ def test_a_replacement_for_flock_never_exits_with_0_without_its_command(tmp_path
     run_together(dict.fromkeys(lines, check), tmp_path)
 
 
+def test_the_deployment_of_the_shell_guide_goes_on_only_after_its_work(tmp_path: Path) -> None:
+    def check(trial: Trial) -> None:
+        def deploy(store: str, code: int, *events: str) -> None:
+            script = trial.directory / "script"
+            script.write_text(adapt(sample, {"redis://redis-1": shlex.quote(store)}))
+            run = trial.start({".+": "sh script"})
+            trial.expect(run, code, *events)
+            assert ("deployed" in run.output()) == (code == 0)
+
+        del trial.environment["LEASEHOLD_SCOPE"]
+        deploy(f"sqlite:{trial.directory}/local.db", MISCONFIGURED)
+        pause(trial, "*")
+        deploy(trial.relay.url, BUSY)
+        trial.operator("resume", "*")
+        deploy(trial.relay.url, 0, "start", "done")
+        cut_off(trial)
+        deploy(trial.relay.url, UNAVAILABLE, "start", "done")
+
+    sample = block("bash", "--required", "cli.md")
+    [command] = commands_in(sample)
+    # The recipe's line is tried in every case of `MustHappen`.
+    assert command == f"{line_with('README.md', 'deploy').text} || exit"
+    run_together({Line("cli.md", command): check}, tmp_path)
+
+
 def test_every_job_has_an_overdue_limit() -> None:
     """A job that stops running alerts only if it has a limit."""
     jobs = [line_with(file, pattern) for file, pattern, kind in CLASSES if isinstance(kind, OncePerDay | WithCooldown)]
     assert [str(line) for line in jobs + lines_of(CRONTAB) if "--overdue" not in line.text] == []
 
 
-def test_the_configuration_is_valid(processes: Processes) -> None:
-    [sample] = blocks("toml", "../recipes/README.md")
+@pytest.mark.parametrize(
+    ("page", "shown"), [("../recipes/README.md", "redis-1"), ("cli.md", "redis-1"), ("../reference/running.md", "26h")]
+)
+def test_the_configuration_is_valid(page: str, shown: str, processes: Processes) -> None:
+    [sample] = blocks("toml", page)
     file = processes.directory / "sample.toml"
     file.write_text(sample)
-    result = processes.run("--config", file, "config", "show", store="")
+    result = processes.run("--config", file, "config", "show", "report:daily", store="")
     assert result.returncode == 0, result.stderr
-    assert "cache-1" in result.stdout
+    assert shown in result.stdout
 
 
 def test_commands_are_found_in_each_format() -> None:

@@ -6,5 +6,5 @@ deploy:
   variables:
     LEASEHOLD_SCOPE: fleet
   script:
-    # Without the two `fail` options, a paused or half-finished deployment could pass.
-    - leasehold run deploy:prod --wait 20m --paused fail --store-down fail --on-interrupt fail --ttl 1m --note "$CI_JOB_URL" -- ./deploy.sh
+    # Without --required, a paused or half-finished deployment could pass.
+    - leasehold run deploy:prod --required --wait 20m --ttl 1m --note "$CI_JOB_URL" -- ./deploy.sh
