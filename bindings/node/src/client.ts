@@ -18,7 +18,7 @@ import { LockScope } from "./reentrant";
 export interface ConnectOptions {
   /** A prefix for every name, so that several applications can share one store. */
   namespace?: string | undefined;
-  /** How long a call tries to reach the store before it rejects with a `StoreError`. */
+  /** How long a call tries to reach the store before it rejects with a `StoreError`. The default is 5 s. */
   timeout?: Duration | undefined;
   /** Once a fail-open lock has found the store unreachable, later ones skip it. One tries it again after this long. */
   circuitBreaker?: Duration | undefined;
@@ -29,7 +29,7 @@ export interface ConnectOptions {
 }
 
 export interface CloseOptions {
-  /** First waits for the scheduled runs in progress, as `Schedule.stop()` does. */
+  /** First waits for the scheduled runs in progress, as `Schedule.stop()` does. Their `stopGrace` still applies. */
   drain?: boolean | undefined;
 }
 
@@ -65,7 +65,12 @@ function parseUrl(value: unknown): string {
  * Creates a client. It makes no request and opens nothing until its first call, so it is safe at import time.
  *
  * Without a URL, the store is that of `LEASEHOLD_STORE` or the configuration file, or else this host's SQLite file.
- * `memory:` is a store for tests, which only this client sees.
+ * `memory:` is a store for tests, which only this client sees. Passing `undefined` throws a `TypeError`, because a
+ * missing variable would otherwise give each host its own locks. In strict TypeScript, write
+ * `connect(process.env.LOCK_STORE!)`.
+ *
+ * The client reads its variables at its first call: from `process.env`, and then from the process's environment.
+ * MySQL's driver trusts the process's CAs besides those that `process.env` names.
  */
 export function connect(options?: ConnectOptions): Client;
 export function connect(url: string | URL, options?: ConnectOptions): Client;
@@ -173,8 +178,10 @@ export class Client implements AsyncDisposable {
 
   /**
    * Rejects all waits and later calls, and tells leaders to stop. It stops schedules, whose runs then have their
-   * `stopGrace`. Work in progress keeps its lease until it ends, and the client disconnects after that. A program that only
-   * exits need not call this.
+   * `stopGrace`. Work in progress keeps its lease until it ends, and the client disconnects after that. A program that
+   * only exits need not call this.
+   *
+   * Without `drain`, it resolves before the scheduled runs have ended, and they can take no further lock.
    */
   async close(options?: CloseOptions): Promise<void> {
     // As a callback, it may be given something else, such as the name of a signal.

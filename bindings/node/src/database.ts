@@ -18,7 +18,10 @@ export type Database =
   | { readonly pool: object; getConnection(): Promise<unknown> }
   | { promise(): { readonly pool: object; getConnection(): Promise<unknown> } };
 
-/** The connection that a pool lends to the work. For both kinds of `mysql2` pool, it has the promise API. */
+/**
+ * The connection that a pool lends to the work. For both kinds of `mysql2` pool, it has the promise API. Leasehold
+ * commits and releases it, and it refuses queries once the work has settled. If it dies, the lease's `signal` aborts.
+ */
 export type TransactionOf<D extends Database> = D extends { promise(): { getConnection(): Promise<infer C> } }
   ? C
   : D extends { getConnection(): Promise<infer C> }
@@ -28,14 +31,26 @@ export type TransactionOf<D extends Database> = D extends { promise(): { getConn
       : never;
 
 export interface DatabaseOptions<D extends Database = Database> {
-  /** Runs the work in a transaction on a connection of this pool, and commits Leasehold's record together with it. */
+  /**
+   * Runs the work in a transaction on a connection of this pool, and commits Leasehold's record together with it.
+   *
+   * An idempotent call that is already done needs a connection too, to read its result. A `wait` also limits the wait
+   * for a full pool, after which the call rejects with a `ConfigError`. A `wait` of 0 allows 10 s for that.
+   */
   db: D;
   /** The server ends the transaction if it is idle for this long. The default is the TTL, and at least a minute. */
   maxIdle?: Duration | undefined;
 }
 
 export interface AdapterOptions<Tx> extends Pick<DatabaseOptions, "maxIdle"> {
-  /** Runs the work in a transaction of this ORM, and commits Leasehold's record together with it. */
+  /**
+   * Runs the work in a transaction of this ORM, and commits Leasehold's record together with it.
+   *
+   * A time limit of the ORM's pool, such as Knex's `acquireConnectionTimeout`, still applies.
+   *
+   * On MySQL, `maxIdle` ends one statement before the commit, because the ORM gives its connection back with that. A
+   * process that freezes just then blocks its key or lock until it continues, or until the server's own `wait_timeout`.
+   */
   db: Adapter<Tx>;
 }
 

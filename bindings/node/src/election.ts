@@ -49,9 +49,14 @@ export class Election {
   }
 
   /**
-   * Waits until this process leads, through any outage of the store, and runs the work. The work's `signal` aborts when its
-   * term starts to end. Once the work has stopped, the process campaigns again. If the work settles while it still leads,
-   * it resigns, and the call settles in the same way. After the caller's signal has aborted, it rejects with the reason.
+   * Waits until this process leads, through any outage of the store, and runs the work. The work's `signal` aborts when
+   * its term starts to end. Once the work has stopped, the process campaigns again. If the work settles while it still
+   * leads, it resigns, and the call settles in the same way. After the caller's signal has aborted, it rejects with the
+   * reason.
+   *
+   * The reason of the work's `signal` is a `LeaseLostError` after a loss. It is an `AbortError` if the leader must stop
+   * while its lease is still valid, as when renewals are failing. Either way, the process campaigns again even if the
+   * work throws.
    */
   lead<T>(work: Work<Lease, T>): Promise<T>;
   lead<T>(options: RunOptions, work: Work<Lease, T>): Promise<T>;

@@ -67,7 +67,7 @@ const LOSS_HINTS: Partial<Record<LostReason, string>> = {
   released: "await everything that needs the lock before the function that holds it returns",
 };
 
-/** The lease has ended, so another process may hold the lock. */
+/** The lease has ended, so another process may hold the lock. If the work threw another error, that is the `cause`. */
 export class LeaseLostError extends LeaseholdError {
   /** @internal */
   static override readonly defaultCode = "LH0031";

@@ -22,7 +22,10 @@ export class FailedOpen extends Error {
   }
 }
 
-/** What a fail-open lock gives instead of a lease if the store is unreachable. It excludes nobody, and is never lost. */
+/**
+ * What a fail-open lock gives instead of a lease if the store is unreachable. It excludes nobody, and is never lost. So
+ * `maxHold` does not abort its signal.
+ */
 export class Unprotected {
   /** The name of the lock that is not held. */
   readonly name: string;

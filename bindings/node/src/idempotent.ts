@@ -17,7 +17,10 @@ import type { Caller } from "./scope";
 import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./transaction";
 
 export interface IdempotentOptions {
-  /** Describes the request's content, so that a different request with the same key is refused. */
+  /**
+   * Describes the request's content, so that a different request with the same key is refused. That caller gets a
+   * `FingerprintMismatchError`.
+   */
   fingerprint?: string | undefined;
   /** How long to wait while another caller does the work. The default is two TTLs, and at least 10 s. */
   wait?: Duration | undefined;
@@ -95,8 +98,13 @@ export class IdempotentCall {
   /**
    * Does the work and stores its result as JSON, or returns the result that another caller has stored. The first caller
    * gets the parsed JSON too, so a `Date` becomes a string and `undefined` becomes `null` for everyone. If the JSON
-   * lacks data, as that of a `Map` does, the first caller gets the value itself. Work that returns is marked as done, even
-   * after a loss or an abort. If it throws, nothing is stored.
+   * lacks data, as that of a `Map` does, the first caller gets the value itself. Work that returns is marked as done,
+   * even after a loss or an abort. If it throws, nothing is stored.
+   *
+   * JSON that lacks data, which includes that of `NaN`, also logs a warning. If the result is too large or has no JSON
+   * form, like a `bigint`, later callers get a `ResultUnavailableError`.
+   *
+   * Without `db`, a crash can repeat the work, so pass the key on to any other system that the work calls.
    */
   run<T>(work: Work<Lease, T>): Promise<T>;
   run<T>(options: RunOptions, work: Work<Lease, T>): Promise<T>;

@@ -19,6 +19,9 @@ export interface JobOptions {
   /**
    * Skips if the job has succeeded in this period: `"daily"`, `"hourly"`, `"15m"` or a cron expression. That has five
    * fields, or six with the seconds first. Sunday is 0 or 7.
+   *
+   * Only Node.js accepts numbered weekdays in six fields. They are stored by name, so `0 0 9 * * 1` is the same period
+   * as another program's `0 0 9 * * MON`.
    */
   period?: string | undefined;
   /** Skips if the job has succeeded for this key. */
@@ -180,8 +183,11 @@ export class Job {
   }
 
   /**
-   * Runs the work unless the job is running elsewhere, is paused or is done. Work that throws has failed, and so has work
-   * that returns after the caller's signal has aborted. The call rejects if no further attempt follows.
+   * Runs the work unless the job is running elsewhere, is paused or is done. Work that throws has failed, and so has
+   * work that returns after the caller's signal has aborted. The call rejects if no further attempt follows.
+   *
+   * If the store is down when the work has succeeded, the call keeps trying to record that. After the caller's signal
+   * has aborted, or after a schedule's `stop()` or the client's `close()`, it tries for at most one more TTL.
    */
   run<T>(work: Work<JobRun, T>): Promise<JobOutcome<T>>;
   run<T>(options: RunOptions, work: Work<JobRun, T>): Promise<JobOutcome<T>>;

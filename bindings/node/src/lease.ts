@@ -26,8 +26,11 @@ export class Lease {
 
   /**
    * Aborts when the lease is lost, the work throws, a leader's term ends, the connection of `db` dies, or the signal
-   * that was passed to the call aborts. It cannot fire by itself while the event loop is blocked, so call `check()` after
-   * synchronous work.
+   * that was passed to the call aborts. It cannot fire by itself while the event loop is blocked, so call `check()`
+   * after synchronous work.
+   *
+   * After a loss, its reason is a `LeaseLostError`. If the work throws, it aborts before the release. The release of
+   * work that has succeeded does not abort it.
    */
   get signal(): AbortSignal {
     return this.#grant.signal;
@@ -54,7 +57,10 @@ export class AcquiredLease extends Lease implements AsyncDisposable {
     this.#grant = grant;
   }
 
-  /** Releases the lock. Rejects with a `LeaseLostError` if it was lost before. A second call does nothing. */
+  /**
+   * Releases the lock. Rejects with a `LeaseLostError` if it was lost before. A second call does nothing. A failure of
+   * the store rejects too.
+   */
   async release(): Promise<void> {
     await this.#end("release");
   }

@@ -31,14 +31,17 @@ export interface LockOptions {
   atLeast?: Duration | undefined;
   /** One line of text that others see beside the holder. */
   note?: string | undefined;
-  /** Grants the lock in strict order of arrival. */
+  /** Grants the lock in strict order of arrival. Between processes, that covers the first 16 waiters of each client. */
   fair?: boolean | undefined;
 }
 
 export interface AcquireOptions {
   /** How long to wait for a busy lock. `0` makes one attempt. The default is no limit, or `0` for a `try` method. */
   wait?: Duration | undefined;
-  /** Ends the wait, which then rejects with the signal's reason. After the grant, it aborts `lease.signal`. */
+  /**
+   * Ends the wait, which then rejects with the signal's reason. After the grant, it aborts `lease.signal`. The lock
+   * then stays held until the work has settled.
+   */
   signal?: AbortSignal | undefined;
 }
 
@@ -186,7 +189,10 @@ export class Lock {
     }
   }
 
-  /** Returns the same lock, for work that goes on without it if the store is unreachable. */
+  /**
+   * Returns the same lock, for work that goes on without it if the store is unreachable. Throws a `ConfigError` for a
+   * lock with `db`, whose fence needs a token, and for a lock of several names.
+   */
   failOpen(): FailOpenLock {
     const { kind, names, target } = this.#description;
     if (target) {

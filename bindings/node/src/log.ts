@@ -19,7 +19,11 @@ let logger: Logger | undefined;
 let clients = 0;
 let stopListening: (() => unknown) | undefined;
 
-/** Sends Leasehold's warnings and errors to this logger, instead of the console. */
+/**
+ * Sends Leasehold's warnings and errors to this logger, instead of the console. It applies only to the thread that
+ * calls it. Messages from the native engine go to the main thread's logger if that thread has an open client, and
+ * otherwise to a worker's.
+ */
 export function setLogger(newLogger: Logger): void {
   const given = newLogger as Partial<Logger> | null | undefined;
   if (typeof given?.warn !== "function" || typeof given.error !== "function") {

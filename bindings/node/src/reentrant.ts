@@ -11,6 +11,9 @@ import { LockFactory } from "./lock-factory";
 /**
  * One holder, which may take a lock that it already holds. Each such call gets a lease with the same token at once, and
  * the lock is released with the last of them. Tasks that share a scope do not exclude each other.
+ *
+ * If the lock is lost, all of these leases are lost. If an inner call throws, or its `signal` aborts, only its own
+ * `lease.signal` aborts.
  */
 export class LockScope {
   readonly #connection: Connection;
@@ -22,7 +25,13 @@ export class LockScope {
     this.#locks = new LockFactory(connection, new Identity(connection, label));
   }
 
-  /** Runs the work. Until that has settled, `client.scope()` returns this scope to all code that the work calls. */
+  /**
+   * Runs the work. Until that has settled, `client.scope()` returns this scope to all code that the work calls. A task
+   * that outlives the work keeps the leases that it has, but no longer gets this scope.
+   *
+   * The scope is kept in an `AsyncLocalStorage`. A library that queues callbacks may run yours in another request's
+   * context, so pass the scope to such a callback yourself.
+   */
   async run<T>(work: Work<LockScope, T>): Promise<T> {
     if (typeof work !== "function") {
       throw new TypeError(`a scope's run() takes only a function, not ${input.describe(work)}`);
@@ -30,13 +39,19 @@ export class LockScope {
     return await withLockScope(this.#connection, this, () => work(this));
   }
 
-  /** Returns a reentrant lock whose work runs in a transaction. */
+  /**
+   * Returns a reentrant lock whose work runs in a transaction. If the caller has the lock with `db` on another
+   * connection to the same database, the call gets a `ConfigError`.
+   */
   lock<D extends Database>(name: string, options: LockOptions & DatabaseOptions<D>): DatabaseLock<TransactionOf<D>>;
   /** Returns a reentrant lock whose work runs in an ORM's transaction. */
   lock<Tx>(name: string, options: LockOptions & AdapterOptions<Tx>): DatabaseLock<Tx>;
   /** Returns a reentrant lock whose work joins the transaction of `tx`. */
   lock<Tx extends object>(name: string, options: LockOptions & JoinOptions<Tx>): DatabaseLock<Tx>;
-  /** Returns an exclusive lock that this scope may take again. The options of its first call apply until its release. */
+  /**
+   * Returns an exclusive lock that this scope may take again. The options of its first call apply until its release. A
+   * warning says so if a later call asks for more. Unlike `Client.lock`, it takes only one name.
+   */
   lock(name: string, options?: LockOptions): Lock;
   lock(name: string, options?: LockOptions): Lock | DatabaseLock<unknown> {
     if (Array.isArray(name)) {

@@ -45,7 +45,13 @@ async function abandonAfterLoss(
   }
 }
 
-/** A job that runs in each of its periods. It keeps the process alive until it is stopped or its client is closed. */
+/**
+ * A job that runs in each of its periods. It keeps the process alive until it is stopped or its client is closed.
+ *
+ * A run that has passed `atMost`, or has otherwise lost its lease, has 5 s to settle. After that it counts as failed,
+ * and the schedule goes on. Its code may still be running when the next run starts, so call `run.check()` before each
+ * write.
+ */
 export class Schedule implements AsyncDisposable {
   readonly #name: string;
   readonly #handle: number;
@@ -87,8 +93,10 @@ export class Schedule implements AsyncDisposable {
 
   /**
    * Starts no further run, and resolves once the run in progress has ended. If that takes longer than `stopGrace`, the
-   * run's signal aborts, and another host takes over without using a retry. Called from the work itself, this only stops
-   * the schedule. It waits at most 5 s for a run that has lost its lease.
+   * run's signal aborts, and another host takes over without using a retry. Called from the work itself, this only
+   * stops the schedule. It waits at most 5 s for a run that has lost its lease.
+   *
+   * The history shows a run that was aborted as a failure with the reason `stopped`.
    */
   async stop(): Promise<void> {
     invoke("stopSchedule", this.#handle);

@@ -41,9 +41,9 @@ test("a leader that loses its term stops, and campaigns again", async (t) => {
   assert.equal(reason.reason, "broken");
 });
 
-test("an election has the options that the guide lists, and no others", (t) => {
-  const guide = readFileSync(join(PACKAGE, "../../docs/guide/node.md"), "utf8");
-  const [section] = guide.match(/^## Leader election\n.*?^## /ms);
+test("an election has the options that the reference lists, and no others", (t) => {
+  const page = readFileSync(join(PACKAGE, "../../docs/reference/node.md"), "utf8");
+  const [section] = page.match(/^## Leader election\n.*?^## /ms);
   const listed = Array.from(section.matchAll(/^\| `(\w+)`/gm), (match) => match[1]);
   assert.throws(() => clientOf(t).election("x", { unknown: 1 }), { message: new RegExp(`are ${listed.join(", ")}$`) });
 });

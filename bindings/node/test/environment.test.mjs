@@ -233,3 +233,9 @@ test("a copy of the package can be collected once its clients are closed", async
     { flags: ["--expose-gc"] },
   );
 });
+
+test("a client that falls back to its own file beside LEASEHOLD_URL warns once", async (t) => {
+  const env = { LEASEHOLD_URL: REDIS, XDG_STATE_HOME: temporaryDirectory(t), LEASEHOLD_STORE: undefined };
+  const { stderr } = await runScript(`await connect().inspect("x");`, { env });
+  assert.equal(stderr.match(/LEASEHOLD_URL is set, but .* locks on this machine only/g)?.length, 1, stderr);
+});

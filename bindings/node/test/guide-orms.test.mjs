@@ -1,4 +1,5 @@
-// Type-checks and runs every sample of docs/guide/node-orms.md. `prisma.mjs` generates clients from its models.
+// Type-checks and runs every sample of docs/guide/node-orms.md and docs/reference/transactions-node.md.
+// `prisma.mjs` generates clients from their models.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -9,23 +10,38 @@ import { promisify } from "node:util";
 
 import { generateMySQLDrizzleJson } from "drizzle-kit/api";
 import connectKnex from "knex";
+import { sql as kyselySql } from "kysely";
 import { doneTable, fenceTable } from "leasehold";
 
 import { postgres, unexpected } from "./databases.mjs";
 import { generatePrisma } from "./prisma.mjs";
-import { Samples, transpile } from "./samples.mjs";
+import { readPage, Samples, transpile } from "./samples.mjs";
 import { clientOf, PACKAGE } from "./support.mjs";
 
 const APPLICATION = join(PACKAGE, "test/orm-app");
 const DROP = "DROP TABLE leasehold_done, leasehold_fence";
+const PRISMA_QUERY = "tx.payment.create({ data: { invoice, cents } })";
+/** What the payment imports from each ORM's module of the application. */
+const IMPORTS = { Drizzle: "db, payment", Knex: "knex", TypeORM: "dataSource, Payment", Kysely: "db" };
 
 const generated = await generatePrisma("postgres");
-const samples = new Samples("node-orms.md");
+const samples = new Samples("guide/node-orms.md", "reference/transactions-node.md");
 const write = (name, text) => writeFileSync(join(samples.project, name), text);
 const runSample = (text, replacements) => import(samples.compile(text, replacements));
 
+// The guide shows Prisma's payment, and a table of what changes with each other ORM.
+const payment = samples.all.find((sample) => sample.includes(PRISMA_QUERY));
+for (const [, orm, db, query] of readPage("guide/node-orms.md").matchAll(/^\| (\w+) \| `(from.*?)` \| `(.*)` \|$/gm)) {
+  const sample = payment
+    .replace("{ fromPrisma }", `{ ${db.split("(")[0]} }`)
+    .replace('prisma } from "./prisma.js"', `${IMPORTS[orm]} } from "./${orm.toLowerCase()}.js"`)
+    .replace("fromPrisma(prisma)", db)
+    .replace(PRISMA_QUERY, query);
+  samples.add(sample);
+}
+
 write("package.json", '{ "type": "module" }');
-write("pay.ts", samples.all.find((sample) => sample.includes("fromPrisma(")));
+write("pay.ts", payment);
 cpSync(generated, join(samples.project, "generated"), { recursive: true });
 write("generated/package.json", "{}");
 write("generated/client.js", 'module.exports = require("./bundle.cjs");');
@@ -45,11 +61,11 @@ async function start(t, orm) {
   return { ...application, sql, settings };
 }
 
-/** Runs the guide's test of the payment that uses this adapter. */
-async function testPayment(t, adapter, sql) {
+/** Runs the guide's test of the payment that has this `db`. */
+async function testPayment(t, db, sql) {
   await sql("CREATE TABLE payment (id serial PRIMARY KEY, invoice text, cents integer)");
   globalThis.test = (name, body) => t.test(name, body);
-  const pay = samples.compile(`${adapter}(`).href;
+  const pay = samples.compile(`${db}, fingerprint`).href;
   await runSample("is paid once", { "./pay.js": pay, 'import { test } from "node:test";': "" });
   assert.deepEqual(await sql("SELECT cents FROM payment"), [[995]]);
 }
@@ -60,9 +76,28 @@ test("the samples are strict TypeScript, and tx has each ORM's own type", () => 
 
 test("Prisma's models read the tables, and its payment is booked once", async (t) => {
   const { prisma, sql } = await start(t, "prisma");
-  await testPayment(t, "fromPrisma", sql);
+  await testPayment(t, "fromPrisma(prisma)", sql);
   assert.equal((await prisma.leasehold_done.findMany()).length, 1);
   assert.deepEqual(await prisma.leasehold_fence.findMany(), []);
+
+  await t.test("withdrawals from one account lose no update, and never overdraw it", async () => {
+    await sql("CREATE TABLE account AS SELECT 1 AS id, 100 AS cents");
+    const { withdraw } = await runSample("withdrawal:");
+    const outcomes = await Promise.allSettled(["a", "b", "c", "d", "e"].map((key) => withdraw(key, 1, 30)));
+    assert.equal(outcomes.filter(({ status }) => status === "fulfilled").length, 3);
+    assert.deepEqual(await sql("SELECT cents FROM account"), [[10]]);
+  });
+});
+
+test("a booking on a pool is committed once, also after the lock store has lost it", async (t) => {
+  const { db, sql } = await postgres(t);
+  await sql("CREATE TABLE booking (id serial, cents integer)");
+  Object.assign(globalThis, { db, client: clientOf(t) });
+  const { book } = await runSample("booking:", { "new Pool()": "db", 'import { client } from "./shared.js";': "" });
+  assert.equal(await book("key", 995), 1);
+  globalThis.client = clientOf(t);
+  assert.equal(await book("key", 995), 1);
+  assert.deepEqual(await sql("SELECT cents FROM booking"), [[995]]);
 });
 
 /** Runs `drizzle-kit push` with the guide's tables, and returns its output. */
@@ -84,7 +119,7 @@ test("drizzle-kit keeps existing tables and creates missing ones", async (t) => 
   assert.match(await pushWithDrizzle(settings), /No changes detected/);
   await sql(DROP);
   assert.match(await pushWithDrizzle(settings), /Changes applied/);
-  await testPayment(t, "fromDrizzle", sql);
+  await testPayment(t, "fromDrizzle(db)", sql);
 });
 
 test("Drizzle's tables for MySQL have the columns of Leasehold's", async () => {
@@ -102,25 +137,38 @@ test("Knex migrates and pays", async (t) => {
   const { up, down } = await runSample("up(knex");
   await knex.transaction(down);
   await knex.transaction(up);
-  await testPayment(t, "fromKnex", sql);
+  await testPayment(t, "fromKnex(knex)", sql);
 });
 
 test("TypeORM migrates and pays, and leaves the tables alone", async (t) => {
   const { dataSource, sql } = await start(t, "typeorm");
   await sql(DROP);
-  const migrations = Object.values(await runSample("MigrationInterface"));
-  await dataSource.setOptions({ migrations, migrationsRun: true }).initialize();
+  class Leasehold1700000000000 {
+    async up(runner) {
+      await runner.query(doneTable("postgres"));
+      await runner.query(fenceTable("postgres"));
+    }
+
+    async down(runner) {
+      await runner.query(DROP);
+    }
+  }
+  await dataSource.setOptions({ migrations: [Leasehold1700000000000], migrationsRun: true }).initialize();
   const { upQueries } = await dataSource.driver.createSchemaBuilder().log();
   assert.deepEqual(upQueries.filter(({ query }) => query.includes("leasehold")), []);
-  await testPayment(t, "fromTypeOrm", sql);
+  await testPayment(t, "fromTypeOrm(dataSource)", sql);
   await dataSource.undoLastMigration();
 });
 
 test("Kysely migrates and pays", async (t) => {
   const { db, sql } = await start(t, "kysely");
   await sql(DROP);
-  await db.transaction().execute((await runSample("up(db")).up);
-  await testPayment(t, "fromKysely", sql);
+  await runSample('pool.on("connect"');
+  await db.transaction().execute(async (tx) => {
+    await kyselySql.raw(doneTable("postgres")).execute(tx);
+    await kyselySql.raw(fenceTable("postgres")).execute(tx);
+  });
+  await testPayment(t, "fromKysely(db)", sql);
 });
 
 test("an application's own adapter commits once, and its locks join", async (t) => {

@@ -1,14 +1,12 @@
 // What the guide's samples take from earlier samples and from the reader's application. `guide.test.mjs` supplies it.
 
 declare const client: import("leasehold").Client;
-declare const pool: import("pg").Pool;
 declare const schedule: import("leasehold").Schedule;
 declare const shutdown: AbortController;
 declare const server: import("node:http").Server;
 declare const logger: Console;
 declare const database: { query(text: string, values: unknown[]): Promise<{ rowCount: number | null }> };
 
-declare function charge(order: string, cents: number): Promise<{ id: string }>;
 declare function deleteExpiredCarts(): Promise<void>;
 declare function exportCatalogue(): Promise<void>;
 declare function importCatalogue(): Promise<void>;

@@ -1,4 +1,4 @@
-// Type-checks and runs every sample of docs/guide/node.md.
+// Type-checks and runs every sample of docs/guide/node.md and docs/reference/node.md.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -12,7 +12,7 @@ import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { Queue } from "bullmq";
 import Redis from "ioredis";
-import { BusyError, FingerprintMismatchError, LeaseLostError } from "leasehold";
+import { BusyError, FingerprintMismatchError, LeaseLostError, setLogger } from "leasehold";
 import { Mutex, TimeoutError } from "redis-semaphore";
 import Redlock, { ExecutionError } from "redlock";
 
@@ -35,7 +35,7 @@ import {
 
 const [SERVER] = REDIS.split("?");
 
-const samples = new Samples("node.md");
+const samples = new Samples("guide/node.md", "reference/node.md");
 const runSample = async (text, replacements) => import(samples.compile(text, replacements));
 
 /** Gives the samples the globals of `guide.d.ts` that a test needs. Returns their client. */
@@ -54,8 +54,10 @@ test("the samples, and the uses of db, are strict TypeScript", () => {
 
 test("the first program", async (t) => {
   const log = t.mock.method(console, "log", () => {});
-  await runSample("price-import", { "sqlite:locks.db": "memory:", "sleep(5000": "sleep(1" });
-  assert.deepEqual(callsOf(log), [["importing prices"], ["done"]]);
+  await runSample("shipping with", { "connect()": 'connect("memory:")', "sleep(3000": "sleep(1" });
+  const [[message, token]] = callsOf(log);
+  assert.equal(message, "shipping with fencing token");
+  assert.ok(Number.isSafeInteger(token) && token > 0);
 });
 
 test("connecting", async (t) => {
@@ -64,10 +66,10 @@ test("connecting", async (t) => {
   assert.ok(await isFree(client, uniqueName()));
 });
 
-test("run and `await using` hold the lock during the work", async (t) => {
+test("tryRun and `await using` hold the lock during the work", async (t) => {
   const held = [];
   const client = provide(t, { ship: async () => held.push(!(await isFree(client, "order:17"))) });
-  for (const text of ['"order:17", { maxHold', "await using"]) {
+  for (const text of ["is being shipped", "await using"]) {
     await runSample(text);
     assert.ok(await isFree(client, "order:17"));
   }
@@ -87,12 +89,12 @@ test("the fenced write has the token, and is not sent after a loss during a stal
 });
 
 test("a busy lock names its holder", async (t) => {
-  const warn = t.mock.fn();
-  const client = provide(t, { logger: { warn }, ship: assert.fail });
+  const log = t.mock.method(console, "log", () => {});
+  const client = provide(t, { ship: assert.fail });
   await client.lock("order:17").run(async () => {
     await runSample("is being shipped");
     const { holders } = await client.inspect("order:17");
-    assert.deepEqual(callsOf(warn), [[`order 17 is being shipped by ${holders[0].host}`]]);
+    assert.deepEqual(callsOf(log), [[`order 17 is being shipped by ${holders[0].host}`]]);
   });
 });
 
@@ -128,14 +130,12 @@ test("fail-open work runs with and without its store", async (t) => {
 
 test("a job runs once in its period", async (t) => {
   const sendReport = t.mock.fn();
-  const info = t.mock.fn();
-  provide(t, { sendReport, logger: { info } });
   // A day could end between the two calls.
-  const yearly = { '"daily"': `"0 0 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *"` };
-  await runSample("standby:", yearly);
-  await runSample("standby:", yearly);
+  const period = `0 0 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *`;
+  const report = provide(t).job("report", { period, standby: "2h", retries: 2, atMost: "1h" });
+  assert.equal((await report.run(sendReport)).ran, true);
+  assert.equal((await report.run(sendReport)).reason, "done");
   assert.equal(sendReport.mock.callCount(), 1);
-  assert.deepEqual(callsOf(info), [["the report was skipped: done"]]);
 });
 
 test("SIGTERM stops the schedule, the leader, a candidate and the server", async (t) => {
@@ -159,29 +159,29 @@ test("SIGTERM stops the schedule, the leader, a candidate and the server", async
 });
 
 test("a payment is charged once", async (t) => {
-  provide(t, { charge: async () => ({ id: randomUUID() }) });
-  const { pay } = await runSample("payment:");
+  const client = provide(t);
+  const pay = (key, order, cents) =>
+    client.idempotent(`payment:${key}`, { fingerprint: `${order}:${cents}` }).run(async () => ({ id: randomUUID() }));
   const [first, second] = await Promise.all([pay("key", "17", 995), pay("key", "17", 995)]);
   assert.deepEqual(first, second);
   await assert.rejects(pay("key", "17", 1), FingerprintMismatchError);
 });
 
-test("a booking is committed once, also after the lock store has lost it", async (t) => {
-  const { db, sql } = await postgres(t);
-  await sql("CREATE TABLE booking (id serial, cents integer)");
-  provide(t, { db, client: clientOf(t) });
-  const { book } = await runSample("booking:", { "new Pool()": "db" });
-  assert.equal(await book("key", 995), 1);
-  provide(t, { client: clientOf(t) });
-  assert.equal(await book("key", 995), 1);
-  assert.deepEqual(await sql("SELECT cents FROM booking"), [[995]]);
-});
-
 test("withdrawals from one account lose no update, and never overdraw it", async (t) => {
   const { db, sql } = await postgres(t);
   await sql("CREATE TABLE account AS SELECT 1 AS id, 100 AS cents");
-  provide(t, { pool: db, client: clientOf(t) });
-  const { withdraw } = await runSample("withdrawal:");
+  const client = clientOf(t);
+  const debit = async (tx, account, cents) => {
+    const { rows } = await tx.query("SELECT cents FROM account WHERE id = $1", [account]);
+    if (rows[0].cents < cents) {
+      throw new Error("the balance is too low");
+    }
+    await tx.query("UPDATE account SET cents = $2 WHERE id = $1", [account, rows[0].cents - cents]);
+  };
+  const withdraw = (key, account, cents) =>
+    client
+      .idempotent(`withdrawal:${key}`, { db })
+      .run((_, tx) => client.lock(`account:${account}`, { db: tx }).run(() => debit(tx, account, cents)));
   const outcomes = await Promise.allSettled(["a", "b", "c", "d", "e"].map((key) => withdraw(key, 1, 30)));
   assert.equal(outcomes.filter(({ status }) => status === "fulfilled").length, 3);
   assert.deepEqual(await sql("SELECT cents FROM account"), [[10]]);
@@ -189,8 +189,8 @@ test("withdrawals from one account lose no update, and never overdraw it", async
 
 test("the logger hears of a loss", async (t) => {
   const log = t.mock.fn();
-  const client = provide(t, { logger: { warn: log, error: log } });
-  await runSample("setLogger");
+  const client = provide(t);
+  setLogger({ warn: log, error: log });
   const overdue = client.lock("overdue", { maxHold: "300ms" }).run((lease) => untilAborted(lease.signal));
   await assert.rejects(overdue, LeaseLostError);
   await until(() => callsOf(log).some(([message]) => message.includes("overdue")));

@@ -1,4 +1,4 @@
-// Generates Prisma's client for the tests' tables and the guide's models.
+// Generates Prisma's client for the tests' tables and the manual's models.
 
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -10,9 +10,11 @@ import { promisify } from "node:util";
 import { build } from "esbuild";
 
 const MODULES = fileURLToPath(new URL("../node_modules", import.meta.url));
+const DOCS = new URL("../../../docs/", import.meta.url);
 const CACHE = join(MODULES, ".cache/leasehold-prisma");
-const GUIDE = readFileSync(new URL("../../../docs/guide/node-orms.md", import.meta.url), "utf8");
-const [POSTGRES_MODELS, MYSQL_MODELS] = Array.from(GUIDE.matchAll(/^```prisma\n(.*?)^```$/gms), (match) => match[1]);
+const modelsIn = (page) => readFileSync(new URL(page, DOCS), "utf8").match(/^```prisma\n(.*?)^```$/ms)[1];
+const POSTGRES_MODELS = modelsIn("guide/node-orms.md");
+const MYSQL_MODELS = modelsIn("reference/transactions-node.md");
 /** Generating runs no schema engine, but the command downloads one unless it is given a path. */
 const OFFLINE = { PRISMA_SCHEMA_ENGINE_BINARY: "/bin/false", CHECKPOINT_DISABLE: "1" };
 
@@ -29,6 +31,10 @@ const schemaOf = (dialect) => `
   model bookings {
     receipt String @id
     payment String
+  }
+  model account {
+    id    Int @id
+    cents Int
   }
   model payment {
     id      Int    @id @default(autoincrement())

@@ -1,4 +1,4 @@
-// Reads and compiles the samples of a guide.
+// Reads and compiles the samples of the manual.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -25,14 +25,18 @@ export function transpile(source) {
   return ts.transpileModule(source, { compilerOptions }).outputText;
 }
 
+export const readPage = (page) => readFileSync(join(PACKAGE, "../../docs", page), "utf8");
+
 export class Samples {
   /** A project in which the samples find this package and its development dependencies. */
   project = mkdtempSync(join(tmpdir(), "leasehold-guide-"));
+  all = [];
+  notRun = new Set();
 
-  constructor(page) {
-    const guide = readFileSync(join(PACKAGE, "../../docs/guide", page), "utf8");
-    this.all = Array.from(guide.matchAll(/^```[jt]s\n(.*?)^```$/gms), (match) => match[1]);
-    this.notRun = new Set(this.all);
+  constructor(...pages) {
+    for (const [, sample] of pages.map(readPage).join("").matchAll(/^```[jt]s\n(.*?)^```$/gms)) {
+      this.add(sample);
+    }
     after(() => rmSync(this.project, { recursive: true }));
     const modules = join(this.project, "node_modules");
     mkdirSync(modules);
@@ -42,12 +46,17 @@ export class Samples {
     }
   }
 
+  add(sample) {
+    this.all.push(sample);
+    this.notRun.add(sample);
+  }
+
   /** Compiles the only sample that contains `text`, for the test server and with these replacements. Returns its URL. */
   compile(text, replacements = {}) {
     const found = this.all.filter((sample) => sample.includes(text));
     assert.equal(found.length, 1, `samples with ${text}`);
     this.notRun.delete(found[0]);
-    let source = found[0].replaceAll("redis://cache-1:6379", REDIS.split("?")[0]);
+    let source = found[0].replaceAll("redis://redis-1:6379", REDIS.split("?")[0]);
     for (const [old, replacement] of Object.entries(replacements)) {
       assert.ok(source.includes(old), `the sample no longer has ${old}`);
       source = source.replaceAll(old, replacement);

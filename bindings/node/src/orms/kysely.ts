@@ -116,7 +116,15 @@ async function execute(dialect: Dialect, tx: object, statement: AdapterStatement
   return returnsRows ? result.rows : Number(result.numAffectedRows ?? 0);
 }
 
-/** Returns the `db` for Kysely on PostgreSQL or MySQL. The work gets Kysely's `Transaction`. */
+/**
+ * Returns the `db` for Kysely on PostgreSQL or MySQL. The work gets Kysely's `Transaction`.
+ *
+ * Kysely hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` does not
+ * abort. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ *
+ * With `pg`, give each connection a listener for `error`. Otherwise the process ends if the server closes a connection
+ * that Kysely is using, as it does after `maxIdle`.
+ */
 export function fromKysely<Tx>(db: KyselyLike<Tx>): Adapter<Tx> {
   if (!hasMethods(db, "getExecutor", "selectNoFrom", "transaction")) {
     throw wrongObject("fromKysely", "an instance of Kysely 0.27 or later", db);

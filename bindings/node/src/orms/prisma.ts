@@ -97,7 +97,16 @@ async function execute(given: unknown, { sql, params, returnsRows }: AdapterStat
   }
 }
 
-/** Returns the `db` for a `PrismaClient`. The work gets the client of an interactive transaction. */
+/**
+ * Returns the `db` for a `PrismaClient`. The work gets the client of an interactive transaction. Prisma's `timeout` of
+ * 5 s and `maxWait` of 2 s do not apply: `maxIdle` and `wait` take their place.
+ *
+ * Prisma hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` does not
+ * abort. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ *
+ * Prisma 6's drivers have two faults that 7.10 does not: the pool does not replace a connection to PostgreSQL that dies
+ * in a transaction, and MySQL's `NO_BACKSLASH_ESCAPES` breaks values with quotes.
+ */
 export function fromPrisma<Tx>(prisma: PrismaLike<Tx>): Adapter<Tx> {
   if (!hasMethods(prisma, "$queryRawUnsafe", "_request", "_createPrismaPromise")) {
     throw wrongObject("fromPrisma", `a PrismaClient of version ${LEAST_VERSION} to 7`, prisma);

@@ -87,7 +87,10 @@ function hasQueue(driver: { master?: unknown; pool?: unknown }): boolean {
   return driverPool(driver.master ?? driver.pool)?.hasQueue() ?? false;
 }
 
-/** Returns the `db` for a `DataSource` on `pg` or `mysql2`. The work gets the `EntityManager` of a transaction. */
+/**
+ * Returns the `db` for a `DataSource` on `pg` or `mysql2`. The work gets the `EntityManager` of a transaction.
+ * Leasehold's tables need no entity, because TypeORM leaves tables without one alone.
+ */
 export function fromTypeOrm<Tx>(dataSource: TypeOrmLike<Tx>): Adapter<Tx> {
   if (!hasMethods(dataSource, "initialize", "createQueryRunner")) {
     const isTransaction = hasMethods(runnerOf(Object(dataSource)), "commitTransaction");
