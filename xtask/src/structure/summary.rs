@@ -5,8 +5,14 @@ use crate::sources::Files;
 
 const SUMMARY: &str = "docs/SUMMARY.md";
 /// The pages that the messages of released versions name. Each must exist.
-const NAMED_BY_RELEASES: [&str; 5] =
-    ["guarantees.md", "guide/node.md", "stores/etcd.md", "stores/redis.md", "stores/redlock.md"];
+const NAMED_BY_RELEASES: [&str; 6] = [
+    "guarantees.md",
+    "guide/node.md",
+    "stores/README.md",
+    "stores/etcd.md",
+    "stores/redis.md",
+    "stores/redlock.md",
+];
 /// More such pages. They only say where their subject is now, and are not in the table of contents.
 const POINTERS: [&str; 4] = ["design/etcd.md", "design/quorum.md", "design/redis.md", "stores/tls.md"];
 

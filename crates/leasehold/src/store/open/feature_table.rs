@@ -1,4 +1,4 @@
-//! Generates the feature table of `docs/stores/README.md` from what each store reports.
+//! Generates the feature table of `docs/stores/features.md` from what each store reports.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -7,7 +7,7 @@ use leasehold_core::{
     Capabilities, Clock, Expiry, Fencing, LockModeSupport, Queueing, Reach, Store, TokenSource, Wake,
 };
 
-const PAGE: &str = "../../docs/stores/README.md";
+const PAGE: &str = "../../docs/stores/features.md";
 const BEGIN: &str =
     "<!-- Generated from the stores' capabilities: crates/leasehold/src/store/open/feature_table.rs -->\n";
 const END: &str = "<!-- End of the generated table -->\n";
@@ -48,10 +48,25 @@ fn features(store: &dyn Store) -> Vec<(&'static str, &'static str)> {
         ("lock delay after a crash", yes(aftermath)),
         ("`--once`, pauses and history", yes(store.ledger().is_some())),
         ("reserved token ranges", yes(minting == TokenSource::Counter)),
-        ("fencing tokens", if fencing == Fencing::Strong { "strong" } else { "best effort" }),
         ("waiters", if wake == Wake::Push { "notified" } else { "poll" }),
         ("a dead holder's lease ends with its", if expiry == Expiry::Session { "session" } else { "TTL" }),
+        ("`Fencing` in Rust", if fencing == Fencing::Strong { "`Strong`" } else { "`BestEffort`" }),
     ]
+}
+
+/// Returns what can make a store's tokens decrease. No capability says that; `docs/guarantees.md` has the full cases.
+fn tokens_decrease_after(title: &str) -> &'static str {
+    match title {
+        "SQLite" => "a deleted or restored file, with a late clock",
+        "Redis, Valkey, Tair" => "a lost counter, with a late clock; a failover with two primaries",
+        "Redlock" => "lost counters",
+        "etcd" | "Kubernetes" => "a restore without `--bump-revision`",
+        "ZooKeeper" => "a restore or rebuild",
+        "PostgreSQL" | "MySQL, MariaDB" => "a restore or other loss of commits, with a late clock",
+        "MongoDB" => "a restore with a late clock; a clock that steps back by over a day",
+        "memory" => "nothing, while the store exists",
+        other => panic!("no text for {other}"),
+    }
 }
 
 fn table() -> String {
@@ -84,6 +99,7 @@ fn table() -> String {
         let cells = columns.each_ref().map(|column| column[row].1);
         lines.push(format!("| {feature} | {} |", cells.join(" | ")));
     }
+    lines.push(format!("| a token can decrease after | {} |", titles.map(tokens_decrease_after).join(" | ")));
     lines.join("\n")
 }
 
