@@ -13,7 +13,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 TARBALLS = os.environ["LEASEHOLD_TEST_NPM_TARBALLS"].split(os.pathsep)
 QUIET = ["--no-audit", "--no-fund"]
-SAMPLE = re.search(r"## From Node.js.*?```js\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
+SAMPLE = re.search(r"```js\n(.*?)```", (ROOT / "docs/guide/node.md").read_text(), re.DOTALL)[1]
 
 JEST_FILE = """
 const { connect } = require("leasehold");
@@ -97,7 +97,7 @@ def cargo(tmp_path):
 
 
 @pytest.mark.parametrize("source", ["git+file://{}", "{}", "{}/bindings/node"], ids=["git", "clone", "folder"])
-def test_an_installation_from_source_runs_the_readme(project, repository, cargo, source):
+def test_an_installation_from_source_runs_the_guide(project, repository, cargo, source):
     run(project, "npm", "install", *QUIET, "--prefer-offline", source.format(repository), **cargo)
     check_sample(project)
     assert (project / "node_modules/leasehold/dist/index.d.ts").is_file()

@@ -1,4 +1,4 @@
-"""Turns the README's samples into programs that a test can steer.
+"""Turns the first sample of each language, from the README or its guide, into a program that a test can steer.
 
 A program prints `ready`, and runs its sample for each line that it reads. The block prints its usual message, and lasts
 until the next line. The program then prints `left`. SIGUSR1 makes Rust, Python and Node.js print `stalled`, and block
@@ -10,14 +10,14 @@ import sys
 import textwrap
 from pathlib import Path
 
-from guide import adapt, block
+from guide import adapt, blocks
 from programs import HARNESS, compile_java
 
 ROOT = Path(__file__).parents[2]
 LOCK = "order:10017"
 MESSAGE = "shipping with fencing token "
-# A request ends with its wait or after 2 s, whichever is later, however long the client's timeout is. The README's wait
-# of 5 s would therefore make a sample fail if the store stalls for 2 s.
+# A request ends with its wait or after 2 s, whichever is later, however long the client's timeout is. A sample's wait
+# of a few seconds would therefore make it fail if the store stalls for 2 s.
 _WAIT_SECONDS = 60
 
 _PYTHON = """
@@ -32,17 +32,16 @@ while input():
 """
 
 _JAVA = """
-import io.leasehold.*;
-import java.time.Duration;
-
+%s
 class Sample {
     public static void main(String[] arguments) throws Exception {
         var input = new java.io.BufferedReader(new java.io.InputStreamReader(System.in));
         %s
-        System.out.println("ready");
-        while (input.readLine() != null) {
-            %s
-            System.out.println("left");
+            System.out.println("ready");
+            while (input.readLine() != null) {
+                %s
+                System.out.println("left");
+            }
         }
     }
 }
@@ -64,24 +63,25 @@ while (!(await lines.next()).done) {
 """
 
 
-def _sample(language: str, wait: str) -> str:
-    """Returns a sample with the test's wait. `wait` is how the language writes a number of seconds."""
-    sample = block(language, containing="shipping", page=ROOT / "README.md")
-    return str(adapt(sample, {wait.format(5): wait.format(_WAIT_SECONDS)}))
+def _sample(page: str, language: str, wait: str) -> str:
+    """Returns a page's first sample with the test's wait. `wait` is the text of the sample's own, in seconds."""
+    sample = blocks(language, page=ROOT / page)[0]
+    return str(adapt(sample, {wait: re.sub(r"\d+", str(_WAIT_SECONDS), wait)}))
 
 
 def _rust() -> list[str]:
     """The harness has a copy, because a build here would take minutes."""
-    sample = _sample("rust", "from_secs({})")
+    sample = _sample("docs/guide/library.md", "rust", "from_secs(5)")
     [statement] = re.findall(r"^    client\n.*\.await\n", sample, re.DOTALL | re.MULTILINE)
     copy = ROOT / "testing/harness/src/commands/readme_sample.rs"
-    assert statement in copy.read_text(), f"copy the README's sample to {copy}, with a wait of {_WAIT_SECONDS} s"
+    assert statement in copy.read_text(), f"copy the guide's sample to {copy}, with a wait of {_WAIT_SECONDS} s"
     assert f'"{LOCK}"' in statement
     return [HARNESS, "readme-sample"]
 
 
 def _python(*, is_async: bool) -> list[str]:
-    sample = adapt(_sample("python", '"{}s"'), {"order:17": LOCK, "lease.token)": "lease.token); input()"})
+    changes = {"order:17": LOCK, "lease.token)": "lease.token); input()"}
+    sample = adapt(_sample("README.md", "python", '"5s"'), changes)
     definition, call = ("async def", "asyncio.run(sample())") if is_async else ("def", "sample()")
     if is_async:
         sample = adapt(sample, {"leasehold.connect()": "await leasehold.aio.connect()", "\nwith": "\nasync with"})
@@ -90,17 +90,18 @@ def _python(*, is_async: bool) -> list[str]:
 
 
 def _java(directory: Path) -> list[str]:
-    changes = {"order:17": LOCK, "lease.token());": "lease.token()); input.readLine();"}
-    connect, rest = adapt(_sample("java", "ofSeconds({})"), changes).split("\n", 1)
+    changes = {"order:17": LOCK, '"shipping"': f'"{MESSAGE}" + lease.token()', "Thread.sleep(5000)": "input.readLine()"}
+    sample = adapt(_sample("docs/guide/java.md", "java", "ofSeconds(10)"), changes)
+    [(imports, connect, call)] = re.findall(r"(.*)public class.*?(try \(.*?\{)(.*\}\);)", sample, re.DOTALL)
     source = directory / "Sample.java"
-    source.write_text(_JAVA % (connect, rest))
+    source.write_text(_JAVA % (imports, connect, call))
     return compile_java(source, directory)
 
 
 def _node() -> list[str]:
     package = (ROOT / "bindings/node/dist/index.mjs").as_uri()
-    changes = {'"leasehold"': f'"{package}"', "order:17": LOCK, "lease.token);": "lease.token); await lines.next();"}
-    connect, call = adapt(_sample("js", '"{}s"'), changes).split("\nawait ", 1)
+    changes = {'"leasehold"': f'"{package}"', "order:17": LOCK, "sleep(3000)": "lines.next()"}
+    connect, call = adapt(_sample("docs/guide/node.md", "js", '"5s"'), changes).split("\nawait ", 1)
     return ["node", "--input-type=module", "--eval", _NODE % (connect, call)]
 
 

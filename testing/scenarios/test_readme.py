@@ -1,4 +1,4 @@
-"""The README's samples contend on the stores while callers stall, and no two blocks overlap."""
+"""The first sample of each language contends on the stores while callers stall, and no two blocks overlap."""
 
 import contextlib
 import signal

@@ -63,7 +63,7 @@ pub(crate) enum Command {
     OnceWorker(once_worker::Arguments),
     Primitives(primitives::Arguments),
     QuorumDead(quorum_dead::Arguments),
-    /// Runs the README's Rust sample for each line of input.
+    /// Runs the Rust guide's first sample for each line of input.
     ReadmeSample,
     Scenario(scenario::Arguments),
     Soak(soak::Arguments),

@@ -1,4 +1,4 @@
-//! The README's Rust sample, as a program that a test can steer. `testing/scenarios/samples.py` has the protocol.
+//! The Rust guide's first sample, as a program that a test can steer. `testing/scenarios/samples.py` has the protocol.
 
 use std::io::stdin;
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn read_line() -> bool {
 }
 
 async fn sample(client: &Leasehold) -> leasehold::Result<()> {
-    /// Keeps the block open without changing its text, which the test compares with the README.
+    /// Keeps the block open without changing its text, which the test compares with the guide.
     macro_rules! println {
         ($($argument:tt)+) => {
             std::println!($($argument)+);

@@ -1,4 +1,4 @@
-//! What each installed package must do: run the README's sample on SQLite, and share a lock with a native client on Redis.
+//! What each installed package must do: run a first sample on SQLite, and share a lock with a native client on Redis.
 
 use std::fs;
 use std::net::TcpStream;
@@ -25,8 +25,7 @@ const MAX_STARTS: usize = 20;
 
 pub(super) fn archive(sandbox: &mut Sandbox<'_, '_>, packages: &[PathBuf]) -> Result<()> {
     sandbox.tool("tar", &["-xzf", &text(&packages[0]), "--strip-components", "1"])?;
-    let sample = sample(sandbox, "sh", "demo")?;
-    fs::write(sandbox.path("sample.sh"), format!("{sample}wait\n"))?;
+    copy_program(sandbox, "sample.sh")?;
     on_sqlite(sandbox, &sandbox.command("sh").args(["-e", "sample.sh"]), "second")?;
     contend(sandbox, &cli_contender(sandbox, "bin/leasehold", "package"))
 }
@@ -36,7 +35,7 @@ pub(super) fn wheel(sandbox: &mut Sandbox<'_, '_>, python: &CommandLine, wheel: 
     fs::copy(wheel, sandbox.path(&name))?;
     let install = "-m pip install --no-index --no-compile --disable-pip-version-check --target site";
     sandbox.run(&python.clone().args(install.split(' ')).args([name]))?;
-    fs::write(sandbox.path("sample.py"), sample(sandbox, "python", "shipping")?)?;
+    fs::write(sandbox.path("sample.py"), first_sample(sandbox, "README.md", "python")?)?;
     copy_program(sandbox, "contender.py")?;
     let python = python.clone().env("PYTHONPATH", "site");
     on_sqlite(sandbox, &python.clone().args(["sample.py"]), "fencing token")?;
@@ -45,15 +44,10 @@ pub(super) fn wheel(sandbox: &mut Sandbox<'_, '_>, python: &CommandLine, wheel: 
 
 pub(super) fn jar(sandbox: &mut Sandbox<'_, '_>, java: &CommandLine, jar: &Path) -> Result<()> {
     fs::copy(jar, sandbox.path("leasehold.jar"))?;
-    let class = format!(
-        "import io.leasehold.*;\nimport java.time.*;\n\
-         class Sample {{ public static void main(String[] args) throws Exception {{\n{}}} }}\n",
-        sample(sandbox, "java", "shipping")?
-    );
-    fs::write(sandbox.path("Sample.java"), class)?;
+    fs::write(sandbox.path("Ship.java"), first_sample(sandbox, "docs/guide/java.md", "java")?)?;
     copy_program(sandbox, "Contender.java")?;
     let java = java.clone().args(["-XX:TieredStopAtLevel=1", "-cp", "leasehold.jar"]);
-    on_sqlite(sandbox, &java.clone().args(["Sample.java"]), "fencing token")?;
+    on_sqlite(sandbox, &java.clone().args(["Ship.java"]), "shipping")?;
     contend(sandbox, &java.args(["Contender.java"]))
 }
 
@@ -66,13 +60,10 @@ pub(super) fn sources(sandbox: &mut Sandbox<'_, '_>, packages: &[PathBuf]) -> Re
         .map(drop)
 }
 
-/// Returns the README's first sample in a language that has this word.
-fn sample(sandbox: &Sandbox<'_, '_>, language: &str, word: &str) -> Result<String> {
-    let readme = fs::read_to_string(sandbox.session.context.root().join("README.md"))?;
-    let opening = format!("\n```{language}\n");
-    let mut blocks = readme.split(&opening).skip(1).filter_map(|rest| rest.split("```").next());
-    let block = blocks.find(|block| block.contains(word));
-    Ok(block.ok_or(format!("README.md has no {language} sample"))?.to_owned())
+fn first_sample(sandbox: &Sandbox<'_, '_>, page: &str, language: &str) -> Result<String> {
+    let text = fs::read_to_string(sandbox.session.context.root().join(page))?;
+    let block = text.split_once(&format!("\n```{language}\n")).and_then(|(_, rest)| rest.split("```").next());
+    Ok(block.ok_or(format!("{page} has no {language} sample"))?.to_owned())
 }
 
 fn copy_program(sandbox: &Sandbox<'_, '_>, name: &str) -> Result<()> {
