@@ -66,7 +66,7 @@ impl Client {
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None))]
+    #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None, is_url_missing=false))]
     fn new(
         py: Python<'_>,
         url: Option<&str>,
@@ -74,10 +74,14 @@ impl Client {
         timeout: Option<&Bound<'_, PyAny>>,
         program: String,
         circuit_breaker: Option<&Bound<'_, PyAny>>,
+        is_url_missing: bool,
     ) -> PyResult<Self> {
         let timeout = optional_duration(timeout)?;
         let circuit_breaker = optional_duration(circuit_breaker)?;
-        let target = Target::new(url, namespace, timeout).map_err(|error| to_exception(py, &error))?;
+        let mut target = Target::new(url, namespace, timeout).map_err(|error| to_exception(py, &error))?;
+        if is_url_missing {
+            target.note_missing_url();
+        }
         let settings = Arc::new(Settings { target: Some(target), circuit_breaker, program });
         Ok(Self { settings, client: PerProcess::new(OnceCell::new()) })
     }

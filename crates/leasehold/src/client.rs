@@ -450,6 +450,9 @@ impl Leasehold {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         config.warnings().for_each(|warning| tracing::warn!("{warning}"));
+        if let Some(warning) = config.fallback_warning(&store) {
+            tracing::warn!("{warning}");
+        }
         let builder =
             builder.namespace(namespace.unwrap_or_else(|| config.namespace().value)).history_rules(&config);
         let timeout = timeout.or((store.timeout.origin != Origin::Default).then_some(store.timeout.value));

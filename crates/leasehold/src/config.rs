@@ -103,8 +103,8 @@ impl fmt::Debug for Overrides {
 pub struct Config {
     flags: Overrides,
     env: Overrides,
-    /// A variable that would have selected a store if it were not empty.
-    empty_variable: Option<&'static str>,
+    /// An attempt to select a store that selects none, such as an empty variable.
+    failed_selection: Option<String>,
     files: Vec<File>,
     /// The default database path, or why it cannot be determined. Resolved at load time, since it depends on
     /// the environment.
@@ -152,10 +152,9 @@ impl Config {
             files.push(file);
         }
         files.extend(paths::read_files(lookup)?);
-        let mut variables = ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG"].into_iter();
-        let empty_variable = variables.find(|name| lookup(name).is_some_and(|value| value.is_empty()));
+        let failed_selection = store::ineffective_variable(lookup);
         let database = paths::database(lookup);
-        Ok(Self { flags, env, empty_variable, files, database, variables: Variables::default() })
+        Ok(Self { flags, env, failed_selection, files, database, variables: Variables::default() })
     }
 
     /// Returns the paths of the loaded files, in order of precedence.

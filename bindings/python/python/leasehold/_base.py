@@ -12,10 +12,11 @@ from datetime import date, datetime, timedelta, timezone
 from functools import cached_property
 from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
 
-from leasehold import _grants, _native, _transactions
+from leasehold import _grants, _milliseconds, _native, _transactions
 from leasehold._blocks import Blocks, exit_method
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._keys import KeyUses
+from leasehold._missing_url import MissingUrl, marks_missing_url
 from leasehold._names import OfParameters, check_name
 from leasehold._process import logger, start_logging, warn_once
 from leasehold.errors import LeaseholdError, LeaseLost
@@ -26,7 +27,10 @@ if TYPE_CHECKING:
     from leasehold._db.kept import Block
 
 Duration: TypeAlias = str | float | timedelta
-"""Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds."""
+"""Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds.
+
+A number that looks like milliseconds, such as 30000, still means seconds, and logs a warning once for each line.
+"""
 
 _H = TypeVar("_H", _native.Lease, _native.Term)
 
@@ -70,6 +74,7 @@ def _program() -> str:
 class BaseClient:
     """A client that has read its configuration, and may not have connected yet."""
 
+    @marks_missing_url
     def __init__(
         self,
         url: str | None = None,
@@ -81,9 +86,14 @@ class BaseClient:
         for what, text in (("url", url), ("namespace", namespace)):
             if text is not None:
                 check_name(text, what)
+        _milliseconds.check("timeout", timeout)
+        _milliseconds.check("circuit_breaker", circuit_breaker)
         start_logging()
         _transactions.watch_sessions()
-        self._client = _native.Client(url, namespace, timeout, _program(), circuit_breaker)
+        if isinstance(url, MissingUrl):
+            self._client = _native.Client(None, namespace, timeout, _program(), circuit_breaker, is_url_missing=True)
+        else:
+            self._client = _native.Client(url, namespace, timeout, _program(), circuit_breaker)
 
     @classmethod
     def _of(cls, native: _native.Client) -> Self:
@@ -181,8 +191,10 @@ class Held:
     def set_deadline(self, after: Duration | None) -> None:
         """Releases the lease this long from now, even if its holder is still working. It is renewed until then.
 
-        A later call moves the deadline, and `None` removes it. Raises `LeaseLost` if the lease has ended.
+        At the deadline, the lease counts as lost. A later call moves the deadline, and `None` removes it. Raises
+        `LeaseLost` if the lease has ended.
         """
+        _milliseconds.check("after", after)
         self._native.set_deadline(after)
 
     def __repr__(self) -> str:

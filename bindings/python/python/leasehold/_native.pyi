@@ -92,6 +92,7 @@ class Client:
         timeout: _Duration | None,
         program: str,
         circuit_breaker: _Duration | None = None,
+        is_url_missing: bool = False,
     ) -> Self: ...
     @property
     def store(self) -> str | None: ...

@@ -28,11 +28,8 @@ pub(crate) fn overrides(global: &Global) -> Overrides {
 /// Warns of suspect settings, and when the local default file is used although the configuration suggests another store.
 pub(crate) fn warn_about_fallback(config: &Config, choice: &StoreChoice, printer: Printer) {
     config.warnings().for_each(|warning| printer.warn(warning));
-    if choice.is_default()
-        && let Some(reason) = config.ineffective_store_setting()
-    {
-        let file = format::store(&choice.to_string());
-        printer.warn(format_args!("{reason}; using {file}, which locks on this machine only"));
+    if let Some(warning) = config.fallback_warning(choice) {
+        printer.warn(warning);
     }
 }
 

@@ -44,6 +44,13 @@ impl Target {
         Ok(Self { source, namespace, timeout, directory: std::env::current_dir().ok() })
     }
 
+    /// Notes that the program has passed a null value for the URL, so that a fallback to the default file gives a warning.
+    pub fn note_missing_url(&mut self) {
+        if let Source::Config(config) = &mut self.source {
+            config.note_missing_url();
+        }
+    }
+
     /// Opens the store, with the builder's other options.
     pub async fn connect(&self, builder: Builder) -> Result<Leasehold> {
         let namespace = self.namespace.clone();

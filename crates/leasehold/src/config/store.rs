@@ -11,6 +11,10 @@ use super::error::{invalid, with_source};
 use super::file::{File, StoreTable};
 use super::password_command::password_from;
 use super::{Config, Origin, Setting, Variables};
+use crate::sys::Lookup;
+
+/// Variables that are easily mistaken for `LEASEHOLD_STORE`. Spring Boot reads the first as `leasehold.url`.
+const UNREAD_VARIABLES: [&str; 2] = ["LEASEHOLD_URL", "LEASEHOLD_STORE_URL"];
 
 /// The default time to wait for a store to respond.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,12 +99,30 @@ impl Config {
         )
     }
 
-    /// Describes a setting that looks like an attempt to choose a store but chooses none: an empty variable, or a
-    /// `[stores.*]` table that nothing refers to. It deserves a warning when the [default](StoreChoice::is_default) is used.
+    /// Returns the warning for a client that uses the host's default file although its user has tried to choose a store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fallback_warning(&self, store: &StoreChoice) -> Option<String> {
+        if !store.is_default() {
+            return None;
+        }
+        let reason = self.ineffective_store_setting()?;
+        Some(format!("{reason}; using {store}, which locks on this machine only"))
+    }
+
+    /// Notes that the program has passed a null value for the store's URL.
+    pub(crate) fn note_missing_url(&mut self) {
+        self.failed_selection =
+            Some("the store's URL is missing (is its environment variable set?)".to_owned());
+    }
+
+    /// Describes a setting that looks like an attempt to choose a store but chooses none: an empty variable, a variable
+    /// that is not read, or a `[stores.*]` table that nothing refers to. It deserves a warning when the
+    /// [default](StoreChoice::is_default) is used.
     #[must_use]
     pub fn ineffective_store_setting(&self) -> Option<String> {
-        if let Some(variable) = self.empty_variable {
-            return Some(format!("{variable} is set but empty"));
+        if let Some(description) = &self.failed_selection {
+            return Some(description.clone());
         }
         let rules = || self.files.iter().flat_map(|file| &file.contents.rules);
         let is_used = |name: &str| rules().any(|rule| rule.store.as_deref().map(str::trim) == Some(name));
@@ -190,6 +212,17 @@ impl Config {
         }
         Ok(found)
     }
+}
+
+/// Describes an environment variable that is meant to select a store, but selects none.
+pub(super) fn ineffective_variable(lookup: Lookup<'_>) -> Option<String> {
+    for name in ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG"] {
+        if lookup(name).is_some_and(|value| value.is_empty()) {
+            return Some(format!("{name} is set but empty"));
+        }
+    }
+    let name = UNREAD_VARIABLES.iter().find(|name| lookup(name).is_some())?;
+    Some(format!("{name} is set, but this program reads only LEASEHOLD_STORE"))
 }
 
 /// Reads a store's password from its `password_file` or `password_env`, or prepares its `password_command`.

@@ -7,13 +7,14 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from leasehold import _base, _jobs, _native, _options
+from leasehold import _base, _jobs, _milliseconds, _native, _options
 from leasehold._base import Duration, LockOptions
 from leasehold._db.kept import Traits
 from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
 from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
+from leasehold._missing_url import marks_missing_url, pass_on
 from leasehold._names import Name, Named, Names, check_name
 from leasehold._sync import db_lock
 from leasehold._sync.election import Election
@@ -32,6 +33,7 @@ _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
 
+@marks_missing_url
 def connect(
     url: str | None = None,
     *,
@@ -45,12 +47,13 @@ def connect(
 
     Args:
         url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
+            An explicit `None` does the same, but logs a warning if it leads to that file, which other hosts cannot see.
         namespace: A prefix for all lock names.
         timeout: How long a request may keep failing before it raises `StoreError`.
         circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
             One of them tries the store again after this long.
     """
-    client = Client(url, namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
+    client = Client(*pass_on(url), namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
     wait(client._client.connect())
     return client
 
@@ -62,6 +65,7 @@ class _Locks:
     def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
         rest: dict[str, Any] = dict(options)
         db = Database.take(rest, is_async=False)
+        _milliseconds.check_options(rest)
         check_exclusive(kind, db)
 
         def describe(name: str) -> _native.Lock:
@@ -103,7 +107,10 @@ class RwLock:
 
 
 class Scope(_Locks, _base.BaseScope):
-    """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other."""
+    """An identity under which locks are re-entrant. Threads and tasks that share it do not exclude each other.
+
+    If a generator yields inside the scope's block, the code that resumed the generator gets that scope too.
+    """
 
 
 class Client(_Locks, _base.BaseClient):
@@ -113,6 +120,7 @@ class Client(_Locks, _base.BaseClient):
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         rest: dict[str, Any] = dict(options)
         db = Database.take(rest, is_async=False)
+        _milliseconds.check_options(rest)
         named = Named(
             lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
             *names,
@@ -175,6 +183,7 @@ class Client(_Locks, _base.BaseClient):
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
+        _milliseconds.check("ttl", ttl)
         return Election(_native.Election(self._client, check_name(name), ttl, note), name)
 
     def inspect(self, name: str) -> Snapshot:
@@ -188,8 +197,9 @@ class Client(_Locks, _base.BaseClient):
     def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.
 
-        Running blocks and jobs keep their leases until they end. A lease from `acquire` is left to its TTL, and can
-        still be released.
+        Waits raise `ConfigError`, and leaders are told to stop. Running blocks and jobs keep their leases until they
+        end. A lease from `acquire` is left to its TTL, and can still be released. A client that is no longer referenced
+        closes by itself, after its last lease has ended.
         """
         wait(_base.start_close(self._client))
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from leasehold import _base, _jobs, _native, _options
+from leasehold import _base, _jobs, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import exit_method
 from leasehold._db.kept import Traits
@@ -15,6 +15,7 @@ from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
 from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions, OnceOptions
+from leasehold._missing_url import marks_missing_url, pass_on
 from leasehold._names import Name, Named, Names, check_name
 from leasehold.aio import _db_lock
 from leasehold.aio._election import Election
@@ -51,6 +52,7 @@ class OnlyOneOptions(LockOptions, _jobs.OnlyOneOptions, total=False):
     """
 
 
+@marks_missing_url
 async def connect(
     url: str | None = None,
     *,
@@ -64,12 +66,13 @@ async def connect(
 
     Args:
         url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
+            An explicit `None` does the same, but logs a warning if it leads to that file, which other hosts cannot see.
         namespace: A prefix for all lock names.
         timeout: How long a request may keep failing before it raises `StoreError`.
         circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
             One of them tries the store again after this long.
     """
-    client = Client(url, namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
+    client = Client(*pass_on(url), namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
     await wait(client._client.connect())
     return client
 
@@ -82,6 +85,7 @@ class _Locks:
         rest: dict[str, Any] = dict(options)
         on_lost = rest.pop("on_lost", "raise")
         db = Database.take(rest, is_async=True)
+        _milliseconds.check_options(rest)
         check_exclusive(kind, db)
 
         def describe(name: str) -> _native.Lock:
@@ -136,13 +140,25 @@ class Scope(_Locks, _base.BaseScope):
 
 
 class Client(_Locks, _base.BaseClient):
-    """A client of a store. The constructor takes the arguments of `connect`, and the first call connects."""
+    """A client of a store. The constructor takes the arguments of `connect`, and the first call connects.
+
+    The constructor needs no event loop, so it works at import time, whereas `connect` opens the store at once. One
+    client can serve several event loops, on Windows both the default loop and the selector loop. anyio works on its
+    asyncio back end. Under trio, use the blocking API on a worker thread.
+
+    A cancelled wait leaves the queue. If the lock is granted anyway, it is released. The work of a job or an idempotent
+    call is an `async def`.
+
+    The blocking client logs a warning when a task uses it, because it stops the event loop, and so can wait forever for
+    a lock that another task holds.
+    """
 
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         on_lost = options.pop("on_lost", "raise")
         rest: dict[str, Any] = dict(options)
         db = Database.take(rest, is_async=True)
+        _milliseconds.check_options(rest)
         named = Named(
             lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
             *names,
@@ -207,6 +223,7 @@ class Client(_Locks, _base.BaseClient):
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
+        _milliseconds.check("ttl", ttl)
         return Election(_native.Election(self._client, check_name(name), ttl, note), name)
 
     async def inspect(self, name: str) -> Snapshot:
@@ -220,8 +237,9 @@ class Client(_Locks, _base.BaseClient):
     async def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.
 
-        Running blocks and jobs keep their leases until they end. A lease from `acquire` is left to its TTL, and can
-        still be released.
+        Waits raise `ConfigError`, and leaders are told to stop. Running blocks and jobs keep their leases until they
+        end. A lease from `acquire` is left to its TTL, and can still be released. A client that is no longer referenced
+        closes by itself, after its last lease has ended.
         """
         await wait(_base.start_close(self._client))
 

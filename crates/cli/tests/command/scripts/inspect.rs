@@ -90,6 +90,11 @@ fn falling_back_to_the_local_file_warns_if_a_store_seems_intended_on_sqlite() {
     // `--scope fleet` refuses the default file before it is opened: root's is outside of the test's home.
     let lh = |setup: &str| shell(&fixture, &format!("{setup}; $LH run a --scope fleet -- true"));
     expect(&lh("export LEASEHOLD_STORE="), 78, "warning: LEASEHOLD_STORE is set but empty");
+    expect(
+        &lh("unset LEASEHOLD_STORE; export LEASEHOLD_URL=redis://h"),
+        78,
+        "warning: LEASEHOLD_URL is set, but",
+    );
     assert!(!lh("unset LEASEHOLD_STORE").stderr.contains("warning"));
     fixture.write_config("[stores.main]\nurl = 'memory:'\n");
     expect(&lh("unset LEASEHOLD_STORE"), 78, "has no line `store = \"main\"`");
