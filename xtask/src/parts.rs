@@ -85,7 +85,7 @@ pub(crate) const LINTS: &[Part] = &[
         "structure",
         Tier::Default,
         lints::structure,
-        "Imports, features, file sizes, links and contract numbers",
+        "Imports, features, file sizes, word budgets, links and contract numbers",
     ),
     part("deny", Tier::Default, lints::deny, "Licences, banned crates and sources, by deny.toml"),
     part("fmt", Tier::Default, lints::fmt, "The formatting of Rust and Go"),

@@ -1,5 +1,6 @@
 //! Repository rules that the compiler and Clippy cannot check. Each module returns one message per violation.
 
+mod budgets;
 mod contract;
 mod cycles;
 mod features;
@@ -38,6 +39,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         packed::check(&files)?,
         contract::check(&files)?,
         summary::check(&files)?,
+        budgets::check(&files)?,
         links::check(&workspace.workspace_root, &files)?,
     ];
     Ok(problems.concat())
