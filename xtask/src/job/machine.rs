@@ -6,7 +6,8 @@ use std::process::Command;
 use crate::ledger;
 
 /// Where runs write their results, which changes nothing that the next run tests.
-const RESULTS: [&str; 3] = [ledger::PAGE, crate::bench::SPEED, "testing/bench/chart.svg"];
+const RESULTS: [&str; 4] =
+    [ledger::PAGE, crate::bench::SPEED, "testing/bench/chart.svg", "testing/bench/results.json"];
 
 /// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
