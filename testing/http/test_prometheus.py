@@ -1,4 +1,4 @@
-"""Checks a real scrape, and the guide's scrape configuration and alert rules, with promtool."""
+"""Checks a real scrape, and the manual's scrape configuration and alert rules, with promtool."""
 
 import re
 import subprocess
@@ -10,6 +10,7 @@ from support import TIMEOUT, until
 
 pytestmark = pytest.mark.full
 
+PAGE = DIRECTORY.parent / "reference/metrics.md"
 RULES = DIRECTORY / "alerts.yml"
 
 
@@ -35,7 +36,7 @@ def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli):
 
     text = scrape(server, 'job="report"')
     promtool("check", "metrics", stdin=text)
-    documented = set(re.findall(r"leasehold_\w+", (DIRECTORY / "../reference/metrics.md").read_text() + RULES.read_text()))
+    documented = set(re.findall(r"leasehold_\w+", PAGE.read_text() + RULES.read_text()))
     assert documented == set(re.findall(r"^# TYPE (\w+)", text, re.MULTILINE))
 
 
@@ -53,7 +54,7 @@ def test_scrape_configuration_and_rules_are_valid(tmp_path):
     secret, config = tmp_path / "secret", tmp_path / "prometheus.yml"
     secret.touch()
     paths = {"/etc/prometheus/leasehold.secret": secret, "alerts.yml": RULES}
-    config.write_text(adapt(block("yaml", page="../reference/metrics.md"), paths))
+    config.write_text(adapt(block("yaml", page=PAGE), paths))
     promtool("check", "config", config)
     promtool("check", "rules", "--lint-fatal", RULES)
 
