@@ -31,7 +31,7 @@ pub(crate) const RUN_HELP: &str = "\
 Examples:
   leasehold run report --once daily -- ./report.sh          once a day, on the first server to try
   leasehold run sync -- ./sync.sh                           skip if another server holds the lock
-  leasehold run deploy -w 5m --paused fail -- ./deploy.sh   wait up to 5 minutes, and never skip
+  leasehold run deploy --required -w 5m -- ./deploy.sh      wait up to 5 minutes, and never skip
   leasehold run stock --busy fail -- ./stock.sh             exit 75 if another server holds the lock
   leasehold run smtp --slots 5 -w 10m -- ./send.sh          five at once, the others wait
 

@@ -37,6 +37,9 @@ pub(crate) struct RunArgs {
     #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_most: Option<Duration>,
     /// Lease lifetime, and delay after a host crash [default: 30s]
+    ///
+    /// The lease is renewed, so the command may run much longer. Raise the TTL only if the command must survive a longer
+    /// outage of the store: leasehold explain ttl
     #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_ttl)]
     pub(crate) ttl: Option<Duration>,
     /// If the lease is lost: TERM, then KILL [default] · KILL at once · only warn

@@ -160,7 +160,8 @@ impl<'a> Bookkeeper<'a> {
             failure.retryable = true;
             self.refusal.replace(Some(failure));
         } else if matters && (plan.busy == OnBusy::Fail || plan.wait.is_some()) {
-            self.printer.warn(format_args!("skipped, {paused}; --paused fail makes this exit 75"));
+            self.printer
+                .warn(format_args!("skipped, {paused}; --required or --paused fail makes this exit 75"));
         } else {
             self.printer.info(format_args!("skipped, {paused}"));
         }
@@ -243,8 +244,9 @@ impl<'a> Bookkeeper<'a> {
         info.interrupted_by = ended.interrupted_by.filter(|_| !self.plan.is_leader);
         if let Some(signal) = ended.failed_by_signal().map(signals::name) {
             info.error = Some(format!("interrupted by {signal}"));
+            let flag = if self.plan.options.required { "--required" } else { "--on-interrupt fail" };
             self.printer.warn(format_args!(
-                "{}: the command exited with 0 after {signal}, which counts as a failure (--on-interrupt fail)",
+                "{}: the command exited with 0 after {signal}, which counts as a failure ({flag})",
                 self.plan.name
             ));
         }

@@ -149,33 +149,42 @@ impl OuterRun {
     /// Prepares a command, with the variables of the outer lease.
     pub(crate) fn command(&self, argv: &[OsString]) -> io::Result<Command> {
         let (program, arguments) = argv.split_first().ok_or(io::ErrorKind::NotFound)?;
-        let text = |key: &str| match &self.response()[key] {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        let names: Vec<_> = self.held.iter().map(|(name, _)| name.as_str()).collect();
         let mut command = Command::new(program);
-        if names.len() > 1 {
-            let each =
-                self.held.iter().map(|(name, response)| (name.as_str(), response["token"].to_string()));
-            command.env("LEASE_TOKENS", tokens(each));
-        } else {
-            command.env_remove("LEASE_TOKENS");
-        }
-        for (name, value) in exports::for_command() {
+        for (name, value) in self.variables() {
             match value {
                 Some(value) => command.env(name, value),
                 None => command.env_remove(name),
             };
         }
-        ffi::inherit_signals(&mut command)
-            .args(arguments)
-            .env("LEASE_NAME", names.join(","))
-            .env("LEASE_TOKEN", text("token"))
-            .env("LEASE_HOLDER", text("holder"))
-            .env("LEASE_TTL_MS", text("ttl_ms"))
-            .env("LEASE_SOCK", &self.path);
+        ffi::inherit_signals(&mut command).args(arguments);
         Ok(command)
+    }
+
+    /// Returns the changes to the environment of a command under the outer lease.
+    pub(crate) fn variables(&self) -> Vec<(&'static str, Option<String>)> {
+        let text = |key: &str| match &self.response()[key] {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        let names: Vec<_> = self.held.iter().map(|(name, _)| name.as_str()).collect();
+        let each = self.held.iter().map(|(name, response)| (name.as_str(), response["token"].to_string()));
+        let mut variables = vec![
+            ("LEASE_NAME", Some(names.join(","))),
+            ("LEASE_TOKEN", Some(text("token"))),
+            ("LEASE_TOKENS", if names.len() > 1 { Some(tokens(each)) } else { None }),
+            ("LEASE_HOLDER", Some(text("holder"))),
+            ("LEASE_TTL_MS", Some(text("ttl_ms"))),
+            ("LEASE_SOCK", self.path.to_str().map(str::to_owned)),
+        ];
+        variables.extend(exports::for_command());
+        variables
+    }
+
+    /// Returns whether the enclosing run confirms that its lease is still valid.
+    pub(crate) async fn still_holds(&self) -> bool {
+        let query = Request { line: "GET /lease", body: None };
+        let response = client::send(&self.path, query, OUTER_RUN_TIMEOUT).await;
+        response.is_ok_and(|response| response["state"] == "held" || response["state"] == "endangered")
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod lock_mode;
 pub(crate) mod options;
 mod overlap;
+pub(crate) mod required;
 
 use std::ffi::{OsStr, OsString};
 use std::num::NonZeroU32;
@@ -106,13 +107,18 @@ impl Plan {
     }
 
     fn build(
-        args: RunArgs,
+        mut args: RunArgs,
         global: &Global,
         config: &Config,
         adjust_rules: impl FnOnce(LockSettings) -> LockSettings,
     ) -> Result<Self, Failure> {
+        let name = settings::name(&args.name, global.raw_name)?;
+        let mut rules = adjust_rules(config.lock(name.as_str()));
+        if args.options.required {
+            required::prepare(&mut args, &mut rules)?;
+        }
         let RunArgs {
-            name,
+            name: _,
             command,
             shell,
             mode,
@@ -131,8 +137,6 @@ impl Plan {
             at_most,
             mut options,
         } = args;
-        let name = settings::name(&name, global.raw_name)?;
-        let mut rules = adjust_rules(config.lock(name.as_str()));
         let mode_args = mode;
         let overlap = mode_args.overlap;
         if overlap.is_some() {

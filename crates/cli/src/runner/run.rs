@@ -41,6 +41,7 @@ use crate::process::supervisor::Ended;
 use crate::process::terminal::Terminal;
 use crate::runner::bookkeeping::Bookkeeper;
 use crate::runner::capture::OutputCapture;
+use crate::runner::nested::OuterRun;
 use crate::runner::plan::Plan;
 use crate::runner::report::Skipped;
 use crate::runner::{traces, wait};
@@ -99,6 +100,8 @@ pub(crate) struct Run<'a> {
     published: Published,
     /// Under the lease of a script: how the guard reports that the command has stopped, if this process is killed.
     withdrawal: Option<&'a OnDeath>,
+    /// The enclosing run, if the command runs under its lease.
+    outer: Option<&'a OuterRun>,
 }
 
 /// A running command, its stop deadlines and its output capture, if any.
@@ -149,6 +152,7 @@ impl<'a> Run<'a> {
             cleanup_deadline: Cell::default(),
             published: Published::default(),
             withdrawal: None,
+            outer: None,
         }
     }
 

@@ -3,6 +3,7 @@
 mod limits;
 mod outages;
 mod replace;
+mod required;
 
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::zookeeper::ZooKeeper;

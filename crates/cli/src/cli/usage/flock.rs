@@ -8,17 +8,17 @@ pub(super) fn equivalent(flag: &str, command: &str) -> Option<&'static str> {
     }
     Some(match flag {
         "-n" | "--nb" | "--nonblock" | "--nonblocking" if runs => {
-            "--busy fail   exits 75 if the lock is held; without it, run skips at once with exit 0"
+            "--required   exits 75 if the lock is held or paused; without it, run skips at once with exit 0"
         }
         "-n" | "--nb" | "--nonblock" | "--nonblocking" => {
-            "leasehold try NAME, or run with --busy fail, exits 75 if the lock is held"
+            "leasehold try NAME, or run with --required, exits 75 if the lock is held"
         }
         "-x" | "-e" | "--exclusive" if runs => {
-            "locks are exclusive by default. Unlike flock, run skips a held lock: --wait forever waits, --busy fail exits 75"
+            "locks are exclusive by default. Unlike flock, run skips a held lock: --required exits 75, or waits with --wait forever"
         }
         "-x" | "-e" | "--exclusive" => "locks are exclusive by default",
         "-E" | "--conflict-exit-code" if runs => {
-            "--busy fail   exits 75 if the lock is held; that code is fixed"
+            "--required   exits 75 if the lock is held or paused; that code is fixed"
         }
         "-E" | "--conflict-exit-code" if command != "lead" => "a held lock gives exit 75; that code is fixed",
         "-u" | "--unlock" => {

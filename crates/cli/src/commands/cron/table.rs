@@ -27,8 +27,8 @@ use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::runner::args::RunArgs;
 use crate::runner::capture::options::OUTPUT_VARIABLE;
-use crate::runner::plan::Plan;
 use crate::runner::plan::options::OptionArgs;
+use crate::runner::plan::{Plan, required};
 
 const MAX_BYTES: u64 = 1 << 20;
 /// The most further bad lines that an error lists.
@@ -372,6 +372,9 @@ impl<'a> Reader<'a> {
         };
         if args.options.dry_run {
             return Err(problem("--dry-run would never run the job", "use leasehold cron --check").into());
+        }
+        if args.options.required {
+            return Err(required::scheduled_failure());
         }
         // Opening the report would empty it.
         args.options.report = None;

@@ -23,6 +23,14 @@ pub(crate) const FIRING_VARIABLE: &str = "LEASEHOLD_FIRING";
 /// The scheduling and reporting flags.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct OptionArgs {
+    /// Exit 0 only if the command has run to its end, under the lock
+    ///
+    /// For deployments, migrations and other work that must happen. A held lock (after any --wait), a cooldown or a pause
+    /// exits 75, a store that is down 69, a lost lease 79, and an interruption 128 plus the signal's number. A configured
+    /// once, once_key or standby is ignored.
+    #[expect(clippy::doc_markdown, reason = "this is a help text")]
+    #[arg(long, help_heading = "Job", display_order = 0)]
+    pub(crate) required: bool,
     /// Block other runs until this long after start [default: 0]
     #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_least: Option<Duration>,
@@ -42,7 +50,7 @@ pub(crate) struct OptionArgs {
     #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_duration, hide_short_help = true)]
     pub(crate) once_tolerance: Option<Duration>,
     /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
-    #[arg(long, help_heading = "Job", value_name = "ZONE", value_parser = parse_zone, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "ZONE", value_parser = parse_zone)]
     pub(crate) tz: Option<String>,
     /// Warn, even on skips, if no run has succeeded for this long
     #[arg(long, help_heading = "Job", value_name = "DUR", value_parser = parse_limit)]
@@ -60,11 +68,11 @@ pub(crate) struct OptionArgs {
     #[arg(long, help_heading = "Job", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
     pub(crate) on_fail: Option<OnFail>,
     /// If the command exits with 0 after SIGTERM, SIGINT, SIGHUP or SIGQUIT: a success [default] · a failure, which
-    /// --once does not mark as done [default with --standby]
+    /// --once does not mark as done [default with --standby or --required]
     #[arg(long, help_heading = "Job", value_name = "accept|fail", value_parser = OnInterrupt::from_str, hide_short_help = true)]
     pub(crate) on_interrupt: Option<OnInterrupt>,
     /// If the lock is paused: exit 0 [default] · exit 75
-    #[arg(long, help_heading = "Job", value_name = "skip|fail", value_parser = OnPaused::from_str, hide_short_help = true)]
+    #[arg(long, help_heading = "Job", value_name = "skip|fail", value_parser = OnPaused::from_str)]
     pub(crate) paused: Option<OnPaused>,
     /// Write a JSON report of this run, even if it was skipped
     #[arg(long, help_heading = "Output", value_name = "FILE|fd:N", hide_short_help = true)]
@@ -93,6 +101,7 @@ pub(crate) struct OptionArgs {
 #[derive(Debug)]
 pub(crate) struct Options {
     pub(crate) job: JobSettings,
+    pub(crate) required: bool,
     pub(crate) on_interrupt: OnInterrupt,
     pub(crate) paused: OnPaused,
     pub(crate) report: Option<Report>,
@@ -120,6 +129,7 @@ impl Options {
         file: LockSettings,
     ) -> Result<Self, Failure> {
         let OptionArgs {
+            required,
             at_least,
             once,
             once_key,
@@ -169,6 +179,7 @@ impl Options {
         let only_errors = only_errors || value(file.only_errors).unwrap_or(false);
         Ok(Self {
             job,
+            required,
             on_interrupt: on_interrupt.or(value(file.on_interrupt)).unwrap_or(default_on_interrupt),
             paused: paused.or(value(file.paused)).unwrap_or(OnPaused::Skip),
             // A dry run must not empty the report of a real one.

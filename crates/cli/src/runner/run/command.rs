@@ -162,7 +162,10 @@ impl Run<'_> {
     ) -> Result<Option<Started>, Failure> {
         let plan = self.plan;
         let clock = &self.clock;
-        let variables = variables(plan, lease, self.bookkeeper.variables(lease), socket, clock);
+        let variables = match self.outer {
+            Some(outer) => outer.variables(),
+            None => variables(plan, lease, self.bookkeeper.variables(lease), socket, clock),
+        };
         // Before the capture replaces stdout and stderr.
         let output = &plan.options.output;
         if output.is_captured() {

@@ -2,6 +2,7 @@
 
 mod from_script;
 mod own_period;
+mod required;
 
 use std::ffi::OsString;
 
@@ -16,7 +17,6 @@ use crate::output::printer::Printer;
 use crate::runner::args::Nested;
 use crate::runner::nested::{self, OuterRun};
 use crate::runner::plan::Plan;
-use crate::runner::report::destination::Report;
 use crate::sys::signals::Signals;
 
 /// Runs the command under the lease of an outer `run` or of an earlier `acquire`. `None` if neither holds the lock.
@@ -40,8 +40,7 @@ pub(crate) async fn under_outer_lease(
     if let Some(signal) = signals.termination_signal() {
         return Some(Ok(exit::signalled(signal)));
     }
-    let report = plan.options.report.take();
-    Some(Box::pin(under_outer_run(plan, config, &outer, argv, report, signals, printer)).await)
+    Some(Box::pin(under_outer_run(plan, config, &outer, argv, global, signals, printer)).await)
 }
 
 /// Warns of each flag that a run cannot honour under an outer lease. `applies` says whether a flag was given.
@@ -71,13 +70,14 @@ fn has_flag(argv: &[OsString], flag: &str) -> bool {
     own.any(|word| word.split('=').next() == Some(flag))
 }
 
-/// Runs the command under the lease of an enclosing `run`. It execs the command, unless it has a period of its own to mark.
+/// Runs the command under the lease of an enclosing `run`. It execs the command, unless it has a period of its own to mark,
+/// or is `--required`.
 async fn under_outer_run(
-    plan: &Plan,
+    plan: &mut Plan,
     config: &Config,
     outer: &OuterRun,
     argv: &[OsString],
-    report: Option<Report>,
+    global: &Global,
     signals: &mut Signals,
     printer: Printer,
 ) -> Result<u8, Failure> {
@@ -97,6 +97,10 @@ async fn under_outer_run(
         _ => has_flag(argv, flag),
     };
     warn_about_ignored_flags(plan, is_ignored, printer);
+    if plan.options.required {
+        return Box::pin(required::run(plan, outer, argv, global, signals, printer)).await;
+    }
+    let report = plan.options.report.take();
     if (has_flag(argv, "--once") || has_flag(argv, "--once-key"))
         && let Some(run) = OwnPeriod::of(plan, outer)
     {

@@ -39,7 +39,10 @@ pub(super) fn check(schedule: &str, words: &[Word], zones: &Zones, parser: Parse
     let name = name.to_string_lossy();
     // Do not open a config file that a crontab names: another user may have chosen the path.
     let config = if has_own_config { None } else { Config::load(Overrides::default()).ok() };
-    let rules: LockSettings = config.map(|config| config.lock(&name)).unwrap_or_default();
+    let mut rules: LockSettings = config.map(|config| config.lock(&name)).unwrap_or_default();
+    if options.required {
+        rules.once = None;
+    }
     let tz = options.tz.or_else(|| rules.tz.as_ref().map(|tz| tz.value.clone()));
     let zone = tz.as_deref().map(str::parse).transpose().ok()?;
     let once = OnceSettings::of(options.once.or(options.once_key), zone, &rules).ok()?;
@@ -100,7 +103,7 @@ mod tests {
     /// Returns the findings for one crontab line that fires in this zone.
     fn findings(zone: &str, schedule: &str, flags: &str) -> String {
         let table = format!(
-            "LEASEHOLD_STORE=redis://cache-1\nLEASEHOLD_SCOPE=fleet\nCRON_TZ={zone}\nTZ={zone}\n\
+            "LEASEHOLD_STORE=redis://redis-1\nLEASEHOLD_SCOPE=fleet\nCRON_TZ={zone}\nTZ={zone}\n\
              {schedule} app bin/leasehold run report:daily {flags} -- ./report.sh\n"
         );
         let host = Host {
