@@ -34,7 +34,7 @@ It tries each feature on a test lock, leasehold-doctor:.., and leaves only one h
 Examples:
   leasehold doctor
   leasehold doctor report:daily       use the store and TTL configured for this lock
-  leasehold doctor redis://cache-1    check this store instead of the configured one
+  leasehold doctor redis://redis-1    check this store instead of the configured one
   leasehold doctor --json | jq '.checks[] | select(.verdict == \"failed\")'
   leasehold explain doctor            describe each check";
 

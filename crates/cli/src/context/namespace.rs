@@ -20,7 +20,7 @@ pub(crate) async fn refuse_foreign(client: &Leasehold, name: &str) -> Result<(),
         .hint(sanitize(&format!("name it as: {words}"))))
 }
 
-/// Says where a command has looked: `redis://cache-1, in the namespace app`.
+/// Says where a command has looked: `redis://redis-1, in the namespace app`.
 pub(crate) fn place(store: &str, namespace: &str) -> String {
     if namespace.is_empty() {
         format!("{store}, without a namespace")

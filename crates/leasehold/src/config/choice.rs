@@ -158,7 +158,7 @@ impl Scope {
         let within = if reach == Reach::Process { "within one process" } else { "on this machine" };
         Err(ConfigError::new(format!("scope {self}: {store} locks {within} only"))
             .code(Code::SCOPE)
-            .help("set LEASEHOLD_STORE, for example redis://cache-1   (see `leasehold explain stores`)"))
+            .help("set LEASEHOLD_STORE, for example redis://redis-1   (see `leasehold explain stores`)"))
     }
 }
 

@@ -69,7 +69,7 @@ fn split_terms(text: &str) -> Option<Vec<(&str, &str)>> {
     }
 }
 
-/// Parses only the short and ISO 8601 spellings. Periods use this, because the other spellings are valid keys.
+/// Parses only the short and ISO 8601 spellings. Periods try this first, because some other spellings are valid keys.
 pub(super) fn parse_compact(text: &str) -> Result<Duration, ConfigError> {
     if text == "0" {
         return Ok(Duration::ZERO);

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 use leasehold_core::ConfigError;
 
-use super::duration::parse_compact;
+use super::duration::{parse_compact, parse_duration};
 use super::error::invalid;
 use super::exact;
 
@@ -28,7 +28,7 @@ const MAX_BYTES: usize = 200;
 const MIN_PERIOD: Duration = Duration::from_secs(1);
 /// The end of the advice about a misspelt period. It applies only to the command and its configuration.
 pub(crate) const KEY_FLAG_ADVICE: &str = " For a literal key, use --once-key";
-/// Common unit names that periods do not accept.
+/// Common unit names. Such a word is never a key, alone or after a number.
 const MISSPELT: [&str; 20] = [
     "sec", "secs", "second", "seconds", "min", "mins", "minute", "minutes", "hr", "hrs", "hour", "hours",
     "day", "days", "w", "wk", "week", "weeks", "month", "months",
@@ -86,10 +86,7 @@ impl Period {
             _ => {}
         }
         if let Ok(length) = parse_compact(text) {
-            if length < MIN_PERIOD {
-                return Err(invalid("the period must be at least 1s", "write a duration such as 15m"));
-            }
-            return Ok(Self::Every(length));
+            return Self::every(length);
         }
         let key = Self::parse_key(text)?;
         // Reject likely typos. As a constant key, one would make the job run only once in 30 days.
@@ -99,6 +96,10 @@ impl Period {
             || (unit != text && MISSPELT.contains(&unit.to_ascii_lowercase().as_str()))
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
         if typo {
+            // No version takes `5min` for a key. Other long spellings, such as `1h 30m` and `24H`, are keys, and stay so.
+            if let Ok(length) = parse_duration(text) {
+                return Self::every(length);
+            }
             let start = text.get(..2).unwrap_or(text).to_ascii_lowercase();
             let similar =
                 ["hourly", "daily", "weekly", "monthly"].into_iter().find(|word| word.starts_with(&start));
@@ -109,6 +110,13 @@ impl Period {
             return Err(invalid("invalid period", advice + KEY_FLAG_ADVICE));
         }
         Ok(key)
+    }
+
+    fn every(length: Duration) -> Result<Self, ConfigError> {
+        if length < MIN_PERIOD {
+            return Err(invalid("the period must be at least 1s", "write a duration such as 15m"));
+        }
+        Ok(Self::Every(length))
     }
 
     /// Takes the text as a literal key.
@@ -135,6 +143,8 @@ impl Period {
             "@yearly" | "@annually" => Some(Self::Cron("0 0 1 1 *".to_owned())),
             _ => match Self::parse_plain(text) {
                 Ok(Self::Text(_)) | Err(_) => cron::normalize(text).map(Self::Cron),
+                // With whitespace around it, `5min` is a key in older versions.
+                Ok(Self::Every(_)) if parse_compact(text).is_err() => None,
                 Ok(period) => Some(period),
             },
         }

@@ -45,9 +45,9 @@ fn broken_crontab_lines_are_reported_on_sqlite() {
             .stdout
             .contains("\nok    cron                 1 crontab line runs leasehold; no problems found\n")
     );
-    env.write("etc/cron.d/app", &format!("LEASEHOLD_STORE=redis://me:hunter2@cache-1\n{good}\n"));
+    env.write("etc/cron.d/app", &format!("LEASEHOLD_STORE=redis://me:hunter2@redis-1\n{good}\n"));
     let text = doctor("").unwrap().stdout;
-    assert!(text.contains("line 2: the job uses redis://me:***@cache-1, but you use sqlite:"), "{text}");
+    assert!(text.contains("line 2: the job uses redis://me:***@redis-1, but you use sqlite:"), "{text}");
 }
 
 #[test]

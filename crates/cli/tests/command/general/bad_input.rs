@@ -31,7 +31,7 @@ const TABLE: &[(&str, i32, &[&str])] = &[
         64,
         &["LH0005", "--once dayly: invalid period", "did you mean daily? For a literal key, use --once-key"],
     ),
-    ("run a --once 15min", 64, &["LH0005", "invalid period"]),
+    ("run a --once 2months", 64, &["LH0005", "invalid period"]),
     ("run a --tz Mars/Olympus", 64, &["LH0005", "unknown time zone", "Europe/Berlin"]),
     ("run a --at-least 2", 64, &["LH0003", "missing unit: write 2s"]),
     ("run a --overdue 0", 64, &["LH0005", "the limit must be longer than 0"]),

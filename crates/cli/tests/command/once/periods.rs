@@ -193,3 +193,12 @@ fn the_date_of_a_period_is_in_its_zone() {
     assert!(date.ends_with("-01"), "{date}");
     assert_eq!(env.run(&["run", "b", "-c", script]).stdout, "\n");
 }
+
+#[test]
+fn a_period_with_a_unit_word_shares_the_marker_of_its_short_spelling_on_sqlite() {
+    let fixture = Fixture::sqlite().initialized();
+    for (period, output) in [("3650days", "ran\n"), ("3650d", ""), ("5256000min", "")] {
+        let run = fixture.run(&["run", "job", "--once", period, "--", "echo", "ran"]);
+        assert_eq!((run.code, run.stdout.as_str(), run.stderr.as_str()), (Some(0), output, ""), "{period}");
+    }
+}

@@ -58,8 +58,25 @@ fn slots_follow_the_zone_and_a_repeated_hour_is_two_slots() {
 }
 
 #[test]
+fn a_number_with_a_unit_word_is_the_same_period_as_its_short_spelling() {
+    use crate::markers::OnceSpec;
+
+    for (long, short) in
+        [("5min", "5m"), ("30 Seconds", "30s"), ("2 hours", "2h"), ("1day", "1d"), ("1w", "7d")]
+    {
+        assert_eq!(long.parse::<Period>().unwrap(), short.parse().unwrap(), "{long}");
+        assert_eq!(long.parse::<OnceSpec>().unwrap(), short.parse().unwrap(), "{long}");
+    }
+    // Released versions accept these as keys.
+    for key in ["24H", "1h 30m", "1h30min", "1.5 hours", "2wks", " 5min", "5min "] {
+        assert_eq!(key.parse::<Period>().unwrap(), Period::Text(key.to_owned()));
+        assert!(key.parse::<OnceSpec>().unwrap().is_constant(), "{key:?}");
+    }
+}
+
+#[test]
 fn misspelled_periods_are_rejected() {
-    for typo in ["Daily", "dayly", "yearly", "15min", "2 hours", "day", "1w", "", " ", "0", "10ms", "a\nb"] {
+    for typo in ["Daily", "dayly", "yearly", "1 month", "0min", "day", "", " ", "0", "10ms", "a\nb"] {
         assert!(typo.parse::<Period>().is_err(), "{typo:?}");
     }
     for text in ["2025", "order-10017", "2025-06-03", "batch 7"] {
