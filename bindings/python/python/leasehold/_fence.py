@@ -58,16 +58,22 @@ def fence(connection: Any, resource: str | _base.Held, token: int | None = None)
 
     Call it first in the transaction that makes the protected writes. It holds off other holders until that ends.
 
-    With Django and SQLAlchemy, the commit raises `LeaseLost` and rolls back if the lease is lost by then. SQLAlchemy's
-    later transactions are fenced too, until the release. A session reloads its unchanged objects.
+    With Django and SQLAlchemy, the commit raises `LeaseLost` and rolls back if the lease is lost by then. That check
+    needs the token of a lease or term of this process. With such a token, SQLAlchemy's later transactions are fenced
+    too, until the release. Any other token fences one transaction. A driver's own connection does not report its
+    commit, so there a loss that the release finds is always a `LeaseLostAfterCommit`.
+
+    A `Session` reloads its unchanged objects. On MySQL that also locks their rows, unless the isolation level is
+    ``READ COMMITTED``.
 
     Args:
-        connection: A blocking DB-API connection to PostgreSQL, MySQL, MariaDB or SQLite, Django's `connection`, or
-            SQLAlchemy's `Connection` or `Session`.
+        connection: A blocking connection of sqlite3, psycopg, psycopg2, pg8000, PyMySQL, mysqlclient, or MySQL's or
+            MariaDB's connector. Or Django's `connection`, or SQLAlchemy's `Connection` or `Session`.
         resource: A lease, to fence each of its names. Or the name of what is protected, together with `token`.
         token: The lease's token.
 
     Raises:
+        TypeError: The connection is of another kind.
         ValueError: The connection is in autocommit mode with no open transaction, so nothing would be protected.
     """
     run_fences(connection, fences_of(resource, token))

@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, ClassVar, Literal, TypedDict
 
-from leasehold import _codecs, _fingerprints, _grants, _native, _options, _transactions
+from leasehold import _codecs, _fingerprints, _grants, _milliseconds, _native, _options, _transactions
 from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
@@ -177,6 +177,7 @@ class BaseIdempotent:
         self._db = Database.take(self._options, is_async=self._is_async)
         if self._db is None:
             _refuse_forever(self._options.get("remember"))
+        _milliseconds.check_options(self._options)
         self._named = Named(self._describe, key)
 
     def __repr__(self) -> str:

@@ -15,7 +15,7 @@ from functools import partial
 from types import FrameType
 from typing import Any, Literal, TypedDict, TypeVar
 
-from leasehold import _grants, _native, _options, _transactions
+from leasehold import _grants, _milliseconds, _native, _options, _transactions
 from leasehold._base import Duration, LockOptions, report_end
 from leasehold._db.link import refusal
 from leasehold._db.option import Database
@@ -118,6 +118,7 @@ def describe(client: _native.Client, method: str, name: Name, options: Mapping[s
         )
     if method != "job" and options.get("db") is not None:
         raise refusal(f"`db` does not work with `{method}`", "use `job`, which replaces it")
+    _milliseconds.check_options(options)
     given = dict(options)
     for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
         if option in given:

@@ -64,11 +64,18 @@ def _frames() -> Iterator[tuple[FrameType, int]]:
         yield from traceback.walk_stack(parent.gr_frame)
 
 
-def warn_at_caller(message: str, libraries: tuple[str, ...] = ()) -> None:
-    """Logs a mistake once for each place in the program, with that place. It is not in any of the `libraries`."""
+def caller_place(libraries: tuple[str, ...] = ()) -> str | None:
+    """Returns the file and line at which the program has called Leasehold, outside any of the `libraries`."""
     for frame, line in _frames():
         if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib", *libraries):
-            return warn_once(f"{frame.f_code.co_filename}:{line}: {message}")
+            return f"{frame.f_code.co_filename}:{line}"
+    return None
+
+
+def warn_at_caller(message: str, libraries: tuple[str, ...] = ()) -> None:
+    """Logs a mistake once for each place in the program, with that place. It is not in any of the `libraries`."""
+    if (place := caller_place(libraries)) is not None:
+        warn_once(f"{place}: {message}")
 
 
 def note_blocked_loop() -> None:

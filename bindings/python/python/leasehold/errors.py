@@ -13,7 +13,8 @@ class LeaseholdError(Exception):
 
     Attributes:
         code: The CLI's error code, such as ``LH0012``. ``leasehold explain CODE`` describes it.
-        hint: What to do about the error, if there is advice. A traceback shows it.
+        hint: What to do about the error, if there is advice. A traceback shows it as a note or, on Python 3.10, in
+            the message.
     """
 
     code: str = ""
@@ -33,7 +34,7 @@ class LeaseholdError(Exception):
 
 
 class Busy(LeaseholdError):
-    """The lock is not free. `busy` says which lock that is, and who has it."""
+    """The lock is not free. `busy` has the lock's `name`, with the namespace, and its `holder`."""
 
     busy: BusyInfo = BusyInfo("", None, None, None)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from leasehold import _native, _options, _transactions
+from leasehold import _milliseconds, _native, _options, _transactions
 from leasehold._base import Duration
 from leasehold._db import versions
 from leasehold._db.async_drivers import Asyncpg, AsyncPsycopg
@@ -110,6 +110,7 @@ class Database:
         max_idle = options.pop("max_idle", None)
         if max_idle is not None:
             _options.build(lambda given: _native.seconds(given.get("max_idle", 1)), {"max_idle": max_idle})
+            _milliseconds.check("max_idle", max_idle)
         if source is None:
             if max_idle is not None:
                 raise refusal("`max_idle` limits the transaction of `db`", "pass `db` too, or remove `max_idle`")

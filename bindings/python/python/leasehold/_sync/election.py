@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from leasehold import _base, _native
+from leasehold import _base, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._process import logger
@@ -17,6 +17,7 @@ class Term(_base.BaseTerm):
 
     def sleep(self, time: Duration) -> bool:
         """Waits for `time`, or until the term ends. Returns `leading`."""
+        _milliseconds.check("time", time)
         return not ends_within(self._native.ending(), _native.seconds(time)) and self.leading
 
     def resign(self) -> None:
@@ -25,7 +26,11 @@ class Term(_base.BaseTerm):
 
 
 class Election:
-    """An election. Iterating over it waits for a term, and campaigns again after each."""
+    """An election. Iterating over it waits for a term, and campaigns again after each.
+
+    Leaving the loop gives up the leadership at once. If a term is lost before the loop's body starts, while the GIL or
+    the event loop is blocked, the election campaigns again.
+    """
 
     def __init__(self, native: _native.Election, name: str) -> None:
         self._native = native
@@ -35,7 +40,10 @@ class Election:
         return f"<Election {self._name!r}>"
 
     def campaign(self) -> Term:
-        """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
+        """Waits until this process is elected, through any outage of the store.
+
+        Keep the term: if it is garbage collected, it ends with a warning.
+        """
         return Term(_base.outside_block(self._native.client, self._elected()))
 
     def _elected(self) -> _native.Term:

@@ -49,7 +49,8 @@ class Idempotent(BaseIdempotent):
     def forget(self) -> bool:
         """Removes the stored result, so that the next caller does the work. Returns whether the key was done.
 
-        If `db` is a connection, or a function without parameters, it also expires the key's row in that database.
+        If `db` is a connection, or a function without parameters, it also expires the key's row in that database. The
+        connection must be in the same state as for a call.
         """
         if (db := self._db_for_forget) is not None:
             return run_blocking(forget_call(db.link(), self._named.fixed))

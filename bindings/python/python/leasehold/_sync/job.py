@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Generic, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _django, _jobs, _native
+from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
@@ -108,7 +108,11 @@ class Runner(Generic[_S]):
         """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
 
         With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
-        last attempt did, or is skipped as done if another caller has succeeded.
+        last attempt did, or is skipped as done if another caller has succeeded. A standby that gives up returns
+        ``Skipped("gave_up")``, whose `note` says why.
+
+        A standby occupies its thread, so close the client before you join that thread. The call then raises
+        `ConfigError`, or the exception of its own failed attempt. Ctrl-C or a cancellation also ends a standby at once.
 
         Raises:
             LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
@@ -178,8 +182,27 @@ class Runner(Generic[_S]):
 class Job(Runner[Skipped]):
     """The same job as ``leasehold run NAME``: it obeys pauses, and each run is recorded. It can decorate a function.
 
-    ``sys.exit(0)`` is a success, unless a signal handler called it. A run lasts until a returned future is done.
-    A function cannot be interrupted, so a long one should watch `JobRun.lost`.
+    A function cannot be interrupted, so a long one should call `JobRun.check` or watch `JobRun.lost`.
+
+    How a run ends, by what its function does:
+
+    - It raises an `Exception`: the run fails. If a retry is left, the call logs the exception and stands by. It returns
+      ``Skipped("done")`` if another caller then succeeds.
+    - It loses its lease, or passes `at_most`: the run fails in the same way, with `LeaseLost` once the function has
+      returned. An asyncio job is cancelled, but not a thread that it started.
+    - It is stopped by a cancellation, `KeyboardInterrupt`, a `SystemExit` from a signal handler, or another exception
+      that is not an `Exception`: the run fails, and the call raises at once. A standby takes over without using a
+      retry. A function that catches the exception and returns has succeeded.
+    - It calls `sys.exit`: the run succeeds if the code is 0. Otherwise it fails, and only a standby elsewhere can retry
+      it. `SystemExit` reaches the caller.
+    - It returns a future: the run lasts until the future is done, and raises its exception.
+    - It is a generator, or returns a generator or a coroutine: the call raises `TypeError`, because that body would run
+      after the release.
+    - It forks: the run belongs to the parent. A child that returns from the function gets `ForkedLease`.
+    - It is killed, for example by SIGTERM without a handler: the run writes no record, and is not marked as done.
+    - It returns while the store is down: the call keeps trying to mark the job as done, for as long as it would stand
+      by. Ctrl-C or a cancellation ends that at once. After a schedule's `stop` or `Client.close`, it lasts at most one
+      more TTL.
     """
 
     def schedule(
@@ -192,8 +215,18 @@ class Job(Runner[Skipped]):
     ) -> None:
         """Calls `job` at each firing of the period, on one of the hosts that schedule it. The others stand by.
 
-        It returns once `stop` is set or the client is closed, after a run in progress has ended. An `Exception` of the
-        job is logged, and an outage of the store is waited out. `KeyboardInterrupt` and `SystemExit` end the loop.
+        It returns once `stop` is set or the client is closed, after a run in progress has ended.
+
+        - An `Exception` of the job, a lost lease or an outage of the store is logged, and the schedule goes on. The
+          job's `retries` apply.
+        - If the job goes on after a loss, the schedule waits for it, so that its runs never overlap. It logs each
+          firing that it misses.
+        - If the job is stopped (see `Job`) or calls `sys.exit`, the schedule ends with that exception. An error that
+          ends a schedule is logged as well as raised, because a thread or task may hide it.
+        - After a fork, the schedule stays in the parent. With a server that forks, start it in each worker.
+        - Under uWSGI without ``--enable-threads``, it logs an error, because its thread would run only during requests.
+        - A connection of Django that the database has dropped is replaced before the next run, as before a retry. A
+          blocking schedule also obeys ``CONN_MAX_AGE``.
 
         Args:
             job: The work.
@@ -217,6 +250,8 @@ class Job(Runner[Skipped]):
         stop_grace: Duration | None = None,
     ) -> None:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
+        _milliseconds.check("catch_up", catch_up)
+        _milliseconds.check("stop_grace", stop_grace)
         _jobs.check_threads(self._named)
         check_function(job, is_async=False)
         if stop is not None and inspect.iscoroutinefunction(stop.wait):

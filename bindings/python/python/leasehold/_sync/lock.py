@@ -7,7 +7,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _grants, _native, _options
+from leasehold import _base, _grants, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import kept
@@ -47,6 +47,7 @@ class _Held(_base.Held):
 
     def ensure(self, validity: Duration) -> None:
         """Renews the lease now if less than `validity` is left. Raises `LeaseLost` if it has ended."""
+        _milliseconds.check("validity", validity)
         wait_for(self._native.ensure(validity))
 
     def release(self, *, cooldown: Duration | None = None) -> None:
@@ -59,6 +60,7 @@ class _Held(_base.Held):
             LeaseLost: The lease had already ended.
             StoreError: The store did not confirm the release, which is retried in the background.
         """
+        _milliseconds.check("cooldown", cooldown)
         release = self._native.release(cooldown)
         with _grants.ending(self._native):
             wait_for(release)
@@ -72,16 +74,24 @@ class Lease(_Held, _base.HeldOne):
     def export(self, within: Duration | None = None) -> str:
         """Ends the lease here, and returns a ticket for `Client.take_over` in any process. The lock stays held.
 
-        The ticket is a secret. Leaving the `with` block no longer releases the lock.
+        Leaving the `with` block no longer releases the lock, and this process may exit. The receiver gets a higher
+        token and the original TTL, but no deadline or `max_hold`. It needs a free worker, so do not let all workers
+        wait for the same lock. If the ticket cannot be sent, call ``client.take_over(ticket).acquire().release()``.
+
+        The ticket is a secret, so keep it out of logs. In Celery, `argsrepr` hides a task's arguments.
+
+        The leases of `lock_all` and of jobs cannot be exported, and a closed client refuses it.
 
         Args:
-            within: How long the ticket is valid, by default the TTL. If nobody uses it, the lock is then free.
+            within: How long the ticket is valid: by default the TTL, and at most a day. If nobody uses it, the lock is
+                then free.
 
         Raises:
             LeaseLost: The lease had already ended.
             Unsupported: The store cannot transfer leases. The lease is still held.
             StoreError: The store failed. The lease has ended, and its release is retried in the background.
         """
+        _milliseconds.check("within", within)
         return wait_for(self._native.export(within))
 
 
@@ -146,8 +156,22 @@ class _ContextManager(Generic[_E]):
 class Lock(_ContextManager[_L]):
     """The description of a lock. It does nothing until it is acquired, and threads may share it.
 
-    Use it in a `with` statement or as a decorator. Leaving the block raises `LeaseLost` if the lease was lost, unless
-    the body raised. A lock is not re-entrant, except in a `Scope`.
+    Use it in a `with` statement or as a decorator. A lock is not re-entrant, except in a `Scope`.
+
+    A lost lease or a failed release:
+
+    - If the lease is lost before the block starts, while the GIL or the event loop is blocked, entering raises
+      `LeaseLost`.
+    - If it is lost during the block, leaving raises `LeaseLost`. If the block raises its own exception, that one
+      propagates, with a note about the loss. Python 3.10 logs the loss instead.
+    - A failed release is logged, and the lock stays held until its TTL ends.
+
+    When threads or tasks share the object, each `with` statement releases its own lease, even if it ends on another
+    thread. The same is true of `unittest`'s `enterContext`, and of an `ExitStack`, even after `pop_all`.
+
+    If you call `__enter__` yourself, call `__exit__` or `ExitStack.push` in the same function, before that enters the
+    lock again. From a different function, Leasehold cannot tell which lease to release. It logs a warning, and delays
+    the release until the object's other blocks have ended. To avoid that, call `client.lock(...)` anew for each block.
     """
 
     __slots__ = ("_named", "_traits", "_wrap")
@@ -175,6 +199,7 @@ class Lock(_ContextManager[_L]):
             StoreError: The store failed for the client's timeout.
         """
         _options.refuse(unknown)
+        _milliseconds.check("wait", wait)
         kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
         check_blocking()
         return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))

@@ -7,7 +7,7 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
 from typing import Any
 
-from leasehold import _base, _native
+from leasehold import _base, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._process import logger
 from leasehold.aio._wait import wait
@@ -22,6 +22,7 @@ class Term(_base.BaseTerm):
 
     async def sleep(self, time: Duration) -> bool:
         """Waits for `time`, or until the term ends. Returns `leading`."""
+        _milliseconds.check("time", time)
         try:
             await wait(self._native.ending(), _native.seconds(time))
         except TimeoutError:
@@ -34,7 +35,12 @@ class Term(_base.BaseTerm):
 
 
 class Election:
-    """An election. `async for` waits for a term, and campaigns again after each."""
+    """An election. `async for` waits for a term, and campaigns again after each, as `leasehold.Election` does.
+
+    When a `break`, an exception or a cancellation leaves the loop's body, resigning blocks the event loop for at most
+    1 s. A task that is cancelled while it waits for a term withdraws in the background instead. A normal exit waits for
+    that. If the process ends by a signal, as under uvicorn, close the client first.
+    """
 
     def __init__(self, native: _native.Election, name: str) -> None:
         self._native = native

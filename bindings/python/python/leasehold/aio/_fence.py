@@ -19,6 +19,7 @@ async def fence(connection: Any, resource: str | _base.Held, token: int | None =
 
     Raises:
         StaleToken: A higher token has been recorded.
+        TypeError: The connection is of another kind.
         ValueError: The connection is in autocommit mode with no open transaction, so nothing would be protected.
     """
     fences = _fence.fences_of(resource, token)

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _django, _jobs, _native
+from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import check_not_joined, check_usable, open_job
@@ -224,6 +224,8 @@ class Job(Runner[Skipped]):
         stop_grace: Duration | None = None,
     ) -> None:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
+        _milliseconds.check("catch_up", catch_up)
+        _milliseconds.check("stop_grace", stop_grace)
         _jobs.check_threads(self._named)
         check_function(job, is_async=True)
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
 from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, get_args
 
-from leasehold import _base, _grants, _native, _options
+from leasehold import _base, _grants, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import kept
@@ -51,10 +51,12 @@ class _Held(_base.Held):
 
     async def ensure(self, validity: Duration) -> None:
         """Renews the lease now if less than `validity` is left. Raises `LeaseLost` if it has ended."""
+        _milliseconds.check("validity", validity)
         await wait_for(self._native.ensure(validity))
 
     async def release(self, *, cooldown: Duration | None = None) -> None:
         """Releases the lease, as `leasehold.Lease.release` does. A cancelled release continues in the background."""
+        _milliseconds.check("cooldown", cooldown)
         release = self._native.release(cooldown)
         with _grants.ending(self._native):
             await wait_for(release)
@@ -67,6 +69,7 @@ class Lease(_Held, _base.HeldOne):
 
     async def export(self, within: Duration | None = None) -> str:
         """Ends the lease here, and returns a ticket for another process, as `leasehold.Lease.export` does."""
+        _milliseconds.check("within", within)
         return await wait_for(self._native.export(within))
 
 
@@ -192,6 +195,7 @@ class Lock(_ContextManager[_L]):
     async def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
+        _milliseconds.check("wait", wait)
         kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
         return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 

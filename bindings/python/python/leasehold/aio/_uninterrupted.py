@@ -39,7 +39,16 @@ async def uninterrupted(work: Awaitable[_T]) -> _T:
         async with locks.lock("report"):
             await leasehold.aio.uninterrupted(asyncio.to_thread(build_report))
 
-    `work` runs as a task of its own. After a cancellation, its result is dropped and its exception is logged.
+    `work` may be any awaitable, and runs as a task of its own. A timeout is delayed like a cancellation. After a
+    cancellation, the result of `work` is dropped and its exception is logged.
+
+    - If the lease is lost, the thread goes on. Pass it the lease, and call `lease.check()` between its steps.
+    - Inside a job or an idempotent call, the work is not marked as done after a cancellation, even though it finished.
+      To have it marked, wrap the whole call: ``await uninterrupted(charge(order))``.
+    - A program that cancels each of `asyncio.all_tasks()` cancels `work` too. The end of `asyncio.run` does not.
+
+    Without this function, a warning is logged if a cancellation ends a lock during `asyncio.to_thread` or
+    `run_in_threadpool`. A bare `run_in_executor` is as unsafe, and is not detected.
     """
     if not inspect.isawaitable(work):
         raise TypeError(f"expected an awaitable such as `asyncio.to_thread(function)`, not {type(work).__name__}")

@@ -48,6 +48,8 @@ class _Blocking(BaseLock):
         """Returns whether the lock was acquired. The arguments override the constructor's.
 
         `token` is a label with which another process can release or extend a `CompatLock`. `Lock` refuses it.
+        ``leasehold status`` shows the label in the holder's note. It can have up to 994 characters, and a byte that is
+        not printable ASCII counts as up to four.
         """
         if token is not None and not self._IS_COMPAT:
             raise ValueError("token= needs leasehold.redis.CompatLock, because this class uses the fencing token")
@@ -106,6 +108,13 @@ class _Blocking(BaseLock):
 class CompatLock(_Blocking):
     """A replacement for `redis.lock.Lock` with the same key and meaning: the timeout is the key's TTL.
 
+    In two cases, the lock needs its process to renew it. The next renewal then undoes an `extend` from another process.
+
+    - With a timeout of `None` or 0, the TTL is 30 s. The lock ends within 30 s of its process, where redis-py's would
+      never end.
+    - With more than 24 h left, the TTL is 24 h, and is renewed every 8 h. After a normal exit, the lock lasts until its
+      timeout. Otherwise it ends within 24 h.
+
     Attributes:
         local: Its `token` is the holder's label, as bytes. Set it in another process to release or extend the lock.
     """
@@ -113,7 +122,11 @@ class CompatLock(_Blocking):
     _IS_COMPAT = True
 
     def do_release(self, expected_token: str | bytes) -> None:
-        """Releases the lock if its holder has this token. It raises the same errors as `release`."""
+        """Releases the lock if its holder has this token. It raises the same errors as `release`.
+
+        The object that acquired the lock releases only its own lease. Any other object releases whichever holder has
+        the label.
+        """
         _run(self._release(self._with_token(self._holding(), expected_token)))
 
 

@@ -6,6 +6,7 @@ There is no mutex here, because a fork could leave it locked. Each step is one o
 import atexit
 import contextlib
 import weakref
+from datetime import timedelta
 
 import leasehold
 from leasehold import _native
@@ -18,14 +19,20 @@ _engines: "weakref.WeakValueDictionary[Target, leasehold.Client]" = weakref.Weak
 _pools: "weakref.WeakKeyDictionary[object, leasehold.Client]" = weakref.WeakKeyDictionary()
 
 
+def _connect(target: Target) -> leasehold.Client:
+    # The timeout is in redis-py's unit. As a bare number, a large one would get the warning about milliseconds.
+    timeout = None if target.timeout is None else timedelta(seconds=_native.seconds(target.timeout))
+    return leasehold.connect(target.url, timeout=timeout)
+
+
 def engine_of(client: object, is_async: bool) -> leasehold.Client:
     """Returns the engine for a client. It stops when the pools, locks and renewed leases that use it are gone."""
     pool, target = pool_of(client, is_async), target_of(client, is_async)
     if (engine := _engines.get(target)) is not None and engine._client.store is None:
         # It was connected before a fork, or before the program closed its descriptors to become a daemon.
-        engine = _engines[target] = leasehold.connect(target.url, timeout=target.timeout)
+        engine = _engines[target] = _connect(target)
     elif engine is None:
-        engine = _engines.setdefault(target, leasehold.connect(target.url, timeout=target.timeout))
+        engine = _engines.setdefault(target, _connect(target))
     # If a password was rotated, or a cluster has other nodes, the old engine serves only its remaining leases.
     _pools[pool] = engine
     return engine

@@ -1,0 +1,86 @@
+"""Warns of a duration that was probably meant in milliseconds, such as `ttl=30000` from Redis's `PX 30000`.
+
+A bare number always means seconds. The warning is logged, because `warnings.warn` would raise under `-W error`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any
+
+from leasehold import _native
+from leasehold._process import caller_place, logger
+
+_SHORT = frozenset({"ttl", "wait", "timeout", "circuit_breaker", "max_idle", "validity"})
+"""The options that are normally seconds or minutes."""
+
+_OPTIONS = _SHORT | {
+    "at_least",
+    "at_most",
+    "max_hold",
+    "overdue",
+    "remember",
+    "retry_delay",
+    "standby",
+    "tolerance",
+}
+"""The keys of `LockOptions`, `JobOptions` and the like that are durations."""
+
+_DAY = 86_400
+
+_reported: set[tuple[str | None, str]] = set()
+"""Each place in the program, with its option. The value is left out, because a computed one may differ in each call."""
+
+
+def check_options(options: Mapping[str, object]) -> None:
+    """Checks the durations among these options."""
+    for option, value in options.items():
+        if option in _OPTIONS:
+            check(option, value)
+
+
+def check(option: str, value: Any) -> None:
+    """Warns if the value looks like milliseconds. An invalid value is left to the code that uses it."""
+    if value is None or isinstance(value, str | timedelta):
+        return
+    try:
+        number = _native.seconds(value)
+    except (TypeError, ValueError):
+        return
+    if not _looks_like_milliseconds(option, number):
+        return
+    place = caller_place(("asyncio", "concurrent", "threading"))
+    if (place, option) in _reported:
+        return
+    _reported.add((place, option))
+    prefix = "" if place is None else f"{place}: "
+    logger.warning("%s%s", prefix, _advice(option, round(number)))
+
+
+def _looks_like_milliseconds(option: str, number: float) -> bool:
+    """People write seconds as 1800, 3600 or 86400, and milliseconds as 1500, 5000 or 600000."""
+    if number < 1000:
+        return False
+    if option in _SHORT and number >= 10_000:
+        return True
+    # 2592000 is round too, but it is 30 days in seconds, and an unlikely 43.2 minutes in milliseconds.
+    if number % _DAY == 0 and number % 60_000 != 0:
+        return False
+    return number % 500 == 0
+
+
+def _advice(option: str, number: int) -> str:
+    meant = f"{number // 1000}s" if number % 1000 == 0 else f"{number}ms"
+    return (
+        f"`{option}={number}` means {_in_words(number)}, because a bare number is in seconds; for milliseconds write "
+        f'"{meant}", and for a time that is really that long write "{number}s" or a timedelta'
+    )
+
+
+def _in_words(seconds: int) -> str:
+    if seconds >= 2 * _DAY:
+        return f"{seconds / _DAY:.1f} days"
+    if seconds >= 2 * 3600:
+        return f"{seconds / 3600:.1f} hours"
+    return f"{seconds / 60:.0f} minutes"
