@@ -39,7 +39,7 @@ def test_the_configuration_selects_its_store_and_refuses_a_local_one(cli, tmp_pa
     password.write_text("unused")
     config.write_text(adapt(block("toml", page=PAGE), {"/etc/leasehold/password": password}))
     shown = cli("config", "show", "--config", config, store="")
-    assert shown.returncode == 0 and "redis://redis-1" in shown.stdout, shown
+    assert shown.returncode == 0 and "redis://:***@redis-1" in shown.stdout, shown
     assert "LH0130" in cli("run", "report", "--config", config, "--", "true").stderr
 
 
