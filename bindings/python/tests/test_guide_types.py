@@ -13,6 +13,7 @@ from pages import CONTINUED, FRAMEWORKS, REDIS_PY, blocks
 import leasehold
 
 API = ["README.md", *CONTINUED]
+"""The pages whose samples form one program."""
 LIBRARIES = [*FRAMEWORKS, REDIS_PY]
 CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict", "--explicit-package-bases"]}
 
@@ -20,7 +21,7 @@ CHECKERS = {"pyright": ["--pythonpath", sys.executable], "mypy": ["--strict", "-
 def programs(page: str) -> list[str]:
     samples = blocks(page)
     assert samples
-    return ["\n".join(samples)] if page in CONTINUED else samples
+    return ["\n".join(samples)] if page in API else samples
 
 
 @pytest.mark.parametrize("checker", CHECKERS)
