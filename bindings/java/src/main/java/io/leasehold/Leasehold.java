@@ -28,10 +28,12 @@ public final class Leasehold implements AutoCloseable {
     private static final Duration CLOSE_GRACE = Duration.ofMinutes(10);
 
     private final String store;
+    private final boolean hasUrl;
     private final ClientHandle handle;
 
-    private Leasehold(Reply reply, Runnable onStop) {
+    private Leasehold(Reply reply, boolean hasUrl, Runnable onStop) {
         store = reply.text();
+        this.hasUrl = hasUrl;
         handle = new ClientHandle(reply.number(), onStop);
     }
 
@@ -43,7 +45,7 @@ public final class Leasehold implements AutoCloseable {
     /**
      * Connects to a store, and reads no configuration.
      *
-     * @param url such as {@code redis://cache:6379} or {@code sqlite:locks.db}
+     * @param url such as {@code redis://redis-1:6379} or {@code sqlite:locks.db}
      * @return the client
      */
     public static Leasehold connect(String url) {
@@ -248,6 +250,9 @@ public final class Leasehold implements AutoCloseable {
      * <p>That has no time limit for {@code run}, jobs and reentrant locks. Any other lease or term is renewed for 10
      * more minutes, or not at all if the calling thread itself acquired it or no code can release it. It then ends
      * with its TTL.
+     *
+     * <p>Idempotent calls and ShedLock runs have no time limit either. A warning is logged if leases are still held. A
+     * client that the program no longer refers to also disconnects after its last lease.
      */
     @Override
     public void close() {
@@ -267,6 +272,10 @@ public final class Leasehold implements AutoCloseable {
     @Override
     public String toString() {
         return "Leasehold[" + store + "]";
+    }
+
+    boolean isLocalWithoutUrl() {
+        return !hasUrl && store.startsWith("sqlite:");
     }
 
     JobSpec spec(JobSpec.Rules rules, String name) {
@@ -355,7 +364,7 @@ public final class Leasehold implements AutoCloseable {
         }
 
         /**
-         * Sets the user, for a URL that has none, such as a JDBC URL.
+         * Sets the user, for a URL that has none, such as a JDBC URL. A different user in the URL is an error.
          *
          * @param value the name; empty text means none
          * @return this builder
@@ -366,7 +375,7 @@ public final class Leasehold implements AutoCloseable {
         }
 
         /**
-         * Sets the password, for a URL that has none. It needs no escaping.
+         * Sets the password, for a URL that has none. It needs no escaping. A different one in the URL is an error.
          *
          * @param value the password; empty text means none
          * @return this builder
@@ -383,6 +392,7 @@ public final class Leasehold implements AutoCloseable {
          *
          * <p>It runs on a daemon thread and may block for 10 s, or for the {@link #timeout} if that is longer. If its
          * first call fails, so does {@code connect}. After a later failure, the previous password is tried.
+         * A call that blocks does not delay renewals on open connections.
          *
          * @param callback returns one line of text
          * @return this builder
@@ -443,7 +453,7 @@ public final class Leasehold implements AutoCloseable {
             Background.retain();
             try {
                 Reply reply = new Call(Native::connect, source.handle(), request).awaitUninterruptibly();
-                return new Leasehold(reply, source::close);
+                return new Leasehold(reply, url != null, source::close);
             } catch (RuntimeException error) {
                 source.close();
                 if (source.failure() != null) {

@@ -8,6 +8,16 @@ public final class SpringLocks {
     }
 
     /**
+     * Returns whether a client was created without a URL, and keeps its locks in a local file.
+     *
+     * @param client the client
+     * @return whether it does
+     */
+    public static boolean isLocalWithoutUrl(Leasehold client) {
+        return client.isLocalWithoutUrl();
+    }
+
+    /**
      * Returns the names of a lock whose work has {@code db}.
      *
      * @param lock the lock

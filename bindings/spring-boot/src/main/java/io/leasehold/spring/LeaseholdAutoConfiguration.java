@@ -38,4 +38,10 @@ public final class LeaseholdAutoConfiguration {
     static ClientCloser leaseholdClientCloser() {
         return new ClientCloser();
     }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static IgnoredStoreWarning leaseholdIgnoredStoreWarning(Environment environment) {
+        return new IgnoredStoreWarning(environment);
+    }
 }
