@@ -6,6 +6,18 @@ import java.sql.SQLException;
 /**
  * Work in a database transaction that Leasehold begins and commits.
  *
+ * <p>The work's connection refuses {@code commit()}, {@code rollback()} and {@code setAutoCommit(true)}. A data source
+ * that gives one connection to two callers at once is refused for the second.
+ *
+ * <p>A lock's {@code run} inside the work keeps its lease until the transaction ends. These cases differ:
+ * <ul>
+ *   <li>A lock from {@code acquire}, {@code reentrant()} or {@code runAsync} does not last until the commit. Releasing
+ *       it in the work, or calling {@code runAsync}, logs a warning.
+ *   <li>Leasehold does not see a lock that the work takes on another thread.
+ *   <li>An idempotent call or a job with {@code in} commits by itself, on a second connection. It waits for that
+ *       connection for its own wait or two TTLs, and at least 10 s, and then throws {@link ConfigException}.
+ * </ul>
+ *
  * @param <H> what the work holds: a {@link Lease} or a {@link JobRun}
  * @param <T> the type of its result
  * @param <E> the type of its other checked exception

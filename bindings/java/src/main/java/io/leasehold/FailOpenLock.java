@@ -18,6 +18,10 @@ import java.util.function.Function;
  * and so is the loss of a lease that was granted.
  *
  * <p>It has no form {@linkplain LeaseLock#in in a database}, whose fence needs a lease.
+ *
+ * <p>Semaphores, read locks and write locks fail open like plain locks, but {@link Leasehold#lockAll(String...)}
+ * cannot. Inside other work in a database, the transaction keeps a granted lease as usual, and also commits if there
+ * was none.
  */
 public final class FailOpenLock {
     private final LeaseLock lock;

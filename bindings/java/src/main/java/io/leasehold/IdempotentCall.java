@@ -126,8 +126,8 @@ public final class IdempotentCall {
      * Does the work on this thread and stores its text, or returns the text that another caller has stored. If that
      * caller is still working, this waits for it.
      *
-     * <p>Work that returns is marked as done, even if its lease was lost or its result is over 64 KiB as JSON. A
-     * returned {@code Result.failure} of Kotlin or {@code Try.Failure} of Vavr is not.
+     * <p>Work that returns is marked as done, even if it was interrupted, its lease was lost or its result is over 64
+     * KiB as JSON. A returned {@code Result.failure} of Kotlin or {@code Try.Failure} of Vavr is not.
      *
      * @param <E> the type of the work's checked exception
      * @param work the work, which may return {@code null}
@@ -148,6 +148,8 @@ public final class IdempotentCall {
      * Like {@link #run(Work)}, for a result of any type. The first caller gets the decoded value too, so that a repeat
      * returns the same. It gets the work's own value and a warning if the codec changes its class or its JSON. If the
      * codec fails, it gets its own value too, and later callers get {@link ResultUnavailableException}.
+     *
+     * <p>The first caller also keeps its own value, with a warning, if that is an entity.
      *
      * @param <T> the type of the result
      * @param <E> the type of the work's checked exception

@@ -82,6 +82,9 @@ public final class Job {
     /**
      * Sets the zone in which periods begin. The default is UTC, or the host's zone for a cron expression.
      *
+     * <p>Periods ignore the JVM's default zone, because programs in other languages must agree on them. A warning is
+     * logged if {@code -Duser.timezone} would have given a different period.
+     *
      * @param zone a region such as {@code Europe/Berlin}, or an offset
      * @return a copy with this option
      */
@@ -115,6 +118,22 @@ public final class Job {
      *
      * <p>A job that is taken over starts from the beginning. A call that finds the lock free always starts the job,
      * whatever attempts came before it, because it may be the retry of a task queue.
+     *
+     * <p>{@link #run} blocks its thread while it stands by, so use {@link #runAsync(Work)} on a scheduler's thread.
+     * With a standby or retries, a call ends as follows:
+     * <ul>
+     *   <li>If the work throws an {@link Exception}, passes {@link #atMost} or loses its lease while an attempt is
+     *       left, the call logs that and stands by.
+     *   <li>An {@link Error} is thrown at once, and only a standby elsewhere retries the run.
+     *   <li>So is an exception after an interrupt or a cancellation by other code, or while the JVM exits. A standby
+     *       then takes over without using a retry.
+     *   <li>A call that {@linkplain JobResult.Skipped#hasGivenUp gives up} is skipped with the reason {@code COOLDOWN},
+     *       and its note says why.
+     *   <li>If the work succeeds while the store is down, the call tries to write the marker for the standby time, and
+     *       then throws {@link StoreException}. An interrupt, a cancellation or any shutdown shortens that to one TTL.
+     *   <li>If the client is closed during the standby, the call throws {@link ConfigException}, or the exception of
+     *       its own failed attempt.
+     * </ul>
      *
      * @param time the longest stay
      * @return a copy with this option
@@ -260,7 +279,7 @@ public final class Job {
      * login. Start the same schedule on every host: one does the work, and the others stand by until the next firing.
      *
      * <p>The work runs on a daemon thread, and ends as it does under {@link #run}. Its exceptions are logged, and the
-     * schedule goes on. A schedule that waits occupies no thread.
+     * schedule goes on. It does one run at a time, and occupies no thread while it waits.
      *
      * @param work the work
      * @return the schedule, which lasts until it is stopped, the client is closed or the JVM exits
@@ -278,6 +297,14 @@ public final class Job {
      * <p>With {@link #standby} or {@link #retries}, an exception or a loss may be followed by another attempt. The call
      * then ends as its last attempt did, or is skipped as done if another caller has succeeded. It makes no further
      * attempt after an {@link Error}, or an interrupt by other code.
+     *
+     * <p>Work that finishes despite an interrupt should clear it with {@link Thread#interrupted()}. If the work returns
+     * a future, the run lasts until that is done. The future is cancelled only if the lease is lost, which does not
+     * stop the code behind a {@link CompletableFuture}. Work that closes its lease still keeps the lock until the run
+     * ends.
+     *
+     * <p>Outside a schedule, a run that is in progress when the JVM exits writes no record, even after
+     * {@code System.exit(0)}. The job is not marked as done, and its lock ends with the TTL.
      *
      * @param <T> the type of the job's result
      * @param <E> the type of its checked exception

@@ -16,6 +16,10 @@ import java.util.function.Consumer;
 /**
  * A held lock, or the locks of {@link Leasehold#lockAll}. It is renewed on a native thread until it is released or
  * lost. Any thread may release it. The garbage collector never does, but a lease that it finds is logged.
+ *
+ * <p>To limit a lease that nobody may release, use {@link LeaseLock#maxHold} or {@link #setDeadline}. If a lease is
+ * lost before the call that acquires it returns or its future completes, that call throws {@link LeaseLostException};
+ * an election campaigns again instead.
  */
 public final class Lease implements AutoCloseable {
     /** Orders a release before the next acquire in the Java memory model, which cannot see the store. */

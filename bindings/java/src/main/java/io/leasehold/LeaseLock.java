@@ -189,6 +189,9 @@ public final class LeaseLock {
     /**
      * Waits for the lock, does the work on this thread, and releases the lock however the work ends.
      *
+     * <p>If the work returns a future, the lock is held until that is done, even after an interrupt. Return
+     * {@code mono.toFuture()} instead of a {@code Mono}.
+     *
      * @param <T> the type of the work's result
      * @param <E> the type of its checked exception
      * @param wait the longest wait; zero makes one attempt
@@ -221,6 +224,9 @@ public final class LeaseLock {
      * Waits for the lock without a thread, and then does the work on a daemon thread. Cancelling the future, or ending
      * it with {@code orTimeout}, ends the wait or interrupts the work. The lock is held until the work has stopped.
      *
+     * <p>Ending a later stage, such as one from {@code thenApply}, stops neither the wait nor the work. A continuation
+     * may block, because the pool of threads grows when it does.
+     *
      * @param <T> the type of the work's result
      * @param wait the longest wait
      * @param work the work
@@ -249,7 +255,7 @@ public final class LeaseLock {
      * Calls {@link #run(Duration, Work)} on an executor, whose thread both waits for the lock and does the work. This
      * thread submits the task, so an executor that copies context, such as the MDC, gets the caller's. Cancelling the
      * future, or ending it with {@code orTimeout}, ends the wait or interrupts the work. The lock is held until the
-     * work has stopped.
+     * work has stopped. A task in the executor's queue holds no lock.
      *
      * @param <T> the type of the work's result
      * @param wait the longest wait, from when the executor starts the task
@@ -301,6 +307,21 @@ public final class LeaseLock {
 
     /**
      * Like {@link #acquire(Duration)}, without blocking.
+     *
+     * <p>The caller must close the lease. A stage that may run much later, as on a busy executor, should start with
+     * {@link Lease#check()}. If the caller gives up on the future, or on that of {@code tryAcquireAsync} or
+     * {@link Election#campaignAsync()}, the result depends on how:
+     * <ul>
+     *   <li>After {@code cancel} or {@code orTimeout} on the future, it leaves the queue, and a late grant is released.
+     *   <li>The same happens once every stage that was added directly to the future is cancelled, has timed out or was
+     *       rejected by its executor. This covers {@code thenAccept}, {@code thenApply}, {@code thenCompose},
+     *       {@code thenRun}, {@code handle} and {@code whenComplete}.
+     *   <li>After a {@code get} on the future itself has timed out or was interrupted, a later grant is released after
+     *       about a second. The future stays incomplete, and acquires again when it is next used.
+     *   <li><b>The lease stays held</b> if the caller gives up a {@code get} on a stage, or ends a later stage of a
+     *       chain, or one from {@code thenCombine}, {@code anyOf} or {@code exceptionally}. Some code may have received
+     *       it.
+     * </ul>
      *
      * @param wait the longest wait
      * @return a future of the lease

@@ -16,6 +16,8 @@ import java.util.concurrent.locks.Lock;
  * <p>If the lease is lost, entering again and each {@link #unlock()} throw {@link LeaseLostException}. The unlock still
  * counts, so the thread can lock afresh once it has left. After the lease's {@linkplain Lease#setDeadline deadline},
  * entering again logs a warning, forgets the earlier entries and acquires the lock afresh.
+ *
+ * <p>If a thread ends without {@code unlock}, the lock stays held, and a warning names the thread.
  */
 public final class ReentrantLeaseLock implements Lock {
     private final LeaseLock lock;

@@ -58,7 +58,7 @@ public final class Schedule implements AutoCloseable {
         return firingsAfter(Instant.now(), 1).stream().findFirst();
     }
 
-    /** Starts no further run, and returns at once. A run in progress goes on. */
+    /** Starts no further run, and returns at once. A run in progress goes on. Closing the client does the same. */
     public void stop() {
         synchronized (lock) {
             if (interruptAt == null) {

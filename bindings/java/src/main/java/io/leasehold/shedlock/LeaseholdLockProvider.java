@@ -17,7 +17,7 @@ import net.javacrumbs.shedlock.support.LockException;
  * Keeps ShedLock's locks in a Leasehold store.
  *
  * <pre>{@code
- * LockProvider provider = new LeaseholdLockProvider(Leasehold.connect("redis://cache:6379"));
+ * LockProvider provider = new LeaseholdLockProvider(Leasehold.connect("redis://redis-1:6379"));
  * }</pre>
  *
  * <p>A lock is a lease that is renewed until {@code unlock} or {@code lockAtMostFor}. After a crash it is free once its
@@ -25,6 +25,18 @@ import net.javacrumbs.shedlock.support.LockException;
  *
  * <p>Each run is recorded. It counts as a success unless its lock was lost, or {@link FailureRecordingPostProcessor},
  * {@link FailureRecordingExecutor} or {@link #recordFailure} reports a failure.
+ *
+ * <p>{@code lockAtMostFor} and {@code lockAtLeastFor} count from the configuration's {@code createdAt}, or from the
+ * grant if {@code lockAtMostFor} is already over by then. {@code extend} and {@code LockExtender} replace both times,
+ * counted from now, and either may go up or down. The token stays the same. A crash after {@code extend} leaves the
+ * first {@code lockAtLeastFor}.
+ *
+ * <p>If the lock is lost or broken, or {@code lockAtMostFor} passes, the logger {@code io.leasehold.shedlock} gets a
+ * warning, and {@code LockExtender} throws. {@code LockAssert} does not notice. {@code unlock} does not throw, and
+ * never ends the next holder's lock.
+ *
+ * <p>If the store is down at {@code extend} or {@code unlock}, a warning is logged. {@code extend} succeeds if the
+ * lease is still valid, and a release is retried until the TTL ends.
  */
 public final class LeaseholdLockProvider implements ExtensibleLockProvider {
     private static final Duration DEFAULT_TTL = Duration.ofSeconds(30);

@@ -16,6 +16,12 @@ import java.lang.annotation.Target;
  * Without Jackson, the method must return {@code String} or {@code void}. An exception is not stored. A call throws
  * what {@link io.leasehold.IdempotentCall#run(io.leasehold.IdempotentCall.Work)} does, and a call through {@code this}
  * is not intercepted.
+ *
+ * <p>The starter uses the application's Jackson 3 {@code JsonMapper} if there is one, then its Jackson 2
+ * {@code ObjectMapper}, and otherwise a default mapper.
+ *
+ * <p>The application does not start if the method is private, static or final, if it returns a future, a {@code Mono},
+ * a {@code Stream} or a {@code ResponseEntity}, or if {@link #remember} is {@code forever} without {@link #db}.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -24,7 +30,12 @@ public @interface Idempotent {
     /** {@return a SpEL expression for the key} It follows the rules of {@link Locked#value}. */
     String value();
 
-    /** {@return a SpEL expression for the request's content} The same key with another content is refused. */
+    /**
+     * {@return a SpEL expression for the request's content} The same key with another content is refused.
+     *
+     * <p>Decimals, times, records, arrays and collections are compared by value. Any other part needs a text that is
+     * the same on every node.
+     */
     String fingerprint() default "";
 
     /** {@return the longest wait for a concurrent caller} The default is two TTLs, and at least 10 s. */
@@ -45,6 +56,10 @@ public @interface Idempotent {
     /**
      * {@return whether the result is stored in the method's own transaction, so that its work commits exactly once} It
      * needs {@code @Transactional} and the {@link io.leasehold.DoneTable}. Any exception then rolls back.
+     *
+     * <p>A repeated call reads its result from the database, without taking a lock. It takes its locks like a first
+     * call inside a transaction, with open-in-view, or if an aspect of the application runs inside this annotation,
+     * because that aspect might choose the tenant.
      */
     boolean db() default false;
 

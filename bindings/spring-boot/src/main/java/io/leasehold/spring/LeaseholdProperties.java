@@ -12,7 +12,7 @@ import org.springframework.core.env.Environment;
 /** The {@code leasehold.*} properties. The comments of the fields are their descriptions in an IDE. */
 @ConfigurationProperties("leasehold")
 class LeaseholdProperties {
-    /** URL of the store, such as redis://cache:6379. */
+    /** URL of the store, such as redis://redis-1:6379. */
     private String url;
     /** Settings of the application to use instead of a URL: "datasource" or "redis". */
     private String store;

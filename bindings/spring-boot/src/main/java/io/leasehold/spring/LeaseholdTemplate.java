@@ -30,6 +30,10 @@ import org.springframework.util.Assert;
  *
  * <p>Any exception rolls back, also a checked one, and so does a returned failure. An {@link InterruptedException}
  * becomes a {@link CancellationException}, and the thread stays interrupted.
+ *
+ * <p>The work follows the rules of an annotated method with {@code db}, and each may call the other. Set a TTL on the
+ * call, lock or job, because {@code leasehold.ttl} does not apply. A {@code TransactionTemplate} can serve as the
+ * definition of a propagation, an isolation level and a timeout.
  */
 public final class LeaseholdTemplate {
     private static final String TITLE = "LeaseholdTemplate in ";

@@ -23,6 +23,42 @@ import java.lang.annotation.Target;
  * <p>The call throws {@link io.leasehold.BusyException} if the lock is not free in time, and
  * {@link io.leasehold.LeaseLostException} after the method if the lock was lost meanwhile. As with
  * {@code @Transactional}, a call through {@code this} is not intercepted.
+ *
+ * <p>The lock is taken after Spring Security's checks. A loss does not interrupt the method, but rolls its transaction
+ * back when it has returned. A loss that is noticed only after the commit is a
+ * {@link io.leasehold.LeaseLostAfterCommitException}. An interrupt during the wait throws
+ * {@code CancellationException}, unless the method declares {@link InterruptedException}.
+ *
+ * <h2>Futures and event loops</h2>
+ *
+ * <p>The caller of a method that returns a {@code CompletableFuture} or {@code CompletionStage} waits for the lock,
+ * which is held until the future is done even if the caller cancels. Put {@code orTimeout} in the caller: inside the
+ * method, it would release the lock early. If the method returns another {@code Future}, the call waits for that. With
+ * {@code @Async}, the executor's thread takes the lock.
+ *
+ * <p>On an event loop of Reactor or Netty, a method that returns a {@code CompletableFuture} or {@code CompletionStage}
+ * does not block. It usually runs on another thread, without the caller's thread-local state, and its future reports
+ * every failure. Any other annotated method that returns no {@code Mono} or {@code Flux} blocks the loop, and logs a
+ * warning.
+ *
+ * <h2>Nested calls</h2>
+ *
+ * <p>A locked method may call another on the same thread. The inner call shares the lease if it has the same names and
+ * the same kind of lock, or if it reads while the outer call writes. Any other overlap throws
+ * {@link IllegalStateException}. So does any overlap with an inner method that returns a {@code Mono}, a {@code Flux}
+ * or a future, because its work could outlast the caller's lock.
+ *
+ * <h2>Startup failures</h2>
+ *
+ * <p>The application does not start if the method is private, static or final, or in these cases:
+ * <ul>
+ *   <li>The name uses an unknown variable, or a parameter's name in a class that was compiled without
+ *       {@code -parameters}. {@code #p0} works without that flag.
+ *   <li>The method returns something whose work would run after the release, such as a {@code Stream}, a
+ *       {@code Callable}, a {@code Mono<Flux>} or a publisher that is not Reactor's.
+ *   <li>The method is a Kotlin {@code suspend} function or returns a {@code Flow}. Return {@code mono { .. }} instead.
+ *   <li>{@link #failOpen} is combined with {@link #db}, {@link #each}, {@link Idempotent} or {@link LockedJob}.
+ * </ul>
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -31,6 +67,9 @@ public @interface Locked {
     /**
      * {@return a SpEL expression for the lock's name} It can read the arguments, as {@code #id} or {@code #p0}, and
      * their properties and methods. An argument's value is never evaluated as an expression.
+     *
+     * <p>A call throws {@link IllegalArgumentException} if a part of the name is null, an array, a collection or an
+     * {@code Optional}, or has no {@code toString()}. Write a default as {@code (#id ?: 'all')}.
      */
     String value();
 
@@ -61,6 +100,8 @@ public @interface Locked {
      * {@return whether a call that does not get the lock returns without running the method} It then waits only if
      * {@link #waitFor} is set. The method must return {@code void}, an {@code Optional}, a future of {@code Void} or of
      * an {@code Optional}, a {@code Mono} or a {@code Flux}, and the result of a skipped call is empty.
+     *
+     * <p>An unreachable store never causes a skip.
      */
     boolean skipIfBusy() default false;
 
@@ -69,6 +110,10 @@ public @interface Locked {
      * done twice than not at all. {@link CurrentLease#ifGranted()} is then empty, and a subscriber's context has no
      * lease. A busy lock, a refused login and an invalid setting are still exceptions. It cannot be combined with
      * {@link #db}, {@link #each}, {@link Idempotent} or {@link LockedJob}.
+     *
+     * <p>Without a lease, {@link CurrentLease#get()} throws, and a {@code Mono} or {@code Flux} asks with
+     * {@code context.getOrEmpty(Lease.class)}. Neither gets the lease of a calling method. The method's transaction
+     * still commits. An inner locked method asks the store again, and throws unless it also fails open.
      */
     boolean failOpen() default false;
 

@@ -18,6 +18,53 @@ import java.lang.annotation.Target;
  *
  * <p>Text may contain {@code ${placeholders}}, and empty text leaves an option at its default. A time needs a unit, as
  * in {@code 5m}. {@link CurrentJob} has the run.
+ *
+ * <p>The run of a direct call is recorded, but does not mark any firing as done. If the job is running, in cooldown or
+ * paused, such a call logs the reason.
+ *
+ * <h2>Cron expressions</h2>
+ *
+ * <p>A method may have several expressions, and {@code leasehold jobs} shows the one that ran last. The job differs
+ * from a plain {@code @Scheduled} method in these ways:
+ * <ul>
+ *   <li>It may run at the same time as the application's other scheduled methods.
+ *   <li>The scheduler's {@code TaskDecorator} and the attribute {@code scheduler} do not apply. The scheduler's
+ *       {@code ErrorHandler} gets each failure after the run has ended.
+ *   <li>A catch-up waits until the application is ready, so it follows the {@code ApplicationRunner}s. A firing does
+ *       not wait.
+ *   <li>The last execution that Actuator shows is not the job's last run. Micrometer's observation of the method works.
+ *   <li>A fixed time that daylight saving skips or repeats fires once.
+ *   <li>{@code 30W} fires on Friday if the 30th is a Sunday and the month's last day, where Spring skips that month.
+ *   <li>{@code SUN-SUN} is only Sunday, as in Spring 7.1. Spring 6.2 takes it for the whole week.
+ * </ul>
+ *
+ * <h2>Fixed rates and delays</h2>
+ *
+ * <p>A method can have only one such schedule. A run puts the job in cooldown on all nodes. The cooldown is kept in the
+ * store, so it outlasts a restart or a change of the interval. For {@code fixedRate}, it is shorter than the interval
+ * by a tenth, up to 1 s, so that the node's next tick finds the lock free.
+ *
+ * <p>A node whose tick finds a cooldown tries again when the interval ends. If it finds a run in progress, it reads the
+ * lock four times per TTL, and tries again once that run has ended. It tries again after one TTL if the store is down,
+ * and at its next tick if the job is paused.
+ *
+ * <h2>Shutdown</h2>
+ *
+ * <p>A run that is interrupted at shutdown leaves no cooldown for its rate or delay, but {@link #atLeast} still holds.
+ * Its transaction is rolled back with a {@code CancellationException}. If the interrupt comes after the commit and the
+ * method returns, the run has succeeded. If the method ignores the interrupt until the JVM exits, the other nodes also
+ * wait for one TTL. {@code ScheduledTask.cancel()} ends the schedule on its own node, and another node takes over a run
+ * that it interrupts.
+ *
+ * <h2>Startup failures</h2>
+ *
+ * <p>The application does not start if the method is private, static or final, or in these cases:
+ * <ul>
+ *   <li>The method returns a value, or also has {@code @Async} or {@code @SchedulerLock}.
+ *   <li>Two methods or beans use the same job name, or a cron expression never fires.
+ *   <li>The application has its own {@code ScheduledAnnotationBeanPostProcessor}, which the starter needs to replace. A
+ *       {@code SchedulingConfigurer} is fine.
+ * </ul>
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -26,7 +73,11 @@ public @interface LockedJob {
     /** {@return the job's name} It is text, not an expression. */
     String value();
 
-    /** {@return a period such as <code>daily</code>, in which only one firing succeeds} It needs a cron expression. */
+    /**
+     * {@return a period such as <code>daily</code>, in which only one firing succeeds} It needs a cron expression.
+     *
+     * <p>With {@code @hourly} and {@code daily}, the job runs at the day's first hour at which a node is up.
+     */
     String period() default "";
 
     /** {@return how late a firing that all nodes have missed may still run} It needs a cron expression. */

@@ -21,6 +21,7 @@ import java.util.UUID;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
@@ -32,7 +33,7 @@ import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.test.util.ReflectionTestUtils;
 import reactor.core.publisher.Mono;
 
-/** Compiles the samples of the Spring guide, and runs them on PostgreSQL. */
+/** Compiles the manual's samples for Spring, and runs them on PostgreSQL. */
 class GuideTest extends WithLedger {
     private static final String HEADER = """
             package shop;
@@ -52,27 +53,38 @@ class GuideTest extends WithLedger {
             import org.springframework.transaction.annotation.Transactional;
             import reactor.core.publisher.*;
             """;
+    private static final String GUIDE = "docs/guide/java-spring.md";
 
     static List<String> blocks(String page, String language) throws Exception {
-        String guide = Files.readString(Environment.root().resolve("docs/guide").resolve(page));
+        String guide = Files.readString(Environment.root().resolve(page));
         return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(guide).results()
                 .map(block -> block.group(1)).toList();
     }
 
+    /** Returns the beans and tests of every page. The jar's tests run the samples that need no Spring. */
+    private static List<String> samples() throws Exception {
+        List<String> samples = new ArrayList<>(blocks("bindings/spring-boot/src/test/resources/samples.md", "java"));
+        try (Stream<Path> files = Files.walk(Environment.root().resolve("docs"))) {
+            for (Path page : files.filter(file -> file.toString().endsWith(".md")).toList()) {
+                blocks(page.toString(), "java").stream().filter(sample -> sample.startsWith("@Service"))
+                        .forEach(samples::add);
+            }
+        }
+        return samples;
+    }
+
     @Test
     void theSamplesRun(CapturedOutput output) throws Exception {
-        // The sample of the ShedLock provider is a fragment of a configuration class.
-        List<String> samples = blocks("java-spring.md", "java").stream()
-                .filter(sample -> !sample.contains("LeaseholdLockProvider")).toList();
-        List<String> names =
-                List.of("Orders", "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets", "WalletsTest", "Refunds");
-        assertThat(samples).hasSameSizeAs(names);
         List<String> arguments = new ArrayList<>(
                 List.of("-parameters", "-proc:none", "-Xlint:all,-path", "-Werror", "-d", directory.toString()));
-        for (String name : names) {
-            Path source = directory.resolve(name + ".java");
-            arguments.add(Files.writeString(source, HEADER + samples.get(names.indexOf(name))).toString());
+        List<String> names = new ArrayList<>();
+        for (String sample : samples()) {
+            String name = Pattern.compile("class (\\w+)").matcher(sample).results().findFirst().orElseThrow().group(1);
+            names.add(name);
+            arguments.add(Files.writeString(directory.resolve(name + ".java"), HEADER + sample).toString());
         }
+        assertThat(names).as("the samples that are run below").containsExactlyInAnyOrder("Orders", "FencedOrders",
+                "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets", "WalletsTest", "Refunds");
         assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(String[]::new)))
                 .isZero();
 
@@ -83,9 +95,10 @@ class GuideTest extends WithLedger {
                 context -> new JdbcTemplate(context.getBean(DataSource.class)).execute("CREATE SCHEMA " + schema));
         try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
             Class<?>[] beans = {loader.loadClass("shop.Orders"), loader.loadClass("shop.Prices"),
-                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"), LockedJobTest.Scheduling.class};
+                loader.loadClass("shop.Payments"), loader.loadClass("shop.Cleanup"),
+                loader.loadClass("shop.FencedOrders"), LockedJobTest.Scheduling.class};
             StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
-                    .withPropertyValues(blocks("java-spring.md", "properties").get(0).split("\n"))
+                    .withPropertyValues(blocks(GUIDE, "properties").get(0).split("\n"))
                     .withPropertyValues("spring.datasource.hikari.schema=" + schema)
                     .withConfiguration(boot("jdbc.autoconfigure.JdbcTemplateAutoConfiguration",
                             "autoconfigure.jdbc.JdbcTemplateAutoConfiguration"))
@@ -97,6 +110,9 @@ class GuideTest extends WithLedger {
                         JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
                         jdbc.execute("CREATE TABLE orders AS SELECT 17 AS id, 'new' AS state, 0::bigint AS token");
                         checkShipping(context.getBean(beans[0]), context.getBean(Leasehold.class), jdbc);
+                        jdbc.execute("UPDATE orders SET state = 'new'");
+                        checkShipping(context.getBean(beans[4]), context.getBean(Leasehold.class), jdbc);
+                        assertThat(jdbc.queryForObject("SELECT token FROM orders", Long.class)).isPositive();
                         checkPrices(context.getBean(beans[1]));
 
                         Object payments = context.getBean(beans[2]);
@@ -150,7 +166,7 @@ class GuideTest extends WithLedger {
     /** Replaces Leasehold's tables with those of the guide's migrations. */
     private void migrate() throws Exception {
         ledger.execute("DROP TABLE leasehold_done, leasehold_fence");
-        for (String command : blocks("java-spring.md", "console").get(0).split("\n")) {
+        for (String command : blocks(GUIDE, "console").get(0).split("\n")) {
             String[] words = command.substring(0, command.indexOf(" > ")).split(" ");
             words[0] = Environment.executable().toString();
             Process printer = new ProcessBuilder(words).start();
@@ -174,7 +190,7 @@ class GuideTest extends WithLedger {
             assertThat(busy.isValid()).isTrue();
         }
         ship.accept(17L);
-        assertThat(jdbc.queryForObject("SELECT token FROM orders", Long.class)).isPositive();
+        assertThat(jdbc.queryForObject("SELECT state FROM orders", String.class)).isEqualTo("shipped");
     }
 
     private static void checkPrices(Object prices) {
@@ -184,8 +200,8 @@ class GuideTest extends WithLedger {
 
     @Test
     void theGuideTheStarterAndTheCoreHaveOneVersion() throws Exception {
-        String version = blocks("java-spring.md", "xml").get(0).replaceAll("(?s).*<version>(.*)</version>.*", "$1");
-        assertThat(blocks("java.md", "xml").get(0)).contains("<version>" + version + "</version>");
+        String version = blocks(GUIDE, "xml").get(0).replaceAll("(?s).*<version>(.*)</version>.*", "$1");
+        assertThat(blocks("docs/guide/java.md", "xml").get(0)).contains("<version>" + version + "</version>");
         assertThat(Files.readString(Environment.root().resolve("bindings/spring-boot/pom.xml")))
                 .contains("starter</artifactId>\n  <version>" + version + "</version>");
     }

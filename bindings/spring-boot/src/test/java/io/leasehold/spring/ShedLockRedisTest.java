@@ -34,7 +34,7 @@ class ShedLockRedisTest extends WithContext {
 
     @Test
     void withTheGuidesPrefixTheyExcludeEachOther() throws Exception {
-        String[] properties = GuideTest.blocks("java-spring.md", "properties").get(1).split("\n");
+        String[] properties = GuideTest.blocks("docs/migrating/shedlock.md", "properties").get(0).split("\n");
         try (RedisServer redis = new RedisServer(directory); Warnings warnings = new Warnings()) {
             on(redis).withPropertyValues(properties).run(context -> {
                 List<LockProvider> nodes = List.of(context.getBean(LockProvider.class),
