@@ -1,4 +1,4 @@
-//! Runs the `sh` samples of the README and the guides.
+//! Runs the `sh` samples of the README and the manual that need no server.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -6,17 +6,34 @@ use std::path::Path;
 use crate::fixture::{Finish as _, Fixture, binary};
 use crate::tools::has;
 
-fn run_samples(page: &str) {
-    if !has("bash") {
-        return;
-    }
+/// Other pages have `sh` samples that need a server or a compiler, and `testing/http` has tests for most of them.
+const PAGES: &[&str] = &[
+    "README.md",
+    "docs/guide/cli.md",
+    "docs/guide/cron.md",
+    "docs/guide/failures.md",
+    "docs/guide/fencing.md",
+    "docs/guide/jobs.md",
+    "docs/guide/production.md",
+    "docs/reference/crontab.md",
+    "docs/reference/fenced-resources.md",
+    "docs/reference/intervening.md",
+    "docs/reference/job-list.md",
+    "docs/reference/jobs.md",
+    "docs/reference/maintenance.md",
+    "docs/reference/processes.md",
+    "docs/reference/running.md",
+    "docs/reference/scheduler.md",
+];
+
+/// Returns the number of samples. `testing/http/test_sessions.py` runs those that have a prompt.
+fn run_samples(page: &str) -> usize {
     let text =
         std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page)).unwrap();
     let samples: Vec<&str> =
         text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    // `testing/http/test_sessions.py` runs the samples that have a prompt.
-    assert!(!samples.is_empty() || text.contains("```console\n$ "), "{page} has no sample");
-    for sample in samples {
+    for sample in &samples {
+        assert!(!sample.contains("://"), "{page} has a sample that names a server:\n{sample}");
         let fixture = Fixture::sqlite();
         // `run` keeps its sockets in the directory `leasehold`.
         std::fs::create_dir(fixture.path("bin")).unwrap();
@@ -27,16 +44,14 @@ fn run_samples(page: &str) {
         let finished = fixture.command("bash").args(["-ec", script]).finish();
         assert_eq!(finished.code, Some(0), "{page}:\n{sample}{finished:?}");
     }
+    samples.len()
 }
 
 #[test]
-fn readme() {
-    run_samples("README.md");
-}
-
-#[test]
-fn guides() {
-    for page in ["cli", "cron", "fencing", "jobs", "operations"] {
-        run_samples(&format!("docs/guide/{page}.md"));
+fn the_samples_of_the_manual_succeed() {
+    if !has("bash") {
+        return;
     }
+    let count: usize = PAGES.iter().copied().map(run_samples).sum();
+    assert!(count >= 4, "only {count} samples were found");
 }
