@@ -1,4 +1,4 @@
-//! Kubernetes and MongoDB through the real command: the README's crontab line, crashes, logins and other programs.
+//! Kubernetes and MongoDB through the real command: the tutorial's crontab line, crashes, logins and other programs.
 #![cfg_attr(xtask, heavy)]
 
 mod blocked_jobs;
@@ -73,9 +73,9 @@ impl Host {
     }
 }
 
-/// Five processes run the README's line at once, and a sixth later. Then `doctor` finds nothing wrong.
+/// Five processes run the tutorial's line at once, and a sixth later. Then `doctor` finds nothing wrong.
 fn crontab_line_runs_once(url: String) {
-    let line = include_str!("../../../../README.md")
+    let line = include_str!("../../../../docs/tutorial.md")
         .lines()
         .find_map(|line| line.strip_prefix("0 2 * * *  "))
         .unwrap();
