@@ -13,7 +13,7 @@ use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 pub enum Fencing {
     /// Tokens increase unless the store loses its counter while its clock is behind.
     BestEffort,
-    /// Tokens always increase.
+    /// Tokens increase as long as the store keeps the data that it has committed. A restore can lower them.
     Strong,
 }
 

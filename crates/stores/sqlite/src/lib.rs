@@ -15,8 +15,9 @@
 //! - **A dead holder's lease is freed immediately.** Each client keeps a file next to the database open and
 //!   locked. Linux notifies waiters when it closes; elsewhere they check every 25 ms. A frozen holder keeps
 //!   its lease until the TTL expires.
-//! - **Tokens always increase**, even across a power cut after which the clock went back. No token is issued
-//!   above a high-water mark that has been synced to disk.
+//! - **Tokens increase**, even across a power cut after which the clock went back. No token is issued above a
+//!   high-water mark that has been synced to disk. Tokens can fall only if the file is deleted or restored
+//!   while the clock is behind.
 //! - **Markers and cooldowns** are synced to disk before the call returns, and survive a reboot. Leases do
 //!   not.
 //! - **Waiters are notified** through a socket rather than by polling. On Windows, and on macOS with a path
