@@ -1,15 +1,15 @@
-//! Runs the Rust samples of the README and the guides as doctests, and has the code that they share.
+//! Runs the Rust samples of the manual as doctests, and has the code that they share.
 #![doc(test(attr(deny(warnings))))]
 
 pub mod sqlx_database;
 
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-mod readme {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../docs/guide/library.md")]
 mod library {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/reference/rust.md")]
+mod rust {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/guide/jobs.md")]

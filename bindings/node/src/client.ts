@@ -65,9 +65,10 @@ function parseUrl(value: unknown): string {
  * Creates a client. It makes no request and opens nothing until its first call, so it is safe at import time.
  *
  * Without a URL, the store is that of `LEASEHOLD_STORE` or the configuration file, or else this host's SQLite file.
- * `memory:` is a store for tests, which only this client sees. Passing `undefined` throws a `TypeError`, because a
- * missing variable would otherwise give each host its own locks. In strict TypeScript, write
- * `connect(process.env.LOCK_STORE!)`.
+ * `memory:` is a store for tests, which only this client sees.
+ *
+ * Passing `undefined` throws a `TypeError`, because a missing variable would otherwise give each host its own locks.
+ * In strict TypeScript, write `connect(process.env.LOCK_STORE!)`.
  *
  * The client reads its variables at its first call: from `process.env`, and then from the process's environment.
  * MySQL's driver trusts the process's CAs besides those that `process.env` names.

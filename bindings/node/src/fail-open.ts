@@ -23,7 +23,7 @@ export class FailedOpen extends Error {
 }
 
 /**
- * What a fail-open lock gives instead of a lease if the store is unreachable. It excludes nobody, and is never lost. So
+ * What a fail-open lock gives instead of a lease if the store is unreachable. It excludes nobody, and is never lost, so
  * `maxHold` does not abort its signal.
  */
 export class Unprotected {

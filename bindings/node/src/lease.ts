@@ -58,8 +58,8 @@ export class AcquiredLease extends Lease implements AsyncDisposable {
   }
 
   /**
-   * Releases the lock. Rejects with a `LeaseLostError` if it was lost before. A second call does nothing. A failure of
-   * the store rejects too.
+   * Releases the lock. Rejects with a `LeaseLostError` if it was lost before, and with a `StoreError` if the store
+   * fails. A second call does nothing.
    */
   async release(): Promise<void> {
     await this.#end("release");

@@ -182,13 +182,19 @@ impl Election {
     /// use std::ops::ControlFlow;
     /// use std::sync::Arc;
     ///
+    /// async fn index(queue: &[&str], term: &leasehold::Term) -> leasehold::Result<usize> {
+    ///     println!("indexing {queue:?} under token {}", term.check()?);
+    ///     Ok(queue.len())
+    /// }
+    ///
     /// let client = leasehold::Leasehold::memory();
     /// let queue = Arc::new(vec!["a", "b"]);
-    /// let election = client.election("indexer");
+    /// let election = client.election("indexer").note("10.0.0.7:80");
     /// let indexed = election.lead_with(async move |term| {
-    ///     let token = term.check()?;
-    ///     println!("indexing {queue:?} under token {token}");
-    ///     leasehold::Result::<_>::Ok(ControlFlow::Break(queue.len()))
+    ///     tokio::select! {
+    ///         count = index(&queue, &term) => count.map(ControlFlow::Break),
+    ///         () = term.until_cancelled() => Ok(ControlFlow::Continue(())), // Stop, and campaign again.
+    ///     }
     /// });
     /// assert_eq!(indexed.await??, 2);
     /// # Ok(()) });

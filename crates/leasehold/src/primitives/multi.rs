@@ -41,7 +41,7 @@ const MAX_LOCKS: usize = 64;
 /// A non-waiting method makes only the atomic attempt. On a store without atomic acquire, it tries the locks
 /// one at a time and releases them if one is busy.
 ///
-/// Duplicate names count once.
+/// Duplicate names count once. A set has no [`lock_delay`](Lock::lock_delay).
 #[derive(Debug, Clone)]
 #[must_use = "the locks are not acquired until you call `acquire` or `run`"]
 pub struct LockAll {

@@ -136,7 +136,7 @@ impl Lock {
     }
 
     /// Limits how long the lease can be held. After that it is lost even if renewals succeed, so a hung
-    /// holder cannot keep the lock forever. Defaults to no limit.
+    /// holder cannot keep the lock forever. The lock is free at most one TTL later. Defaults to no limit.
     pub fn max_hold(mut self, limit: Duration) -> Self {
         self.max_hold = Some(limit);
         self.clear_cache()
@@ -173,7 +173,11 @@ impl Lock {
     ///
     /// The release is sent at once and retried, as that of a [dropped lease](Lease#dropping) is. It still fails if the
     /// lease is known to be lost, but cannot report a loss that only the store knows of, such as a break since the last
-    /// renewal. Other clients may find the lock busy until it arrives.
+    /// renewal. Other clients may find the lock busy until it arrives. If this client tries the lock again, it allows
+    /// its own release at least 250 ms to finish.
+    ///
+    /// A store error is only logged. [`close`](Leasehold::close) and a normal exit wait briefly for pending releases. If
+    /// the process is killed or calls `_exit`, the lock may stay held until its TTL ends.
     pub fn release_in_background(self) -> Self {
         Self { releases_in_background: true, ..self }
     }
@@ -338,7 +342,7 @@ impl Lock {
     /// # Cancel safety
     ///
     /// Dropping the future leaves the queue. A lease granted in the meantime is released in the background. A
-    /// future that is not polled loses its queue position after 2 s.
+    /// future that is not polled loses its queue position after 2 s, and queues again at the next poll.
     ///
     /// # Examples
     ///

@@ -17,7 +17,7 @@ use crate::primitives::mutex::Lock;
 /// Each method returns a [`Lock`], with the usual options and the usual [`Lease`](crate::Lease). All modes
 /// wait in FIFO order: a waiting writer blocks later readers and a waiting reader blocks later writers, so
 /// neither starves. As an exception, writers in one process may hand the lease to each other for up to half a
-/// second.
+/// second. Each client has up to 16 waiters of each kind in the store's queue at a time.
 ///
 /// The mutex of the same name, from [`Leasehold::lock`], is the same lock: its holder excludes readers and
 /// writers.
