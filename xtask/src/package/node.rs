@@ -29,7 +29,7 @@ held while the event loop is blocked.
 ```js
 import { connect } from "leasehold";
 
-const client = connect("redis://cache-1");
+const client = connect("redis://redis-1");
 await client.lock("order:17", { ttl: "30s" }).run({ wait: "5s" }, async (lease) => {
   console.log(`holding the lock with fencing token ${lease.token}`);
 });
