@@ -53,7 +53,7 @@ struct Look {
     foreground: Vec<Step>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Step {
     pid: i32,
     started: u64,
@@ -69,6 +69,8 @@ enum Evidence {
     Nested,
     /// It was part of the script's newest job.
     Newest,
+    /// It was an older child of the script. An EXIT trap may have started its own command before any look saw the step.
+    Older,
     /// It began after the last look, and is an orphan now.
     Orphan,
 }
@@ -94,18 +96,23 @@ impl Steps {
         let has_job_control = ignores(self.pid, libc::SIGTTOU);
         let ignores_keyboard = KEYBOARD.into_iter().all(|signal| ignores(self.pid, signal));
         let mut foreground = self.foreground(ignores_keyboard);
+        // The commands of a trap are newer than the step. Only these signals tell such a step from a background job.
+        if self.is_shell && !has_job_control && !ignores_keyboard {
+            foreground.extend(self.older_children(&foreground));
+        }
         let links = INHERITED.map(|entry| link(self.pid, entry));
         // Checked last, because a script that has died meanwhile has shown no children.
         let Some(script) = processes::find(self.pid) else { return false };
         if script.started != self.started || script.state == processes::State::Zombie {
             return false;
         }
-        // A script that a signal has just woken no longer waits for its step.
-        if let Some(earlier) = &self.last_look
-            && !foreground.iter().any(|step| step.evidence == Evidence::Awaited)
-        {
-            let awaited = earlier.foreground.iter().filter(|step| step.evidence != Evidence::Newest);
-            foreground.extend(awaited.copied().filter(|step| is_running(*step)));
+        // A step that was once awaited counts for as long as it runs. After SIGTERM, bash stops waiting for the step, and
+        // waits for the commands of its EXIT trap instead.
+        for step in self.last_look.iter().flat_map(|earlier| &earlier.foreground) {
+            let was_awaited = matches!(step.evidence, Evidence::Awaited | Evidence::Nested);
+            if was_awaited && !foreground.contains(step) && is_running(*step) {
+                foreground.push(*step);
+            }
         }
         // A process that is exiting has closed its files, and still has its children.
         let links = match self.last_look.take() {
@@ -127,6 +134,20 @@ impl Steps {
             children.retain(|child| child.evidence == Evidence::Awaited);
             if !children.is_empty() && (ignores_keyboard || !self.is_background_job(step)) {
                 steps.extend(children.into_iter().map(|child| Step { evidence: Evidence::Nested, ..child }));
+            }
+        }
+        steps
+    }
+
+    /// Returns the script's children that are not in `known`, apart from those that it feeds, as after `exec > >(tee log)`.
+    fn older_children(&self, known: &[Step]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for pid in children(self.pid) {
+            if known.iter().any(|step| step.pid == pid) || reads_from_parent(pid, self.pid) {
+                continue;
+            }
+            if let Some(started) = processes::start_time(pid) {
+                steps.push(Step { pid, started, evidence: Evidence::Older });
             }
         }
         steps
@@ -202,12 +223,15 @@ impl Steps {
         }
         let is_in_group = process.group == look.script.group;
         match (step.evidence, exit) {
-            (_, Exit::Normal) | (Evidence::Nested, Exit::Unknown) => false,
+            (_, Exit::Normal) | (Evidence::Nested | Evidence::Older, Exit::Unknown) => false,
             (Evidence::Awaited, Exit::Killed | Exit::Unknown) => true,
             (Evidence::Newest, Exit::Killed) if look.has_job_control => is_in_group,
             // A daemon leaves the session. `timeout` leaves only the group.
             (Evidence::Nested | Evidence::Newest | Evidence::Orphan, Exit::Killed) => {
                 process.session == look.script.session
+            }
+            (Evidence::Older, Exit::Killed) => {
+                process.session == look.script.session && !may_have_reset_signals(step.pid)
             }
             // The script may have ended normally, so this must not be a job that it started with `&`.
             (Evidence::Newest | Evidence::Orphan, Exit::Unknown) => {
@@ -239,9 +263,7 @@ fn newest_job(parent: i32) -> Vec<Step> {
     let Some(directory) = namespace::directory(parent) else { return Vec::new() };
     let call = || fs::read_to_string(directory.join("wchan")).unwrap_or_default();
     let call_before = call();
-    // The oldest comes first. Only the main thread is read, because a step may have thousands.
-    let main_thread = directory.join("task").join(directory.file_name().unwrap_or_default());
-    let mut children = procfs::children_of_thread(&main_thread).unwrap_or_default();
+    let mut children = children(parent);
     let Some(newest) = children.pop() else { return Vec::new() };
     // The output of `$(step)` is read to its end before the wait.
     let is_waiting =
@@ -252,10 +274,32 @@ fn newest_job(parent: i32) -> Vec<Step> {
     std::iter::once(newest).chain(pipeline).filter_map(step).collect()
 }
 
+/// Returns the children of a process, oldest first. Only the main thread is read, because a step may have thousands.
+fn children(parent: i32) -> Vec<i32> {
+    let Some(directory) = namespace::directory(parent) else { return Vec::new() };
+    let main_thread = directory.join("task").join(directory.file_name().unwrap_or_default());
+    procfs::children_of_thread(&main_thread).unwrap_or_default()
+}
+
+/// Returns whether a child's input is a pipe that its parent keeps open, other than as its own input.
+fn reads_from_parent(child: i32, parent: i32) -> bool {
+    let Some(input) = link(child, "fd/0") else { return false };
+    if !is_pipe(&input) || link(parent, "fd/0").as_ref() == Some(&input) {
+        return false;
+    }
+    let Some(directory) = namespace::directory(parent) else { return false };
+    let Ok(files) = fs::read_dir(directory.join("fd")) else { return false };
+    files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|target| target == input))
+}
+
+fn is_pipe(target: &Path) -> bool {
+    target.as_os_str().as_encoded_bytes().starts_with(b"pipe:")
+}
+
 /// Returns whether a child writes to a pipe that it has not inherited. One whose files are hidden, as under `sudo`, may.
 fn writes_to_own_pipe(child: i32, parent: i32) -> bool {
     ["fd/1", "fd/2"].into_iter().any(|entry| match link(child, entry) {
-        Some(target) if target.as_os_str().as_encoded_bytes().starts_with(b"pipe:") => {
+        Some(target) if is_pipe(&target) => {
             !["fd/1", "fd/2"].into_iter().any(|entry| link(parent, entry).as_ref() == Some(&target))
         }
         Some(_) => false,
@@ -394,7 +438,8 @@ mod tests {
         let last = script.printed_pid();
         wait::until("the script waits for two processes", || {
             assert!(script.steps.look());
-            let steps = &script.steps.last_look.as_ref().unwrap().foreground;
+            let mut steps = script.steps.last_look.as_ref().unwrap().foreground.clone();
+            steps.retain(|step| step.evidence != Evidence::Older);
             steps.len() == 2 && steps[0].pid == last && steps[0].evidence == Evidence::Awaited
         });
         assert!(script.counts_after_unknown_exit(last, Evidence::Awaited));

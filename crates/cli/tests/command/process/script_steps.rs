@@ -136,6 +136,32 @@ fn a_step_that_began_just_before_the_signal_keeps_the_lock() {
 }
 
 #[test]
+fn a_cleanup_trap_does_not_hide_the_step() {
+    if !has("bash") {
+        return;
+    }
+    // Bash runs this trap at once on SIGTERM, beside the step. It lasts for several of the renewer's looks.
+    let trap = "trap 'sleep 1' EXIT";
+    let lines = [
+        format!("{trap}; sh step"),
+        format!("{trap}; true | sh step"),
+        format!("{trap}; output=$(sh step)"),
+        format!("{trap}; trap '' INT QUIT; sh server & sh step"),
+    ];
+    let mut scenes = start_steps("bash", &Vec::from_iter(lines.iter().map(String::as_str)));
+    scenes.iter().for_each(|scene| scene.script.signal("TERM"));
+    // These steps send the signal themselves, before the renewer has seen them.
+    for line in [
+        "sh -c 'kill -s TERM $PPID; . ./step'",
+        "true | sh -c 'kill -s TERM $PPID; . ./step'",
+        "exec > >(cat); sh server & sh -c 'kill -s TERM $PPID; . ./step'",
+    ] {
+        scenes.push(Scene::start("bash", &format!("{ACQUIRE}; {trap}; {line}; :")));
+    }
+    assert_steps_keep_the_lock(&mut scenes);
+}
+
+#[test]
 fn a_script_that_ignores_the_keyboard_keeps_its_lock_only_for_its_step() {
     // As if it had been started with `&` itself.
     let mut scenes = start_steps("sh", &["trap '' INT QUIT; sh server & sh step"]);
