@@ -181,6 +181,7 @@ mod tests {
             "help",
             "version",
             "nested",
+            "required",
             "report",
             "dry-run",
             "c",

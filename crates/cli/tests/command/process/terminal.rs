@@ -225,3 +225,20 @@ fn parent(pid: u32) -> u32 {
 fn ignores_sigtstp(pid: u32) -> bool {
     u64::from_str_radix(&status_field(pid, "SigIgn:"), 16).unwrap() & (1 << (libc::SIGTSTP - 1)) != 0
 }
+
+#[test]
+fn ctrl_c_fails_a_required_run_whose_command_exits_with_0_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    fixture
+        .write("work", "trap 'sleep 0.5; exit 0' INT; echo $$ > pid; while [ -e work ]; do sleep 0.05; done");
+    let script = "trap : INT; $LH run a --required -- sh work; echo $? > code";
+    let Some(mut terminal) = Terminal::script(&fixture, script) else { return };
+    let guard = parent(pid_in(&fixture, "pid"));
+    wait::until("the guard is ready", || {
+        std::fs::read_link(format!("/proc/{guard}/fd/1"))
+            .is_ok_and(|target| target.as_os_str() == "/dev/null")
+    });
+    terminal.type_in("\u{3}");
+    terminal.wait();
+    assert_eq!(fixture.read("code"), "130\n");
+}

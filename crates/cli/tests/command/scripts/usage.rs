@@ -7,11 +7,11 @@ use crate::fixture::Fixture;
 fn flock_flags_are_refused_with_our_equivalent_on_sqlite() {
     let fixture = Fixture::sqlite();
     for (line, text) in [
-        ("run busy -n -- true", "--busy fail"),
-        ("run -nx busy true", "--busy fail"),
-        ("run busy --nonblock -- true", "--busy fail"),
+        ("run busy -n -- true", "--required"),
+        ("run -nx busy true", "--required"),
+        ("run busy --nonblock -- true", "--required"),
         ("run -x busy -- true", "exclusive by default"),
-        ("run busy -E 3 -- true", "--busy fail"),
+        ("run busy -E 3 -- true", "--required"),
         ("run -s busy -- true", "--shared"),
         ("run busy -s -- true", "--shared"),
         ("acquire -n busy", "leasehold try"),
