@@ -1,4 +1,4 @@
-//! Suggests `--ttl` and `--at-most` values from past runs.
+//! Suggests a value for `--at-most` from past runs. They say nothing about the TTL, because the lease is renewed.
 
 use std::time::Duration;
 
@@ -12,16 +12,6 @@ use crate::runs::{runs, success_durations};
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
-
-/// Typical jobs: maximum duration, suggested TTL and description. A longer TTL survives a longer store
-/// outage, but blocks other runs for longer if the machine dies. Either failure can cost as much as the job
-/// itself.
-pub const JOBS: &[(Duration, Duration, &str)] = &[
-    (seconds(1), seconds(5), "a cache refresh, under a second"),
-    (seconds(20), seconds(30), "a short task, a few seconds"),
-    (seconds(90), seconds(5 * 60), "a report, about a minute"),
-    (Duration::MAX, seconds(20 * 60), "a nightly batch, five minutes or more"),
-];
 
 /// Minimum number of successful runs needed for a suggestion.
 const MIN_RUNS: usize = 5;
@@ -41,43 +31,30 @@ pub async fn recent_success_durations(client: &Leasehold, name: &LockName) -> Ve
     success_durations(&runs(&records, &[], 0))
 }
 
-/// Suggested settings, derived from the durations of successful runs.
+/// A suggested time limit, derived from the durations of successful runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Advice {
     runs: usize,
     /// The 99th percentile of the durations.
     p99: Duration,
-    ttl: Duration,
     at_most: Duration,
 }
 
 impl Advice {
     pub fn of(durations: &[Duration]) -> Option<Self> {
         let p99 = *durations.get((durations.len() * 99).div_ceil(100).checked_sub(1)?)?;
-        let ttl = JOBS.iter().find(|(max, ..)| p99 <= *max).map(|(_, ttl, _)| *ttl)?;
         let hang_threshold = p99.saturating_mul(HANG_FACTOR).as_secs_f64().ceil() as u64;
         let at_most = ROUND_LIMITS.into_iter().find(|round| *round >= hang_threshold);
         let at_most = seconds(at_most.unwrap_or_else(|| hang_threshold.div_ceil(DAY) * DAY));
-        (durations.len() >= MIN_RUNS).then_some(Self { runs: durations.len(), p99, ttl, at_most })
-    }
-
-    /// Returns the suggestion with a TTL that survives a failover of the client's store, and that the store allows.
-    #[must_use]
-    pub fn for_store(self, client: &Leasehold) -> Self {
-        self.within(client.failover_ttl(), *client.capabilities().ttl.end())
-    }
-
-    fn within(self, least: Option<Duration>, most: Duration) -> Self {
-        Self { ttl: self.ttl.max(least.unwrap_or_default()).min(most), ..self }
+        (durations.len() >= MIN_RUNS).then_some(Self { runs: durations.len(), p99, at_most })
     }
 
     /// Formats the suggestion for `status`.
     pub fn text(&self) -> String {
-        let Self { runs, p99, ttl, at_most } = self;
+        let Self { runs, p99, at_most } = self;
         let took = humanize(*p99);
-        let ttl = exact(*ttl);
         let at_most = exact(*at_most);
-        format!("99% of {runs} successful runs took at most {took}: use --ttl {ttl} --at-most {at_most}")
+        format!("99% of {runs} successful runs took at most {took}: use --at-most {at_most}")
     }
 
     /// Formats the suggestion for `--dry-run`, with the number of past runs that `at_most` would have
@@ -94,36 +71,21 @@ impl Advice {
     }
 }
 
-/// Returns the table for `leasehold explain ttl`.
-pub fn table() -> String {
-    let row = |(_, ttl, job): &(Duration, Duration, &str)| format!("  --ttl {:5}  {job}\n", exact(*ttl));
-    JOBS.iter().map(row).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn suggests_ttl_and_time_limit_for_typical_jobs() {
-        let advice = |took: Duration| Advice::of(&[took; 5]).map(|advice| (advice.ttl, advice.at_most));
+    fn suggests_a_time_limit_for_typical_jobs() {
+        let at_most = |took: Duration| Advice::of(&[took; 5]).map(|advice| advice.at_most);
         let ms = Duration::from_millis;
-        assert_eq!(advice(ms(300)), Some((seconds(5), seconds(5))));
-        assert_eq!(advice(seconds(8)), Some((seconds(30), seconds(30))));
-        assert_eq!(advice(seconds(60)), Some((seconds(300), seconds(300))));
-        assert_eq!(advice(seconds(271)), Some((seconds(1200), seconds(900))));
-        assert_eq!(advice(seconds(40_000)), Some((seconds(1200), seconds(2 * DAY))));
+        assert_eq!(at_most(ms(300)), Some(seconds(5)));
+        assert_eq!(at_most(seconds(8)), Some(seconds(30)));
+        assert_eq!(at_most(seconds(60)), Some(seconds(300)));
+        assert_eq!(at_most(seconds(271)), Some(seconds(900)));
+        assert_eq!(at_most(seconds(40_000)), Some(seconds(2 * DAY)));
         assert_eq!(Advice::of(&[ms(300); 4]), None);
         assert_eq!(Advice::of(&[]), None);
-    }
-
-    #[test]
-    fn suggested_ttl_survives_a_failover_and_is_allowed() {
-        let ttl = |took, least| Advice::of(&[seconds(took); 5]).unwrap().within(least, seconds(600)).ttl;
-        assert_eq!(ttl(1, None), seconds(5));
-        assert_eq!(ttl(1, Some(seconds(60))), seconds(60));
-        assert_eq!(ttl(60, Some(seconds(60))), seconds(300));
-        assert_eq!(ttl(3600, None), seconds(600));
     }
 
     #[test]
@@ -132,11 +94,7 @@ mod tests {
         durations.push(seconds(600));
         let advice = Advice::of(&durations).unwrap();
         assert_eq!(advice.p99, seconds(60));
-        assert!(
-            advice
-                .text()
-                .starts_with("99% of 100 successful runs took at most 1m00s: use --ttl 5m --at-most 5m")
-        );
+        assert!(advice.text().starts_with("99% of 100 successful runs took at most 1m00s: use --at-most 5m"));
         assert!(
             advice
                 .text_with_limit(&durations, Some(seconds(120)))

@@ -2,7 +2,6 @@
 
 use clap::Args;
 use leasehold::Code;
-use leasehold_query::advice;
 
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -46,7 +45,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
         Some("stores") => STORES.to_owned(),
         Some("fencing") => FENCING.to_owned(),
         Some("lead") => LEAD.to_owned(),
-        Some("ttl") => ttl(),
+        Some("ttl") => TTL.to_owned(),
         Some("doctor") => DOCTOR.to_owned(),
         Some("logging") => LOGGING.to_owned(),
         Some("traces") => TRACES.to_owned(),
@@ -97,13 +96,6 @@ fn exit_codes() -> String {
          be ambiguous. With --json each error includes its LH code, such as LH0012.\n",
     );
     text
-}
-
-fn ttl() -> String {
-    format!(
-        "{TTL}{}\nAfter five successful runs, `leasehold status NAME` and `run --dry-run` suggest --ttl and --at-most.\n",
-        advice::table()
-    )
 }
 
 fn example() -> &'static str {

@@ -23,7 +23,8 @@ use crate::output::exit;
 use crate::output::printer::{Printer, print};
 
 pub(crate) const PAUSE_HELP: &str = "\
-While a lock is paused, run skips its command and exits with 0. A current holder may finish.
+While a lock is paused, run skips its command and exits with 0, or with 75 under --required or
+--paused fail. A current holder may finish.
 A pause stops only the jobs that have the same --namespace.
 
 The libraries' older APIs once, once_per and only_one, which job and idempotent replace, ignore

@@ -86,7 +86,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         }
         extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), job.as_ref(), &clock));
         let advice = Advice::of(&advice::recent_success_durations(&client, &name).await);
-        extra_rows.extend(advice.map(|advice| ("advice", advice.for_store(&client).text())));
+        extra_rows.extend(advice.map(|advice| ("advice", advice.text())));
         print(&format!("{}\n", details(&client, &source, &snapshot, state, extra_rows, took)));
     }
     let code = match state {

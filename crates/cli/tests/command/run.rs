@@ -100,3 +100,17 @@ fn a_ttl_that_zookeeper_caps_is_reported() {
     let within = fixture.run(&["run", "job", "--ttl", "30s", "--", "true"]);
     assert_eq!((within.code, within.stderr.as_str()), (Some(0), ""));
 }
+
+#[test]
+fn a_dry_run_reports_a_ttl_that_is_too_short_for_a_failover_on_etcd() {
+    let Some(fixture) = Fixture::start(Kind::Etcd) else { return };
+    for (ttl, is_reported) in [("5s", true), ("30s", false)] {
+        let dry = fixture.run(&["run", "job", "--dry-run", "--ttl", ttl, "--", "true"]);
+        assert_eq!(dry.code, Some(0), "{dry:?}");
+        assert_eq!(
+            dry.stdout.contains("failover of the store: use --ttl 20s or more"),
+            is_reported,
+            "{dry:?}"
+        );
+    }
+}

@@ -151,7 +151,12 @@ async fn show(client: &Leasehold, source: &Source, plan: &Plan, printer: Printer
     }
     let durations = advice::recent_success_durations(client, &plan.name).await;
     if let Some(advice) = Advice::of(&durations) {
-        rows.push(("advice", advice.for_store(client).text_with_limit(&durations, plan.at_most)));
+        rows.push(("advice", advice.text_with_limit(&durations, plan.at_most)));
+    }
+    if let Some(least) = client.failover_ttl().filter(|least| plan.ttl < *least) {
+        let text =
+            format!("the lease may not survive a failover of the store: use --ttl {} or more", exact(least));
+        rows.push(("ttl", text));
     }
     let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();
     let rows = format_rows(rows.iter().map(|(label, text)| (*label, text)));

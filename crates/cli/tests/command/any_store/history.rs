@@ -119,14 +119,14 @@ fn advice_appears_after_five_successful_runs() {
     // The suggested values depend on how long the runs took, so the unit tests check those.
     let (suggestion, stopped) = text.split_once("; ").unwrap_or_else(|| panic!("{text}"));
     assert!(
-        suggestion.contains("5 successful runs took at most ") && suggestion.contains(": use --ttl "),
+        suggestion.contains("5 successful runs took at most ") && suggestion.contains(": use --at-most "),
         "{text}"
     );
     assert_eq!(stopped, "--at-most 1ms would have stopped 5 of them");
     let holder = env.hold(&[], "sleep 600");
     assert_eq!(advice(&["status", "demo"]).unwrap(), suggestion);
     drop(holder);
-    assert!(run_ok(&env, &["explain", "ttl"]).contains("  --ttl 20m    a nightly batch"));
+    assert!(run_ok(&env, &["explain", "ttl"]).contains("30s suits work of any length"));
 }
 
 #[test]
