@@ -24,5 +24,5 @@ mod idempotent {}
 mod older_apis {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/reference/fenced-resources.md")]
-mod fenced_resources {}
+#[doc = concat!("```\n", include_str!("fencing.rs"), "```")]
+mod fencing {}

@@ -28,12 +28,13 @@ pub(crate) struct AcquireOptions {
     /// How long the lease lasts without a renewal. The default is `30s`.
     #[schemars(example = &"30s")]
     pub(crate) ttl: Option<String>,
-    /// How long to wait for the lock, up to `24h`. The default is not to wait.
+    /// How long to wait for the lock, up to `24h`. The default is not to wait. A client that closes the connection, or only
+    /// its sending half, leaves the queue.
     #[schemars(example = &"5s")]
     pub(crate) wait: Option<String>,
     /// Text that other clients see.
     pub(crate) note: Option<String>,
-    /// The host name that other clients see. The default is the client's address.
+    /// The host name that other clients see. The default is the client's address, or on loopback the server's host name.
     pub(crate) holder: Option<String>,
     /// Whether to share the lock with other readers.
     pub(crate) shared: Option<bool>,
@@ -70,7 +71,8 @@ pub(crate) struct AcquireOptions {
     /// The delay before the first retry, which then doubles. The default is `1m`.
     pub(crate) retry_delay: Option<String>,
     /// Whether the name is an idempotency key: the release takes a `result`, and a repeated acquire is refused with it.
-    /// The default `wait` is then twice the `ttl`, and at least `10s`.
+    /// The default `wait` is then twice the `ttl`, and at least `10s`. The only other options allowed are `fingerprint`,
+    /// `remember`, `ttl`, `wait`, `note` and `holder`.
     pub(crate) idempotent: Option<bool>,
     /// What identifies the request's content, with `idempotent`. The same key with another fingerprint gets status 422.
     pub(crate) fingerprint: Option<String>,
