@@ -15,7 +15,13 @@ export interface AdapterStatement {
 /** The rows of a statement that returns rows, as arrays or objects. For any other, the number of rows that it has changed. */
 export type AdapterResult = readonly object[] | number;
 
-/** Lets an ORM be `db`. The work gets the ORM's own transaction, `Tx`. */
+/**
+ * Lets an ORM be `db`. The work gets the ORM's own transaction, `Tx`.
+ *
+ * Leasehold cannot see the work's queries through an adapter of your own, and so does not notice one on another
+ * connection, after the work, or beside a nested call. To keep those checks, copy one of the package's adapters and
+ * replace only its transaction: `{ ...fromKnex(knex), transaction }`.
+ */
 export interface Adapter<Tx> {
   readonly dialect: Dialect;
   /** The ORM's object. A lock joins the work around it if both of their adapters have the same one. */

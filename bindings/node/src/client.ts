@@ -86,7 +86,12 @@ export function connect(...args: unknown[]): Client {
   return new Client(new Connection({ url, ...options }));
 }
 
-/** A connection to a store. Make one per process or worker, and share it. An idle client does not keep the process alive. */
+/**
+ * A connection to a store. Make one per process or worker, and share it. An idle client does not keep the process alive.
+ *
+ * Each worker thread makes its own client, and contends like another process. A lease cannot be sent to another thread.
+ * If a worker is terminated, its leases expire within their TTL.
+ */
 export class Client implements AsyncDisposable {
   readonly #connection: Connection;
   readonly #locks: LockFactory;

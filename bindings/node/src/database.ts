@@ -21,6 +21,12 @@ export type Database =
 /**
  * The connection that a pool lends to the work. For both kinds of `mysql2` pool, it has the promise API. Leasehold
  * commits and releases it, and it refuses queries once the work has settled. If it dies, the lease's `signal` aborts.
+ *
+ * A `BEGIN`, `COMMIT` or `ROLLBACK` on it acts on a savepoint. These cannot be a savepoint, and fail the work:
+ * - a `BEGIN` with options, such as an isolation level, which you can set on the pool instead;
+ * - a `COMMIT` or `ROLLBACK` without a `BEGIN`, or in one string with other statements;
+ * - a `ROLLBACK` after two transactions were open on the connection at the same time;
+ * - a transaction that is still open when the work returns.
  */
 export type TransactionOf<D extends Database> = D extends { promise(): { getConnection(): Promise<infer C> } }
   ? C

@@ -10,7 +10,11 @@ export interface LeaseholdErrorOptions {
   cause?: unknown;
 }
 
-/** The base class of Leasehold's errors. An argument of the wrong type or form is a `TypeError` instead. */
+/**
+ * The base class of Leasehold's errors. An argument of the wrong type or form is a `TypeError` instead.
+ *
+ * A mock can make each error, as in `new BusyError("busy", { lockName: "order:17" })`.
+ */
 export class LeaseholdError extends Error {
   /** @internal */
   static readonly defaultCode: string = "LH0999";

@@ -106,6 +106,9 @@ async function execute(given: unknown, { sql, params, returnsRows }: AdapterStat
  *
  * Prisma 6's drivers have two faults that 7.10 does not: the pool does not replace a connection to PostgreSQL that dies
  * in a transaction, and MySQL's `NO_BACKSLASH_ESCAPES` breaks values with quotes.
+ *
+ * With `PrismaMariaDb`, a call fails by default once it has waited 10 s for a connection. If calls come in bursts,
+ * raise `acquireTimeout` in that driver's settings.
  */
 export function fromPrisma<Tx>(prisma: PrismaLike<Tx>): Adapter<Tx> {
   if (!hasMethods(prisma, "$queryRawUnsafe", "_request", "_createPrismaPromise")) {

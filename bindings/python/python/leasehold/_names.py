@@ -29,7 +29,11 @@ else:
     OfParameters = Callable[..., _R]
 
 Name: TypeAlias = str | OfParameters[str]
-"""A name or, for a decorator, a function that returns one. That takes any of the decorated function's parameters."""
+"""A name or, for a decorator, a function that returns one. That takes any of the decorated function's parameters.
+
+The function takes them by name, including `self` and those with defaults. An unknown parameter raises `TypeError`
+when the decorator is applied.
+"""
 
 Names: TypeAlias = str | OfParameters[str | Iterable[str]]
 """The same for `lock_all`, where a function may return several names."""

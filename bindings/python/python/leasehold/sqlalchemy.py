@@ -38,6 +38,8 @@ def define_tables(metadata: sa.MetaData) -> Tables:
 
     One definition serves PostgreSQL, MySQL, MariaDB and SQLite. The tables are in the connection's default schema.
     A table that the metadata already has stays as it is.
+
+    The default schema applies even if the metadata names another. Alembic finds no change in tables that exist already.
     """
     if not isinstance(metadata, sa.MetaData):
         raise TypeError(f"define_tables needs a MetaData, such as Base.metadata, not {type(metadata).__name__}")

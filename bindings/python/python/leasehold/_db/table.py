@@ -12,7 +12,10 @@ from leasehold._fence import Dialect
 
 
 def done_table(dialect: Dialect) -> str:
-    """Returns the one statement that creates the table which jobs and idempotent calls with `db` need."""
+    """Returns the one statement that creates the table which jobs and idempotent calls with `db` need.
+
+    `dialect` is ``"postgres"``, ``"mysql"`` (also for MariaDB) or ``"sqlite"``, as for `fence_table`.
+    """
     if dialect not in _native.DONE_SQL:
         raise ValueError(f"dialect must be 'postgres', 'mysql' or 'sqlite', not {dialect!r}")
     return _native.DONE_SQL[dialect]

@@ -45,6 +45,12 @@ def connect(
 
     A store on a server is contacted by the first request.
 
+    A client that is given a URL reads no configuration.
+
+    The program may read or copy the files of a SQLite store with `sqlite3`, `open` or `shutil`, and the store keeps its
+    file locks. Keep your own tables in another file, because a write transaction on the store's file blocks all
+    renewals until it ends.
+
     Args:
         url: The store's URL. Without it, the CLI's configuration applies, and then the embedded SQLite store.
             An explicit `None` does the same, but logs a warning if it leads to that file, which other hosts cannot see.
@@ -114,7 +120,18 @@ class Scope(_Locks, _base.BaseScope):
 
 
 class Client(_Locks, _base.BaseClient):
-    """A client of a store. The constructor takes the arguments of `connect`, and the first call connects."""
+    """A client of a store. The constructor takes the arguments of `connect`, and the first call connects.
+
+    - Ctrl-C interrupts a wait within about 50 ms, or 0.5 s during a request to Redis.
+    - Under gevent or eventlet, other greenlets run during a wait.
+    - After a change of directory, environment or configuration, a client keeps the store, namespace and rules that it
+      was created with, also in a forked child. The child reads passwords and the drivers' own variables, such as
+      ``PGPASSWORD``, again.
+    - With SQLite, a fork waits for the store's current transaction.
+    - If all descriptors are closed, as by python-daemon without a fork, a client that had connected raises
+      `ConfigError`, and its leases are lost. Create a new client. Closing clients first is safer: a request in progress
+      may write to a reused descriptor, and a client may not notice if only some descriptors are closed.
+    """
 
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""

@@ -1,4 +1,9 @@
-"""A Django app with the tables that `db` needs. Add ``"leasehold.django"`` to ``INSTALLED_APPS``, and migrate."""
+"""A Django app with the tables that `db` needs. Add ``"leasehold.django"`` to ``INSTALLED_APPS``, and migrate.
+
+The migration accepts tables that exist already, and reversing it keeps them. ``dumpdata``, ``loaddata`` and ``flush``
+include them. With several databases, migrate each one that is a `db`. A router must allow the app label ``leasehold``
+there.
+"""
 
 import django
 

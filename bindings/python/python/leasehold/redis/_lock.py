@@ -108,6 +108,9 @@ class _Blocking(BaseLock):
 class CompatLock(_Blocking):
     """A replacement for `redis.lock.Lock` with the same key and meaning: the timeout is the key's TTL.
 
+    `extend` and `reacquire` change the key's TTL. The lock lasts until its timeout if the process exits without a
+    release, is killed or frozen, or cannot reach Redis. Another process or a forked child can release and extend it.
+
     In two cases, the lock needs its process to renew it. The next renewal then undoes an `extend` from another process.
 
     - With a timeout of `None` or 0, the TTL is 30 s. The lock ends within 30 s of its process, where redis-py's would
@@ -132,6 +135,17 @@ class CompatLock(_Blocking):
 
 class Lock(_Blocking):
     """A replacement for `redis.lock.Lock` with the same key. It is free within 30 s if its process is killed.
+
+    It differs from `CompatLock` in these ways:
+
+    - The key's TTL is the timeout, limited to between 1 s and 30 s. `extend` and `reacquire` do not change that TTL.
+    - If the process is killed, or calls `os._exit` as workers of `multiprocessing` and Celery do, the lock ends within
+      its TTL. That may be before or after its timeout.
+    - If Redis is unreachable or the process is frozen, the lock is lost after its TTL.
+    - If the process exits normally without a release, an `atexit` handler starts a cooldown until the timeout. A later
+      `release` does nothing.
+    - ``acquire(token=..)`` raises `ValueError`. Neither another process nor a forked child can release or extend the
+      lock.
 
     Attributes:
         local: Its `token` is the fencing token from `acquire` until `release`, and otherwise `None`.

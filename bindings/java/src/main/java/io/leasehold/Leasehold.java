@@ -19,6 +19,13 @@ import java.util.function.Supplier;
  * }</pre>
  *
  * <p>A lock name is 1 to 512 bytes of UTF-8 without control characters, and is case-sensitive.
+ *
+ * <p>A lease stays valid in a shutdown hook. On Windows, a hook that releases in the background should close the client
+ * afterwards. Once the hooks run, warnings and errors also go to {@code System.err}, because {@code java.util.logging}
+ * removes its handlers. An exception from a callback goes to the uncaught exception handler.
+ *
+ * <p>The first {@code connect} copies the jar's library for this platform to the temporary directory, loads it, and
+ * deletes the copy. On Windows, the next JVM deletes the copy.
  */
 public final class Leasehold implements AutoCloseable {
     /**

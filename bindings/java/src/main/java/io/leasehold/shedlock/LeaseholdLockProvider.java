@@ -21,10 +21,13 @@ import net.javacrumbs.shedlock.support.LockException;
  * }</pre>
  *
  * <p>A lock is a lease that is renewed until {@code unlock} or {@code lockAtMostFor}. After a crash it is free once its
- * TTL and {@code lockAtLeastFor} have passed. The provider is thread-safe, and does not close its client.
+ * TTL and {@code lockAtLeastFor} have passed. The provider is thread-safe, and does not close its client. So make
+ * the client a bean too if a Spring context restarts within one JVM.
  *
  * <p>Each run is recorded. It counts as a success unless its lock was lost, or {@link FailureRecordingPostProcessor},
- * {@link FailureRecordingExecutor} or {@link #recordFailure} reports a failure.
+ * {@link FailureRecordingExecutor} or {@link #recordFailure} reports a failure. The first two also notice a returned
+ * {@code CompletableFuture} that has already failed. A lost lock, and a run that outlasts {@code lockAtMostFor}, are
+ * always recorded.
  *
  * <p>{@code lockAtMostFor} and {@code lockAtLeastFor} count from the configuration's {@code createdAt}, or from the
  * grant if {@code lockAtMostFor} is already over by then. {@code extend} and {@code LockExtender} replace both times,

@@ -22,6 +22,11 @@ import java.lang.annotation.Target;
  *
  * <p>The application does not start if the method is private, static or final, if it returns a future, a {@code Mono},
  * a {@code Stream} or a {@code ResponseEntity}, or if {@link #remember} is {@code forever} without {@link #db}.
+ *
+ * <p>Annotate the service rather than its controller, because a {@code ResponseEntity} cannot be stored. Even the first
+ * caller gets the result as decoded from JSON, so fields that Jackson ignores are missing. Declare exact types: in a
+ * {@code Map<String, Object>}, a {@code BigDecimal} comes back as a {@code Double}, and a small {@code Long} as an
+ * {@code Integer}.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

@@ -34,6 +34,10 @@ import org.springframework.util.Assert;
  * <p>The work follows the rules of an annotated method with {@code db}, and each may call the other. Set a TTL on the
  * call, lock or job, because {@code leasehold.ttl} does not apply. A {@code TransactionTemplate} can serve as the
  * definition of a propagation, an isolation level and a timeout.
+ *
+ * <p>The starter watches a transaction manager that is a bean, or that was given to a template. For any other manager,
+ * it cannot refuse a call in {@code afterCommit}, warn of a separate commit, or notice a callback that spoils the
+ * transaction at the last moment.
  */
 public final class LeaseholdTemplate {
     private static final String TITLE = "LeaseholdTemplate in ";

@@ -18,7 +18,8 @@ import java.lang.annotation.Target;
  * <p>A method that is declared to return a {@code Mono} or {@code Flux} is called for each subscriber, once that has
  * the lock, and no thread waits meanwhile. The subscriber's context has the lease under the key {@code Lease.class}.
  * Cancelling a {@code Mono} leaves its work running under the lock. Cancelling a {@code Flux} cancels its source and
- * releases the lock.
+ * releases the lock. The method usually runs on a thread of Leasehold. Every failure is an error signal, and the final
+ * signal follows the release.
  *
  * <p>The call throws {@link io.leasehold.BusyException} if the lock is not free in time, and
  * {@link io.leasehold.LeaseLostException} after the method if the lock was lost meanwhile. As with
@@ -114,6 +115,9 @@ public @interface Locked {
      * <p>Without a lease, {@link CurrentLease#get()} throws, and a {@code Mono} or {@code Flux} asks with
      * {@code context.getOrEmpty(Lease.class)}. Neither gets the lease of a calling method. The method's transaction
      * still commits. An inner locked method asks the store again, and throws unless it also fails open.
+     *
+     * <p>The counter {@code leasehold.open.run} has the number of calls that failed open. {@link LockedJob},
+     * {@link Idempotent}, the {@code LockRegistry} and the ShedLock provider never fail open.
      */
     boolean failOpen() default false;
 

@@ -24,7 +24,8 @@ import java.lang.annotation.Target;
  *
  * <h2>Cron expressions</h2>
  *
- * <p>A method may have several expressions, and {@code leasehold jobs} shows the one that ran last. The job differs
+ * <p>A method may have several expressions, and {@code leasehold jobs} shows the one that ran last. With
+ * {@code cron = "-"}, the schedule never runs the method. The job does not occupy Spring's scheduler, and differs
  * from a plain {@code @Scheduled} method in these ways:
  * <ul>
  *   <li>It may run at the same time as the application's other scheduled methods.
@@ -49,6 +50,17 @@ import java.lang.annotation.Target;
  * and at its next tick if the job is paused.
  *
  * <h2>Shutdown</h2>
+ *
+ * <p>Once the context begins to close, a run in progress is interrupted, and then has 3 s to end. The interrupt comes:
+ * <ul>
+ *   <li>for a cron expression, after {@link #stopGrace};
+ *   <li>for a fixed rate or delay, after {@code spring.lifecycle.timeout-per-shutdown-phase}, which is 30 s by default;
+ *   <li>only after the other beans are destroyed, and only if the JVM is exiting, for a fixed rate or delay on a
+ *       scheduler that is set to await its tasks or is not Spring's, and for a fixed rate on virtual threads.
+ * </ul>
+ *
+ * <p>The run then counts as stopped, even if the method catches the interrupt. Another node, or the next one to start,
+ * runs the job again without using a retry.
  *
  * <p>A run that is interrupted at shutdown leaves no cooldown for its rate or delay, but {@link #atLeast} still holds.
  * Its transaction is rolled back with a {@code CancellationException}. If the interrupt comes after the commit and the
