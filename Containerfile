@@ -1,7 +1,7 @@
 # A minimal image. Use it to inspect locks, or copy /usr/bin/leasehold from it into your own image.
 #
 #     cargo xtask package image        or  podman build --tag leasehold .
-#     podman run --rm --env LEASEHOLD_STORE=redis://cache-1 leasehold status report:daily
+#     podman run --rm --env LEASEHOLD_STORE=redis://redis-1 leasehold status report:daily
 #
 # docs/install.md lists what is tested.
 

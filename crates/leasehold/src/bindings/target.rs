@@ -16,7 +16,7 @@ const FILE_OPTIONS: [&str; 4] = ["ca", "cert", "key", "rootcert"];
 #[derive(Debug)]
 enum Source {
     Url(StoreUrl),
-    Config(Config),
+    Config(Box<Config>),
 }
 
 /// A store, as a URL or the configuration named it at one moment.
@@ -39,7 +39,7 @@ impl Target {
                 }
                 Source::Url(url)
             }
-            None => Source::Config(Config::load(Overrides::default())?),
+            None => Source::Config(Box::new(Config::load(Overrides::default())?)),
         };
         Ok(Self { source, namespace, timeout, directory: std::env::current_dir().ok() })
     }
@@ -63,7 +63,7 @@ impl Target {
             Source::Config(config) => {
                 let mut store = config.store(None)?;
                 store.url = self.anchored(store.url);
-                Leasehold::with_config(builder, config.clone(), store, namespace, timeout).await
+                Leasehold::with_config(builder, Config::clone(config), store, namespace, timeout).await
             }
         }
     }
