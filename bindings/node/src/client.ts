@@ -44,7 +44,7 @@ const CONNECT_OPTIONS = {
   user: input.text,
   password,
 };
-const EXAMPLE = 'such as connect("redis://cache-1:6379")';
+const EXAMPLE = 'such as connect("redis://redis-1:6379")';
 
 function parseUrl(value: unknown): string {
   // Falling back to the default would give each host a store of its own, and so no exclusion.

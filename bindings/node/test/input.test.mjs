@@ -34,7 +34,7 @@ const TYPE_ERRORS = [
   [() => lock.acquire({ wait: Infinity }), /wait must be/],
   [() => lock.acquire({ signal: new AbortController() }), /controller\.signal/],
   [() => connect(new Redis({ lazyConnect: true })), /takes a URL.*opens its own connections/],
-  [() => connect({ host: "cache-1", port: 6379 }), /URL as its first argument/],
+  [() => connect({ host: "redis-1", port: 6379 }), /URL as its first argument/],
   [() => connect(undefined), /is its environment variable set/],
   [() => connect("", { namespace: "app" }), /URL is empty/],
   [() => setLogger(console.log), /methods warn and error/],
@@ -45,7 +45,7 @@ for (const [mistake, message] of TYPE_ERRORS) {
 }
 
 const CONFIG_ERRORS = [
-  () => connect("rediz://cache-1"),
+  () => connect("rediz://redis-1"),
   () => client.lock("").acquire(),
   () => client.lock("x".repeat(10_000_000)).acquire(),
   () => client.lock("x", { note: "x".repeat(10_000_000) }).acquire(),
