@@ -27,7 +27,7 @@ use crate::primitives::mutex::Lock;
 /// - These leases are lost together. A lost lock is not re-entered: the next acquire goes to the store and
 ///   gets a new token.
 /// - If tasks of one scope race for the first acquire, they share the winner's lease.
-/// - A scope counts as *one* holder, also of a semaphore. Tasks that must exclude each other need separate
+/// - A scope and its clones are *one* holder, also of a semaphore. Tasks that must exclude each other need separate
 ///   scopes, or none.
 /// - The first acquire sets the TTL, note and other options; later options are ignored while the lock is
 ///   held. If a later acquire asks for more (a longer `ttl`, `at_least` or `lock_delay`, a shorter
