@@ -65,7 +65,7 @@ pub(crate) fn views(lease: Handle) -> Result<Vec<Lease>, Lost> {
     read(lease, |held| leases::views(&held.leases))
 }
 
-fn read_description(request: &mut Request<'_>) -> Description {
+pub(crate) fn read_description(request: &mut Request<'_>) -> Description {
     let names = (0..request.number()).map(|_| request.text()).collect();
     let kind = request.text();
     let permits = request.number();

@@ -14,6 +14,7 @@ pub mod schedule;
 pub mod election;
 pub mod idempotent;
 pub mod job;
+pub mod kept;
 
 pub mod lease;
 

@@ -1,7 +1,7 @@
 //! The end of a worker, whose code can no longer end what it has begun.
 
 use crate::worker::Worker;
-use crate::{call, client, db, election, idempotent, job, lease, log, password, schedule, scope};
+use crate::{call, client, db, election, idempotent, job, kept, lease, log, password, schedule, scope};
 
 /// Cancels the worker's calls and stops its schedules. Its leases end with their TTL, as if its process had died, because
 /// requests that it has sent under them may still be on their way.
@@ -9,6 +9,7 @@ pub fn end_worker(worker: &Worker) {
     log::end_worker(worker);
     call::end_worker(worker);
     schedule::end_worker(worker);
+    kept::end_worker(worker);
     db::end_worker(worker);
     idempotent::end_worker(worker);
     job::end_worker(worker);

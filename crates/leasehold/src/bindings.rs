@@ -12,6 +12,7 @@ mod election;
 pub mod export;
 pub mod idempotent;
 pub mod job;
+pub mod kept;
 pub mod leases;
 pub mod lock;
 pub mod log;

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_core::{ConfigError, LockName, Lost, LostReason, ReleaseMode, Result, Token, fault};
-use tokio::sync::{OwnedMutexGuard, oneshot};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
@@ -92,7 +92,7 @@ struct Extras {
 
 struct Loan {
     /// Keeps the transaction's other blocks out.
-    _turn: Option<OwnedMutexGuard<()>>,
+    _turn: Arc<dyn Send + Sync>,
 }
 
 impl Extras {
@@ -139,7 +139,7 @@ impl Lease {
     }
 
     /// Returns a handle whose release only ends its `turn`.
-    pub(crate) fn lend(&self, turn: Option<OwnedMutexGuard<()>>) -> Self {
+    pub(crate) fn lend(&self, turn: Arc<dyn Send + Sync>) -> Self {
         let mut lent = self.view();
         lent.extras().loan = Some(Loan { _turn: turn });
         lent

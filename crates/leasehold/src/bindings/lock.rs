@@ -9,6 +9,7 @@ use crate::engine::ops::acquire;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
 use crate::primitives::fallback::Held;
+use crate::primitives::kept::machine::default_limit;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
 use crate::primitives::reentrant::Scope;
@@ -124,7 +125,22 @@ impl Description {
     /// Returns how long a lock with `db` waits by default inside its caller's transaction. The database cannot see a deadlock
     /// that passes through a lease.
     pub fn joined_wait(&self, client: &Leasehold) -> Result<Duration> {
-        Ok(self.lock(client, None).options(false)?.ttl.saturating_mul(2))
+        self.ttl(client).map(default_limit)
+    }
+
+    /// Returns the lock's TTL, which the client's configuration may have set.
+    pub fn ttl(&self, client: &Leasehold) -> Result<Duration> {
+        Ok(self.lock(client, None).options(false)?.ttl)
+    }
+
+    /// Returns whether the lock has one holder at a time.
+    pub fn is_exclusive(&self) -> bool {
+        matches!(self.kind, Kind::Mutex | Kind::Write | Kind::All)
+    }
+
+    /// Returns the names by which the lock can find leases that a transaction keeps. A semaphore has none.
+    pub fn kept_names(&self) -> Vec<String> {
+        if matches!(self.kind, Kind::Semaphore(_)) { Vec::new() } else { self.names.clone() }
     }
 
     /// Returns one lease for each name, or `None` if [`Wait::Try`] finds the lock busy.

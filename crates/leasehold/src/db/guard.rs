@@ -16,6 +16,7 @@ use crate::jobs::outcome::{Commit, Committed, Remembered};
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
 use crate::primitives::kept::Kept;
+use crate::primitives::kept::machine::default_limit;
 
 /// The lowest default of `max_idle`, so that a short TTL does not end healthy work.
 const MIN_DEFAULT_IDLE: Duration = Duration::from_secs(60);
@@ -104,7 +105,7 @@ impl Guard {
         }
         let ttl = holder.lease().ttl();
         let limits = Limits {
-            wait: wait.unwrap_or(ttl.saturating_mul(2)),
+            wait: wait.unwrap_or(default_limit(ttl)),
             max_idle: max_idle.unwrap_or(ttl.max(MIN_DEFAULT_IDLE)),
         };
         let name = holder.lease().name().clone();
@@ -284,7 +285,7 @@ pub(crate) fn wait_of(run: &JobRun, is_call: bool) -> Option<Duration> {
 
 /// Returns how long work with this `wait` waits for a connection of a pool, which the work around it may have used up.
 pub(crate) fn connection_wait(wait: Option<Duration>, ttl: Duration) -> Duration {
-    wait.unwrap_or(ttl.saturating_mul(2)).max(MIN_CONNECTION_WAIT)
+    wait.unwrap_or(default_limit(ttl)).max(MIN_CONNECTION_WAIT)
 }
 
 /// Returns the fences of `leases`, in the order of their names.

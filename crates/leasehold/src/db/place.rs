@@ -15,6 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::guard::{Guard, Options};
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
 use crate::jobs::run::job_run::JobRun;
+use crate::lease::Lease;
 use crate::primitives::kept::Kept;
 
 thread_local! {
@@ -87,6 +88,11 @@ impl Place {
             let _entered = Entered::new(open.clone());
             work.poll_unpin(context)
         })
+    }
+
+    /// Lets the work borrow the leases of the lock that has begun the transaction, until the result is dropped.
+    pub(super) fn offer_own(&self, leases: &[&Lease]) -> Option<impl Sized + use<>> {
+        if self.is_joined { None } else { self.open.kept.offer_own(leases) }
     }
 
     /// Takes the run that an earlier call with the same key has left in the transaction. It still has the key's lease.

@@ -382,6 +382,7 @@ async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
         if let Err(stop) = borrowed.open().await {
             return stopped(stop);
         }
+        let _offered = place.offer_own(&leases);
         let work = place.enclose(work(&group, borrowed.database));
         let worked = work_under(&leases, work).await.map_err(Error::from);
         borrowed.end(worked, |value| (None, value)).await

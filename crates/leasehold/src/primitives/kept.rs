@@ -1,26 +1,25 @@
 //! Keeps the lock of a block inside `db` work until that work's transaction has ended.
 //!
-//! A lock that was released at the end of its block would let the next holder read data that has yet to be committed. So the
-//! transaction owns the lease, and lends it to one block at a time.
+//! The [`machine`] has the rules. This module finds the transaction of a Rust future, and holds its leases.
+
+pub(crate) mod borrower;
+#[doc(hidden)]
+pub(crate) mod machine;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Poll;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt as _;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{BootTime, Busy, Error, LockMode, LockName, Lost, QueuePolicy, Result};
-use tokio::sync::OwnedMutexGuard;
+use leasehold_core::{LockMode, LockName, Lost};
+use tokio::sync::Notify;
 
+use self::machine::{BlockId, KeptLocks, TransactionId};
 use crate::client::Client;
-use crate::engine::options::AcquireOptions;
-use crate::engine::state::caller::Caller;
 use crate::lease::{Lease, check_all};
 
 thread_local! {
@@ -40,33 +39,68 @@ pub(crate) enum Purpose {
 }
 
 /// The leases that one transaction needs until it ends.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Kept {
-    /// The transaction on another connection inside whose work this one runs.
-    outer: Option<Arc<Self>>,
+    id: TransactionId,
+    /// The transactions on other connections inside whose work this one runs.
+    outer: Vec<TransactionId>,
+    shared: Arc<Shared>,
+    /// Views of the leases whose loss rolls the transaction back, by their address.
+    watched: Mutex<BTreeMap<usize, Lease>>,
+}
+
+/// What a transaction shares with those inside its work.
+#[derive(Debug, Default)]
+struct Shared {
     state: Mutex<State>,
+    /// Wakes the blocks that are taking turns.
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Views of the leases whose loss rolls the transaction back, by their address.
-    watched: BTreeMap<usize, Lease>,
-    owned: BTreeMap<Key, Lease>,
-    /// Whoever has borrowed a lease, or is acquiring it, has its turn.
-    turns: BTreeMap<Key, Arc<tokio::sync::Mutex<()>>>,
+    machine: KeptLocks,
+    leases: BTreeMap<BlockId, Vec<Lease>>,
 }
 
-/// The id of a client, and the name of one of its locks.
-type Key = (usize, LockName);
+impl Shared {
+    /// Ends a block or a transaction, and returns the leases that nobody needs any more.
+    fn end(&self, end: impl FnOnce(&mut KeptLocks) -> Vec<BlockId>) -> Vec<Lease> {
+        let mut state = self.state.lock().ignore_poison();
+        let due = end(&mut state.machine);
+        let leases = due.iter().filter_map(|id| state.leases.remove(id)).flatten().collect();
+        drop(state);
+        self.changed.notify_waiters();
+        leases
+    }
+}
+
+fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+impl Default for Kept {
+    fn default() -> Self {
+        Self::new(Vec::new(), Arc::default())
+    }
+}
 
 impl Kept {
-    /// Prepares the leases of a transaction that begins in the future that is being polled.
-    pub(crate) fn here() -> Arc<Self> {
-        Arc::new(Self { outer: current(), state: Mutex::default() })
+    fn new(outer: Vec<TransactionId>, shared: Arc<Shared>) -> Self {
+        Self { id: TransactionId(next_id()), outer, shared, watched: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().ignore_poison()
+    /// Prepares the leases of a transaction that begins in the future that is being polled.
+    pub(crate) fn here() -> Arc<Self> {
+        Arc::new(
+            current().map_or_else(Self::default, |outer| Self::new(outer.around(), outer.shared.clone())),
+        )
+    }
+
+    /// Returns the transactions that this one's work is in.
+    fn around(&self) -> Vec<TransactionId> {
+        self.outer.iter().copied().chain([self.id]).collect()
     }
 
     /// Polls the transaction's work, so that an acquire inside it finds the transaction.
@@ -82,19 +116,20 @@ impl Kept {
 
     /// Makes the commit depend on a lease that somebody else releases.
     pub(crate) fn watch(&self, lease: &Lease) {
-        self.state().watched.entry(Arc::as_ptr(lease.shared()).addr()).or_insert_with(|| lease.view());
+        let mut watched = self.watched.lock().ignore_poison();
+        watched.entry(Arc::as_ptr(lease.shared()).addr()).or_insert_with(|| lease.view());
     }
 
     /// Fails if one of the leases is lost.
     pub(crate) fn check(&self) -> Result<(), Lost> {
-        check_all(self.state().watched.values())
+        check_all(self.watched.lock().ignore_poison().values())
     }
 
-    /// Releases the leases that it owns. The transaction has ended, so a failure is only logged.
+    /// Releases the leases that it has kept. The transaction has ended, so a failure is only logged.
     pub(crate) async fn release(&self) {
-        let owned = std::mem::take(&mut self.state().owned);
+        let due = self.shared.end(|machine| machine.end(self.id));
         // After a loss the store may be down, so that lease is dropped instead.
-        let held = owned.into_values().filter(|lease| lease.check().is_ok());
+        let held = due.into_iter().filter(|lease| !lease.is_lent() && lease.check().is_ok());
         let release = async |lease: Lease| {
             let name = lease.name().clone();
             if let Err(error) = lease.release().await {
@@ -103,23 +138,21 @@ impl Kept {
         };
         join_all(held.map(release)).await;
     }
+}
 
-    /// Returns this transaction, or the enclosing one, that owns a lease of this lock.
-    fn owner_of(self: &Arc<Self>, key: &Key) -> Option<Arc<Self>> {
-        if self.state().owned.contains_key(key) {
-            return Some(self.clone());
-        }
-        self.outer.as_ref()?.owner_of(key)
-    }
-
-    fn owns_any(&self) -> bool {
-        !self.state().owned.is_empty() || self.outer.as_ref().is_some_and(|outer| outer.owns_any())
+impl Drop for Kept {
+    /// After a cancellation or a loss, the leases are released in the background.
+    fn drop(&mut self) {
+        drop(self.shared.end(|machine| machine.end(self.id)));
     }
 }
 
 /// Returns whether the transaction whose work is being polled keeps a lease of this lock, or an enclosing one does.
 pub(crate) fn is_kept(client: &Client, name: &LockName) -> bool {
-    current().is_some_and(|kept| kept.owner_of(&(client.id(), name.clone())).is_some())
+    current().is_some_and(|kept| {
+        let state = kept.shared.state.lock().ignore_poison();
+        state.machine.kept_lease(&kept.around(), client.id() as u64, name.as_str()).is_some()
+    })
 }
 
 fn current() -> Option<Arc<Kept>> {
@@ -139,130 +172,6 @@ impl Entered {
 impl Drop for Entered {
     fn drop(&mut self) {
         drop(CURRENT.try_with(|current| current.replace(self.0.take())));
-    }
-}
-
-/// An acquire inside a transaction's work. It borrows the leases that the transaction has, and acquires the others.
-#[derive(Debug)]
-pub(crate) struct Borrower {
-    kept: Arc<Kept>,
-    client: Arc<Client>,
-    purpose: Purpose,
-    started: BootTime,
-    wait: Option<Duration>,
-    borrowed: Vec<Lease>,
-    turns: BTreeMap<LockName, OwnedMutexGuard<()>>,
-}
-
-impl Borrower {
-    /// Returns `None` unless the acquire is inside `db` work, and is for an exclusive block or for a lock that is kept.
-    pub(crate) fn of(
-        client: &Arc<Client>,
-        locks: &[Arc<AcquireOptions>],
-        purpose: Purpose,
-        wait: Option<Duration>,
-    ) -> Option<Box<Self>> {
-        let kept = current()?;
-        let first = locks.first().filter(|lock| !lock.is_job)?;
-        let purpose = if first.mode == LockMode::EXCLUSIVE { purpose } else { Purpose::Handle };
-        let is_kept = |lock: &Arc<AcquireOptions>| kept.owner_of(&(client.id(), lock.name.clone())).is_some();
-        if purpose == Purpose::Handle && !locks.iter().any(is_kept) {
-            return None;
-        }
-        // Two transactions may each keep the lock that the other wants, which neither the store nor the database can see.
-        let needs_limit = wait.is_none() && first.policy != QueuePolicy::Now && kept.owns_any();
-        Some(Box::new(Self {
-            kept,
-            client: client.clone(),
-            purpose,
-            started: client.clock().now(),
-            wait: if needs_limit { Some(first.ttl.saturating_mul(2)) } else { wait },
-            borrowed: Vec::new(),
-            turns: BTreeMap::new(),
-        }))
-    }
-
-    /// Returns how long the acquire may still wait.
-    pub(crate) fn wait_left(&self) -> Option<Duration> {
-        Some(self.wait?.saturating_sub(self.client.clock().now().since(self.started)))
-    }
-
-    /// Borrows the lease of a lock, once no other block has it. Returns false if the lock must be acquired. The blocks of a
-    /// lock that `is_reentrant` need not take turns.
-    pub(crate) async fn borrow(&mut self, lock: &AcquireOptions, is_reentrant: bool) -> Result<bool> {
-        let key = (self.client.id(), lock.name.clone());
-        let owner = match self.kept.owner_of(&key) {
-            Some(owner) => owner,
-            None if self.purpose == Purpose::Handle => return Ok(false),
-            None => self.kept.clone(),
-        };
-        let mut turn = None;
-        if !is_reentrant {
-            if self.is_inside_block_of(lock).await {
-                // The acquire then fails as it does outside a transaction.
-                return Ok(false);
-            }
-            let turns = owner.state().turns.entry(key.clone()).or_default().clone();
-            turn = Some(self.take_turn(turns, lock).await?);
-        }
-        let lease = owner.state().owned.get(&key).map(Lease::view);
-        let Some(lease) = lease else {
-            self.turns.extend(turn.map(|turn| (lock.name.clone(), turn)));
-            return Ok(false);
-        };
-        lease.check()?;
-        self.kept.watch(&lease);
-        self.borrowed.push(lease.lend(turn));
-        Ok(true)
-    }
-
-    async fn is_inside_block_of(&self, lock: &AcquireOptions) -> bool {
-        poll_fn(|context| {
-            let (_, waits_for_itself) =
-                Caller::now(context.waker(), self.client.id(), &lock.name, lock.mode, None);
-            Poll::Ready(waits_for_itself)
-        })
-        .await
-    }
-
-    async fn take_turn(
-        &self,
-        turns: Arc<tokio::sync::Mutex<()>>,
-        lock: &AcquireOptions,
-    ) -> Result<OwnedMutexGuard<()>> {
-        let busy = || Box::new(Busy::unknown(lock.name.clone(), None));
-        if lock.policy == QueuePolicy::Now {
-            return turns.try_lock_owned().map_err(|_| Error::Busy(busy()));
-        }
-        let Some(left) = self.wait_left() else { return Ok(turns.lock_owned().await) };
-        match select(pin!(turns.lock_owned()), pin!(self.client.sleep_while_open(left))).await {
-            Either::Left((turn, _)) => Ok(turn),
-            Either::Right((slept, _)) => {
-                slept?;
-                Err(Error::TimedOut { waited: self.wait.unwrap_or_default(), busy: busy() })
-            }
-        }
-    }
-
-    /// Takes the leases that had to be acquired, and returns one for each lock, in the order of their names.
-    pub(crate) fn finish(&mut self, acquired: Vec<Lease>) -> Vec<Lease> {
-        let mut leases = std::mem::take(&mut self.borrowed);
-        for lease in acquired {
-            if self.purpose == Purpose::Handle {
-                leases.push(lease);
-                continue;
-            }
-            if self.purpose == Purpose::Block {
-                warn_of_kept(&lease);
-            }
-            self.kept.watch(&lease);
-            leases.push(lease.lend(self.turns.remove(lease.name())));
-            // Two blocks of one reentrant scope may both have acquired it, and one reference is enough.
-            let replaced = self.kept.state().owned.insert((self.client.id(), lease.name().clone()), lease);
-            drop(replaced);
-        }
-        leases.sort_by(|one, other| one.name().cmp(other.name()));
-        leases
     }
 }
 

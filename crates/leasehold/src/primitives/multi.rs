@@ -12,7 +12,8 @@ use crate::client::{Client, Leasehold};
 use crate::engine::options::AcquireOptions;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
-use crate::primitives::kept::{Borrower, Purpose};
+use crate::primitives::kept::Purpose;
+use crate::primitives::kept::borrower::{Borrower, Missing};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{Outcome, run_under};
 
@@ -143,33 +144,25 @@ impl LockAll {
         let options = self.locks.iter().map(|lock| lock.options(no_wait)).collect::<Result<Vec<_>>>()?;
         let options = acquire::sorted(options);
         let wait = if let WaitMode::Wait(wait) = wait_mode { wait } else { None };
-        let leases = match Borrower::of(&self.client, &options, purpose, wait) {
-            Some(borrower) => Box::pin(self.borrow(borrower, options, wait_mode)).await?,
+        let leases = match Borrower::of(&self.client, &options, purpose, wait, None) {
+            Some(borrower) => Box::pin(self.borrow(borrower, wait_mode)).await?,
             None => self.acquire_from_store(options, wait_mode).await?,
         };
         Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
     }
 
     /// Acquires the locks inside `db` work.
-    async fn borrow(
-        &self,
-        mut borrower: Box<Borrower>,
-        options: Vec<Arc<AcquireOptions>>,
-        wait_mode: WaitMode,
-    ) -> Result<Vec<Lease>> {
-        let mut missing = Vec::new();
-        for lock in options {
-            if !borrower.borrow(&lock, false).await? {
-                missing.push(lock);
-            }
+    async fn borrow(&self, mut borrower: Box<Borrower>, wait_mode: WaitMode) -> Result<Vec<Lease>> {
+        let mut acquired = Vec::new();
+        if let Some(Missing { locks, wait, in_scope: _ }) = borrower.enter().await? {
+            let wait_mode = match wait_mode {
+                WaitMode::Wait(_) => WaitMode::Wait(wait),
+                WaitMode::Try { .. } => wait_mode,
+            };
+            let leases = self.acquire_from_store(locks, wait_mode).await;
+            acquired = leases.map_err(|error| borrower.with_whole_wait(error))?;
         }
-        let wait_mode = match wait_mode {
-            WaitMode::Wait(_) => WaitMode::Wait(borrower.wait_left()),
-            WaitMode::Try { .. } => wait_mode,
-        };
-        let acquired =
-            if missing.is_empty() { Vec::new() } else { self.acquire_from_store(missing, wait_mode).await? };
-        Ok(borrower.finish(acquired))
+        borrower.lend(acquired)
     }
 
     async fn acquire_from_store(

@@ -13,7 +13,8 @@ use crate::engine::options::{self, AcquireOptions};
 use crate::engine::shared::marker_check::MarkerCheck;
 use crate::lease::acquire::Acquire;
 use crate::lease::{Lease, outer};
-use crate::primitives::kept::{Borrower, Purpose};
+use crate::primitives::kept::Purpose;
+use crate::primitives::kept::borrower::{Borrower, Missing};
 use crate::primitives::reentrant::Scope;
 use crate::primitives::run::{Outcome, run_under};
 
@@ -291,36 +292,36 @@ impl Lock {
         identify_holder: bool,
     ) -> Result<Lease> {
         let options = self.cached_options(no_wait)?;
-        match Borrower::of(&self.client, std::slice::from_ref(&options), purpose, wait) {
-            Some(borrower) => Box::pin(self.borrow(borrower, options, identify_holder)).await,
-            None => self.acquire_from_store(options, wait, identify_holder).await,
+        let scope = self.scope.as_ref();
+        let locks = std::slice::from_ref(&options);
+        match Borrower::of(&self.client, locks, purpose, wait, scope.map(|scope| scope.id().id)) {
+            Some(borrower) => Box::pin(self.borrow(borrower, identify_holder)).await,
+            None => self.acquire_from_store(options, wait, scope, identify_holder).await,
         }
     }
 
     /// Acquires the lock inside `db` work.
-    async fn borrow(
-        &self,
-        mut borrower: Box<Borrower>,
-        options: Arc<AcquireOptions>,
-        identify_holder: bool,
-    ) -> Result<Lease> {
+    async fn borrow(&self, mut borrower: Box<Borrower>, identify_holder: bool) -> Result<Lease> {
         let mut acquired = Vec::new();
-        if !borrower.borrow(&options, self.scope.is_some()).await? {
-            acquired.push(self.acquire_from_store(options, borrower.wait_left(), identify_holder).await?);
+        if let Some(Missing { mut locks, wait, in_scope }) = borrower.enter().await? {
+            let scope = if in_scope { self.scope.as_ref() } else { None };
+            let lease = self.acquire_from_store(locks.remove(0), wait, scope, identify_holder).await;
+            acquired.push(lease.map_err(|error| borrower.with_whole_wait(error))?);
         }
-        Ok(borrower.finish(acquired).remove(0))
+        Ok(borrower.lend(acquired)?.remove(0))
     }
 
     async fn acquire_from_store(
         &self,
         options: Arc<AcquireOptions>,
         wait: Option<Duration>,
+        scope: Option<&Scope>,
         identify_holder: bool,
     ) -> Result<Lease> {
         if !self.is_job && self.client.shared.enclosing.may_hold(&options.name) {
             Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
         }
-        let mut lease = match &self.scope {
+        let mut lease = match scope {
             // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, options, wait, identify_holder)).await,
             None => {

@@ -75,7 +75,7 @@ impl Scope {
     }
 
     /// Returns the scope's identity. Its address is unique while it holds or waits for a lock.
-    fn id(&self) -> ScopeId {
+    pub(super) fn id(&self) -> ScopeId {
         ScopeId { id: Arc::as_ptr(&self.inner).addr(), label: self.inner.label.clone() }
     }
 

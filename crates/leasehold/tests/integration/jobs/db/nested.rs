@@ -174,6 +174,35 @@ async fn wait_is_limited_once_the_transaction_keeps_a_lease() {
 }
 
 #[tokio::test]
+async fn block_that_gets_no_turn_reports_its_whole_wait_and_the_holder() {
+    let sim = Sim::new();
+    let client = &sim.client();
+    let work = async |_: &mut Shop| {
+        let lock = client.lock("a");
+        let reentrant = client.lock("a").within(&client.scope("one"));
+        let long = reentrant.run(async |_| sim.sleep(secs(10)).await);
+        tokio::join!(biased; long, lock.run_within(secs(3), async |_| ())).1
+    };
+    let second = sim.until(in_call(client, &mut Shop::new(), true, work)).await.unwrap();
+    let Err(Error::TimedOut { waited, busy }) = second else { panic!("{second:?}") };
+    assert_eq!(waited.as_secs(), 3);
+    assert!(busy.holder.is_some_and(|holder| holder.is_you));
+}
+
+#[tokio::test]
+async fn reentrant_lock_enters_the_open_block_around_it() {
+    let world = World::new();
+    let client = &world.client;
+    let work = async |_: &mut Shop| {
+        let reentrant = client.lock("a").within(&client.scope("one"));
+        let inner = async |outer: &Lease| reentrant.run(async |inner| inner.token() == outer.token()).await;
+        client.lock("a").run(inner).await
+    };
+    assert!(in_call(client, &mut Shop::new(), true, work).await.unwrap().unwrap().unwrap());
+    assert!(is_free(client, "a").await);
+}
+
+#[tokio::test]
 async fn nested_work_on_the_same_db_commits_exactly_with_the_outer() {
     let world = World::new();
     let client = &world.client;
