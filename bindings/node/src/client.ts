@@ -1,7 +1,7 @@
 // The client, from which every lock and job is made.
 
 import { Connection, type PasswordCallback } from "./connection";
-import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./database";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./db/database";
 import { Election, type ElectionOptions } from "./election";
 import { type DatabaseCall, IdempotentCall, type IdempotentOptions } from "./idempotent";
 import { currentLockScope } from "./identity";
@@ -9,8 +9,9 @@ import { readSnapshot, type Snapshot } from "./info";
 import * as input from "./input";
 import type { Duration } from "./input";
 import { type DatabaseJob, Job, type JobOptions } from "./job";
-import type { DatabaseLock, Lock, LockOptions, ReadWriteLock } from "./lock";
+import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 import { LockFactory, lockName } from "./lock-factory";
+import type { LockOptions } from "./lock-options";
 import { Request } from "./message";
 import { invoke, NO_HANDLE } from "./native";
 import { LockScope } from "./reentrant";
@@ -139,7 +140,8 @@ export class Client implements AsyncDisposable {
    */
   scope(label = "scope"): LockScope {
     const checked = input.text(label, "the scope's label");
-    return currentLockScope(this.#connection) ?? new LockScope(this.#connection, checked);
+    const current = currentLockScope(this.#connection);
+    return current instanceof LockScope ? current : new LockScope(this.#connection, checked);
   }
 
   /** Returns an election, in which one process at a time leads. */

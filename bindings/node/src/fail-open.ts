@@ -1,13 +1,13 @@
 // Locks whose work goes on without a lease if the store is unreachable. The engine decides when that is the case.
 
 import { follow } from "./abort";
+import { openScopes } from "./db/scope";
 import type { StoreError } from "./errors";
 import { workFailed } from "./grant";
 import * as input from "./input";
 import type { Work } from "./input";
 import type { AcquiredLease, Lease } from "./lease";
-import type { AcquireOptions, Lock, LockOutcome } from "./lock";
-import { openScopes } from "./scope";
+import type { AcquireOptions, LockOutcome } from "./lock-options";
 
 /**
  * Ends a lock's call, before its work, when the engine has failed open. The call's `FailOpenLock` always catches it.
@@ -70,6 +70,14 @@ export class AcquiredUnprotected extends Unprotected implements AsyncDisposable 
   }
 }
 
+/** The `Lock` that a `FailOpenLock` tries first. */
+interface ProtectedLock {
+  run<T>(options: AcquireOptions, work: Work<Lease, T>): Promise<T>;
+  tryRun<T>(options: AcquireOptions, work: Work<Lease, T>): Promise<LockOutcome<T>>;
+  acquire(options?: AcquireOptions): Promise<AcquiredLease>;
+  tryAcquire(options?: AcquireOptions): Promise<AcquiredLease | undefined>;
+}
+
 /** Returns the store's error if the lock has failed open, and throws any other error. */
 function outageOf(error: unknown, options: AcquireOptions | undefined): StoreError {
   if (!(error instanceof FailedOpen)) {
@@ -90,11 +98,11 @@ function readArguments<T>(args: unknown[], method: string): [AcquireOptions, Wor
  * login and the loss of a lease have their usual effects.
  */
 export class FailOpenLock {
-  readonly #lock: Lock;
+  readonly #lock: ProtectedLock;
   readonly #name: string;
 
   /** @internal */
-  constructor(lock: Lock, name: string) {
+  constructor(lock: ProtectedLock, name: string) {
     this.#lock = lock;
     this.#name = name;
   }

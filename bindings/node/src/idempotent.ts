@@ -1,8 +1,11 @@
 // Work that one caller does for a key, and whose result every caller gets.
 
-import { Block } from "./block";
 import type { Connection } from "./connection";
-import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./database";
+import { Block } from "./db/block";
+import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
+import { describeDriver, runAlone, runJoined, type Step } from "./db/phases";
+import type { Caller } from "./db/scope";
+import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./db/transaction";
 import { Grant, type Held } from "./grant";
 import * as input from "./input";
 import type { AnyWork, Duration, Work } from "./input";
@@ -11,10 +14,7 @@ import { Lease } from "./lease";
 import { type Reply, Request } from "./message";
 import { CallSite, checkFingerprint, checkKey } from "./mistakes";
 import { invoke } from "./native";
-import { describeDriver, runAlone, runJoined, type Step } from "./phases";
 import { EncodedResult } from "./result";
-import type { Caller } from "./scope";
-import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./transaction";
 
 export interface IdempotentOptions {
   /**

@@ -5,7 +5,6 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Connection } from "./connection";
 import { Request } from "./message";
 import { invoke } from "./native";
-import type { LockScope } from "./reentrant";
 
 /** Gives up the scopes that the program can no longer reach. Their leases stay valid. */
 const unreachable = new FinalizationRegistry<number>((handle) => invoke("forgetScope", handle));
@@ -38,8 +37,8 @@ export class Identity {
 interface Frame {
   readonly connection: Connection;
   readonly enclosing: Frame | undefined;
-  /** `undefined` once the work has settled. */
-  scope: LockScope | undefined;
+  /** The `LockScope`, or `undefined` once the work has settled. */
+  scope: object | undefined;
 }
 
 const storage = new AsyncLocalStorage<Frame | undefined>();
@@ -59,7 +58,7 @@ function innermostFrame(): Frame | undefined {
  * Returns this client's innermost scope whose work has called the caller and has not settled.
  * @internal
  */
-export function currentLockScope(connection: Connection): LockScope | undefined {
+export function currentLockScope(connection: Connection): object | undefined {
   for (let frame = storage.getStore(); frame !== undefined; frame = frame.enclosing) {
     if (frame.connection === connection && frame.scope !== undefined) {
       return frame.scope;
@@ -74,7 +73,7 @@ export function currentLockScope(connection: Connection): LockScope | undefined 
  */
 export async function withLockScope<T>(
   connection: Connection,
-  scope: LockScope,
+  scope: object,
   work: () => T | PromiseLike<T>,
 ): Promise<T> {
   const frame: Frame = { connection, enclosing: innermostFrame(), scope };

@@ -2,8 +2,8 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export type { Adapter, AdapterResult, AdapterStatement } from "./adapter";
 export { Client, type CloseOptions, connect, type ConnectOptions } from "./client";
+export type { Adapter, AdapterResult, AdapterStatement } from "./db/adapter";
 export {
   type AdapterOptions,
   type Database,
@@ -13,7 +13,14 @@ export {
   fenceTable,
   type JoinOptions,
   type TransactionOf,
-} from "./database";
+} from "./db/database";
+export { fromDrizzle } from "./db/orms/drizzle";
+export { fromKnex } from "./db/orms/knex";
+export { fromKysely } from "./db/orms/kysely";
+export { fromPrisma } from "./db/orms/prisma";
+export { fromTypeOrm } from "./db/orms/typeorm";
+export type { Dialect } from "./db/pool";
+export { sweep } from "./db/transaction";
 export type { Election, ElectionOptions } from "./election";
 export {
   BusyError,
@@ -34,14 +41,8 @@ export type { Duration, Work } from "./input";
 export type { DatabaseJob, Job, JobOptions, JobOutcome, Ran, RunOptions, ScheduleOptions, Skipped } from "./job";
 export type { JobRun } from "./job-run";
 export type { AcquiredLease, Lease } from "./lease";
-export type { AcquireOptions, DatabaseLock, Lock, LockBusy, LockOptions, LockOutcome, ReadWriteLock } from "./lock";
+export type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
+export type { AcquireOptions, LockBusy, LockOptions, LockOutcome } from "./lock-options";
 export { type Logger, setLogger } from "./log";
-export { fromDrizzle } from "./orms/drizzle";
-export { fromKnex } from "./orms/knex";
-export { fromKysely } from "./orms/kysely";
-export { fromPrisma } from "./orms/prisma";
-export { fromTypeOrm } from "./orms/typeorm";
-export type { Dialect } from "./pool";
 export type { LockScope } from "./reentrant";
 export type { Schedule } from "./schedule";
-export { sweep } from "./transaction";

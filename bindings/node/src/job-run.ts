@@ -1,7 +1,9 @@
 // One run of a job, from its grant to its record.
 
 import { onAbort } from "./abort";
-import type { Use } from "./database";
+import type { Use } from "./db/database";
+import type { Scope } from "./db/scope";
+import { join, type Outcome, transact } from "./db/transaction";
 import { describeFailure } from "./failure";
 import { Grant } from "./grant";
 import * as input from "./input";
@@ -9,8 +11,6 @@ import type { AnyWork } from "./input";
 import { Lease } from "./lease";
 import { type Reply, Request } from "./message";
 import { invoke, NO_HANDLE } from "./native";
-import type { Scope } from "./scope";
-import { join, type Outcome, transact } from "./transaction";
 
 /** A run of a job, as its work receives it. */
 export class JobRun extends Lease {

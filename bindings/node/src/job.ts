@@ -1,7 +1,8 @@
 // Jobs: work that one host does, and that the others skip.
 
 import type { Connection } from "./connection";
-import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./database";
+import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
+import type { Caller } from "./db/scope";
 import { databaseError } from "./errors";
 import { type Holder, readHolder } from "./info";
 import * as input from "./input";
@@ -12,7 +13,6 @@ import { type Reply, Request } from "./message";
 import { CallSite, checkKey } from "./mistakes";
 import { call, invoke, settle } from "./native";
 import { Schedule } from "./schedule";
-import type { Caller } from "./scope";
 
 /** The options of a job. They mean the same as in the other languages and in the configuration. */
 export interface JobOptions {

@@ -1,60 +1,24 @@
 // Locks of every kind: exclusive, read, write, a semaphore's permit, and several at once.
 
 import { onAbort } from "./abort";
-import type { Block } from "./block";
 import type { Connection } from "./connection";
-import type { DatabaseWork, Target, Use } from "./database";
+import type { Block } from "./db/block";
+import type { DatabaseWork, Target, Use } from "./db/database";
+import type { Acquire, UserKind } from "./db/kept";
+import type { Outer } from "./db/outer";
+import { isLeftOver, openScopes, type Scope, scopeOn } from "./db/scope";
+import { join, type Outcome, type Plan, transact } from "./db/transaction";
 import { BusyError, ConfigError, databaseError, readError, StoreError } from "./errors";
 import { FailedOpen, FailOpenLock } from "./fail-open";
 import { Grant } from "./grant";
-import type { Identity } from "./identity";
-import type { Holder } from "./info";
 import * as input from "./input";
-import type { AnyWork, Duration, Work } from "./input";
-import type { Ran } from "./job";
-import type { Acquire, UserKind } from "./kept";
+import type { AnyWork, Work } from "./input";
 import { AcquiredLease, Lease, withoutCooldown } from "./lease";
+import type { AcquireOptions, LockDescription, LockOutcome } from "./lock-options";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
 import { CallSite } from "./mistakes";
 import { NO_HANDLE } from "./native";
-import type { Outer } from "./outer";
-import { isLeftOver, openScopes, type Scope, scopeOn } from "./scope";
-import { join, type Outcome, type Plan, transact } from "./transaction";
-
-export interface LockOptions {
-  /** How long the lock stays held after this process dies. It is renewed until then. The default is 30 s. */
-  ttl?: Duration | undefined;
-  /** When the renewals stop, so that a process that hangs does not keep the lock forever. */
-  maxHold?: Duration | undefined;
-  /** Keeps others out for this long from the grant, even if the lock is released sooner. */
-  atLeast?: Duration | undefined;
-  /** One line of text that others see beside the holder. */
-  note?: string | undefined;
-  /** Grants the lock in strict order of arrival. Between processes, that covers the first 16 waiters of each client. */
-  fair?: boolean | undefined;
-}
-
-export interface AcquireOptions {
-  /** How long to wait for a busy lock. `0` makes one attempt. The default is no limit, or `0` for a `try` method. */
-  wait?: Duration | undefined;
-  /**
-   * Ends the wait, which then rejects with the signal's reason. After the grant, it aborts `lease.signal`. The lock
-   * then stays held until the work has settled.
-   */
-  signal?: AbortSignal | undefined;
-}
-
-/** The lock was busy, so the work has not started. */
-export interface LockBusy {
-  readonly ran: false;
-  /** The holder, if there is one and it is known. */
-  readonly holder: Holder | undefined;
-  /** The time until the lock's cooldown ends, in milliseconds, if it has one. */
-  readonly cooldown: number | undefined;
-}
-
-export type LockOutcome<T> = Ran<T> | LockBusy;
 
 /** The two sides of a read-write lock. */
 export interface ReadWriteLock {
@@ -74,27 +38,6 @@ export interface DatabaseLock<Tx> {
   tryRun<T>(options: AcquireOptions, work: DatabaseWork<Lease, Tx, T>): Promise<LockOutcome<T>>;
 }
 
-/** @internal */
-export interface LockDescription {
-  readonly kind: "mutex" | "read" | "write" | "semaphore" | "all";
-  readonly names: readonly string[];
-  readonly permits?: number;
-  readonly options: input.Parsed<typeof LOCK_OPTIONS>;
-  readonly target?: Target | undefined;
-  /** The scope within which the lock is reentrant. */
-  readonly identity?: Identity | undefined;
-  /** If set, a call that finds the store unreachable throws a `FailedOpen`. */
-  readonly failsOpen?: boolean;
-}
-
-/** @internal */
-export const LOCK_OPTIONS = {
-  ttl: input.ttl,
-  maxHold: input.duration,
-  atLeast: input.duration,
-  note: input.text,
-  fair: input.flag,
-};
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
 /** Starts the reply to an acquire that has failed open. See `Acquired` in `bindings/native`. */
 const UNPROTECTED = 2;

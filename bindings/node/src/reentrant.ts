@@ -1,12 +1,13 @@
 // Scopes, within which locks are reentrant.
 
 import type { Connection } from "./connection";
-import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./database";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./db/database";
 import { Identity, withLockScope } from "./identity";
 import * as input from "./input";
 import type { Work } from "./input";
-import type { DatabaseLock, Lock, LockOptions, ReadWriteLock } from "./lock";
+import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 import { LockFactory } from "./lock-factory";
+import type { LockOptions } from "./lock-options";
 
 /**
  * One holder, which may take a lock that it already holds. Each such call gets a lease with the same token at once, and

@@ -4,14 +4,14 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Connection } from "./connection";
 import { currentContext } from "./context";
-import type { Use } from "./database";
+import type { Use } from "./db/database";
+import { outsideWork } from "./db/work-context";
 import type { Grant } from "./grant";
 import type { AnyWork } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { Request } from "./message";
 import { call, invoke, keepAlive, NO_HANDLE, watch } from "./native";
-import { outsideWork } from "./scope";
 
 /** How long a run may go on after its signal has aborted, before that is logged. */
 const INTERRUPT_WAIT_MILLIS = 3000;

@@ -1,7 +1,7 @@
 // Turns the transactions that the work begins on `tx`, as an ORM does, into savepoints.
 
-import { databaseError } from "./errors";
-import type { Scope } from "./scope";
+import { databaseError } from "../errors";
+import type { Outer } from "./outer";
 import type { Control } from "./statement";
 
 interface Savepoint {
@@ -20,13 +20,15 @@ let count = 0;
  * @internal
  */
 export class Savepoints {
-  readonly #scope: Scope;
+  readonly #outer: Outer;
+  readonly #isJoinedWorkRunning: () => boolean;
   readonly #open: Savepoint[] = [];
   /** With two open at a time, nothing tells which of them a `ROLLBACK` means. */
   #haveOverlapped = false;
 
-  constructor(scope: Scope) {
-    this.#scope = scope;
+  constructor(outer: Outer, isJoinedWorkRunning: () => boolean) {
+    this.#outer = outer;
+    this.#isJoinedWorkRunning = isJoinedWorkRunning;
   }
 
   /** Runs the statement that stands in for the work's own, and returns the driver's result. */
@@ -35,7 +37,7 @@ export class Savepoints {
       const hint = "send a plain BEGIN, COMMIT or ROLLBACK by itself, and set the isolation level on the pool";
       throw this.#refuse("the work's statement would end or change the transaction of db", hint);
     }
-    if (this.#scope.child) {
+    if (this.#isJoinedWorkRunning()) {
       throw this.#refuse("the work has begun or ended a transaction while a nested call was using tx", ONE_AT_A_TIME);
     }
     if (control === "begin") {
@@ -57,16 +59,15 @@ export class Savepoints {
   }
 
   async #begin(): Promise<unknown> {
-    const { outer } = this.#scope;
     const name = `leasehold_inner_${++count}`;
     this.#haveOverlapped = this.#open.length > 0;
-    this.#open.push({ name, undoJoined: outer.mark() });
-    return await outer.session.query(`SAVEPOINT ${name}`);
+    this.#open.push({ name, undoJoined: this.#outer.mark() });
+    return await this.#outer.session.query(`SAVEPOINT ${name}`);
   }
 
   async #commit(savepoint: Savepoint): Promise<unknown> {
     try {
-      return await this.#scope.outer.session.query(`RELEASE SAVEPOINT ${savepoint.name}`);
+      return await this.#outer.session.query(`RELEASE SAVEPOINT ${savepoint.name}`);
     } catch (error) {
       // An ORM rolls back next.
       this.#open.push(savepoint);
@@ -75,15 +76,14 @@ export class Savepoints {
   }
 
   async #rollBack({ name, undoJoined }: Savepoint): Promise<unknown> {
-    const { outer } = this.#scope;
     if (this.#haveOverlapped) {
       throw this.#refuse("the work has rolled back one of several transactions that were open on tx", ONE_AT_A_TIME);
     }
     undoJoined();
     try {
-      return await outer.session.query(`ROLLBACK TO SAVEPOINT ${name}`);
+      return await this.#outer.session.query(`ROLLBACK TO SAVEPOINT ${name}`);
     } catch (error) {
-      outer.spoil(error);
+      this.#outer.spoil(error);
       throw error;
     }
   }
@@ -91,7 +91,7 @@ export class Savepoints {
   /** An ORM may swallow the error, so the transaction fails too. */
   #refuse(problem: string, hint: string): Error {
     const error = databaseError(problem, hint);
-    this.#scope.outer.spoil(error);
+    this.#outer.spoil(error);
     return error;
   }
 }

@@ -1,10 +1,11 @@
 // Makes `tx`: the driver's connection, on which the work can neither end its transaction nor outlast it.
 
-import { databaseError } from "./errors";
+import { databaseError } from "../errors";
 import type { Outer } from "./outer";
-import { bindCallbacks, type Scope } from "./scope";
+import type { Scope } from "./scope";
 import { hasRolledBack } from "./server-error";
 import { type Control, controlOf, sqlOf } from "./statement";
+import { bindCallbacks } from "./work-context";
 
 type Callback = (error: unknown, ...results: unknown[]) => unknown;
 

@@ -1,27 +1,19 @@
 // One piece of work in a transaction, and how the code that it calls finds it.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
-import { follow, unlessAborted } from "./abort";
-import { databaseError } from "./errors";
-import { workFailed } from "./grant";
-import { captureLockScopes, outsideLockScopes } from "./identity";
-import type { CallSite } from "./mistakes";
+import { follow, unlessAborted } from "../abort";
+import { databaseError } from "../errors";
+import { workFailed } from "../grant";
+import type { CallSite } from "../mistakes";
 import type { Outer } from "./outer";
 import type { Pool } from "./pool";
 import { Savepoints } from "./savepoints";
+import { currentWork, inWork, outsideWork, trackWork } from "./work-context";
 
-const storage = new AsyncLocalStorage<Scope | undefined>();
-/** The number of scopes that need the storage. While it is enabled, it slows down every promise of the process. */
-let users = 0;
 /** How long after a failure the tasks that the work has left running are still recognised. */
 const LEFTOVER_MILLIS = 60_000;
 
-function stopUsingStorage(): void {
-  if (--users === 0) {
-    storage.disable();
-  }
-}
+/** Only `Scope.run` puts work into the context. */
+const currentScope = (): Scope | undefined => currentWork() as Scope | undefined;
 
 /**
  * Returns the open scopes that the caller is in, from the innermost. A task that outlives its work is not in that one.
@@ -29,7 +21,7 @@ function stopUsingStorage(): void {
  */
 export function openScopes(): Scope[] {
   const scopes = [];
-  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+  for (let scope = currentScope(); scope !== undefined; scope = scope.enclosing) {
     if (scope.isOpen) {
       scopes.push(scope);
     }
@@ -50,7 +42,7 @@ export function scopeOn(pool: Pick<Pool, "core">): Scope | undefined {
  * @internal
  */
 export function isLeftOver(pool: Pool): boolean {
-  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+  for (let scope = currentScope(); scope !== undefined; scope = scope.enclosing) {
     if (scope.outer.pool.core === pool.core && (scope.isOpen || scope.hasFailed)) {
       return scope.hasFailed;
     }
@@ -63,52 +55,12 @@ export function isLeftOver(pool: Pool): boolean {
  * @internal
  */
 export function isCalledFrom(outer: Outer): boolean {
-  for (let scope = storage.getStore(); scope !== undefined; scope = scope.enclosing) {
+  for (let scope = currentScope(); scope !== undefined; scope = scope.enclosing) {
     if (scope.outer === outer) {
       return true;
     }
   }
   return false;
-}
-
-/**
- * Keeps the tasks of work that has ended recognisable, until the function that it returns is called.
- * @internal
- */
-export function keepTrackingScopes(): () => void {
-  users++;
-  return stopUsingStorage;
-}
-
-function inScope<T>(scope: Scope | undefined, callback: () => T): T {
-  return users === 0 || storage.getStore() === scope ? callback() : storage.run(scope, callback);
-}
-
-/**
- * Runs code that belongs to no work, whoever has called it.
- * @internal
- */
-export function outsideWork<T>(callback: () => T): T {
-  return inScope(undefined, () => outsideLockScopes(callback));
-}
-
-/**
- * Makes the callbacks among a driver's arguments run in their caller's scope. A driver calls them in the context of
- * whoever has opened or released the connection, so one request's code could join another's transaction,
- * or re-enter its locks.
- * @internal
- */
-export function bindCallbacks(args: readonly unknown[]): unknown[] {
-  const scope = storage.getStore();
-  const inLockScopes = captureLockScopes();
-  return args.map((arg) => {
-    if (typeof arg !== "function") {
-      return arg;
-    }
-    return function (this: unknown, ...results: unknown[]): unknown {
-      return inScope(scope, () => inLockScopes((): unknown => Reflect.apply(arg, this, results)));
-    };
-  });
 }
 
 function ended(): Error {
@@ -135,9 +87,9 @@ export class Scope {
   /** The work whose transaction this has joined. */
   readonly parent: Scope | undefined;
   /** The work that has called this one, in any transaction. */
-  readonly enclosing = storage.getStore();
+  readonly enclosing = currentScope();
   readonly site: CallSite;
-  readonly savepoints: Savepoints = new Savepoints(this);
+  readonly savepoints: Savepoints;
   /** Whether outer work has sent a statement beside this one, which a rollback to its savepoint would undo too. */
   hasForeignStatements = false;
   /** The joined work that is between its savepoint and its end. */
@@ -152,6 +104,7 @@ export class Scope {
     this.outer = outer;
     this.parent = parent;
     this.site = site;
+    this.savepoints = new Savepoints(outer, () => this.child !== undefined);
     this.#interrupt = interrupt;
   }
 
@@ -171,10 +124,10 @@ export class Scope {
   /** Runs the work, and waits for joined work that it has left running. Throws if the result must not commit. */
   async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
     let value: T;
-    users++;
+    const stopTracking = trackWork();
     try {
       // An ORM's query starts only when it is awaited, which must happen inside the scope.
-      value = await storage.run(this, async () => await work());
+      value = await inWork(this, async () => await work());
       this.#state = "returned";
     } catch (error) {
       this.#state = "failed";
@@ -189,9 +142,9 @@ export class Scope {
         await unlessAborted(this.#lastTurn, this.outer.session.lost).catch(() => undefined);
       }
       if (this.hasFailed) {
-        outsideWork(() => setTimeout(stopUsingStorage, LEFTOVER_MILLIS).unref());
+        outsideWork(() => setTimeout(stopTracking, LEFTOVER_MILLIS).unref());
       } else {
-        stopUsingStorage();
+        stopTracking();
       }
     }
     this.#checkUsable();
@@ -244,7 +197,7 @@ export class Scope {
    * of the work around it.
    */
   sender(): Scope {
-    let caller = storage.getStore();
+    let caller = currentScope();
     while (caller !== undefined && (caller.outer !== this.outer || caller.#state === "returned")) {
       caller = caller.enclosing;
     }

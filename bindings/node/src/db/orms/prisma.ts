@@ -1,5 +1,6 @@
 // The adapter for Prisma.
 
+import { databaseError } from "../../errors";
 import {
   type Adapter,
   type AdapterResult,
@@ -14,7 +15,6 @@ import {
   wrongObject,
 } from "../adapter";
 import { noticeStatement, startWatching } from "../elsewhere";
-import { databaseError } from "../errors";
 import type { Dialect } from "../pool";
 import { serverCode } from "../server-error";
 import { MAX_TIMER_MILLIS } from "../session";

@@ -1,13 +1,14 @@
 // Keeps an ORM's transaction open, by not returning from its callback until the engine commits or rolls back.
 
+import { databaseError } from "../errors";
+import { describe } from "../input";
 import { type Adapter, type AdapterStatement, type Attachment, type Gate, HOOKS, type Hooks } from "./adapter";
-import { databaseError } from "./errors";
-import { describe } from "./input";
 import { registerTx } from "./lend";
 import type { Result } from "./pool";
-import { isCalledFrom, keepTrackingScopes, type Scope } from "./scope";
+import { isCalledFrom, type Scope } from "./scope";
 import { hasRolledBack } from "./server-error";
 import { controlOf } from "./statement";
+import { trackWork } from "./work-context";
 
 /** @internal */
 export type AnyAdapter = Adapter<object> & { readonly [HOOKS]?: Hooks<object> };
@@ -62,7 +63,7 @@ export class OrmTransaction implements Gate {
     const tx = this.#openTx();
     if (this.#scope === undefined) {
       this.#scope = scope;
-      this.#stopTracking = keepTrackingScopes();
+      this.#stopTracking = trackWork();
       registerTx(tx, scope);
     }
     return tx;

@@ -2,10 +2,10 @@
 
 import { EventEmitter } from "node:events";
 
+import { databaseError } from "../errors";
+import { Request } from "../message";
+import { invoke, NO_HANDLE } from "../native";
 import { HOOKS } from "./adapter";
-import { databaseError } from "./errors";
-import { Request } from "./message";
-import { invoke, NO_HANDLE } from "./native";
 import { type AnyAdapter, OrmTransaction } from "./orm-transaction";
 import type { Borrowed, Pool, Result, WaitLimit } from "./pool";
 import type { Scope } from "./scope";
@@ -16,9 +16,12 @@ const NO_RESULT: Result = { rows: [], changed: 0 };
 
 const ignore = (): void => undefined;
 
-/** An ORM lends a connection only for one transaction, so this takes another whenever the engine begins again. */
-class AdapterConnection implements Borrowed {
-  readonly events = new EventEmitter();
+/**
+ * An ORM lends a connection only for one transaction, so this takes another whenever the engine begins again.
+ * @internal
+ */
+export class AdapterConnection implements Borrowed {
+  readonly connection = new EventEmitter();
   readonly #adapter: AnyAdapter;
   readonly #limit: WaitLimit;
   /** The engine's statement that restores the session's settings. Only MySQL has one. */
@@ -41,7 +44,7 @@ class AdapterConnection implements Borrowed {
     const request = new Request().text(adapter.dialect.toUpperCase()).text("restore_limits");
     this.#restore = invoke("databaseSql", NO_HANDLE, request).text();
     // An error that nobody listens to would be thrown.
-    this.events.on("error", ignore);
+    this.connection.on("error", ignore);
   }
 
   get sender(): unknown {
@@ -52,7 +55,7 @@ class AdapterConnection implements Borrowed {
   async connect(): Promise<void> {
     const transaction = new OrmTransaction(this.#adapter, (reason) => {
       if (this.#transaction === transaction) {
-        this.events.emit("error", reason);
+        this.connection.emit("error", reason);
       }
     });
     try {
@@ -67,6 +70,7 @@ class AdapterConnection implements Borrowed {
     this.#transaction = transaction;
   }
 
+  /** Returns the work's `tx`. */
   lend(scope: Scope): object {
     this.#hasRunWork = true;
     return this.#current().lend(scope);

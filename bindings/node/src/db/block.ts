@@ -1,8 +1,8 @@
 // One use of leases that belong to a transaction. It has a signal of its own, because they outlast it.
 
-import { follow } from "./abort";
-import { LeaseLostError } from "./errors";
-import { type Grant, type Held, workFailed } from "./grant";
+import { follow } from "../abort";
+import { LeaseLostError } from "../errors";
+import { type Grant, type Held, workFailed } from "../grant";
 
 /** @internal */
 export class Block implements Held {

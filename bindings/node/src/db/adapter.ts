@@ -1,7 +1,7 @@
 // What `db` needs from an ORM.
 
-import { databaseError } from "./errors";
-import { describe } from "./input";
+import { databaseError } from "../errors";
+import { describe } from "../input";
 import type { Dialect, Wire } from "./pool";
 
 /** One of Leasehold's own statements. */

@@ -1,10 +1,10 @@
 // A connection, from the time that it is borrowed until it is given back.
 
-import { unlessAborted } from "./abort";
-import { Request } from "./message";
-import { invoke, NO_HANDLE } from "./native";
+import { unlessAborted } from "../abort";
+import { Request } from "../message";
+import { invoke, NO_HANDLE } from "../native";
 import type { Borrowed, Pool, Result } from "./pool";
-import { outsideWork, type Scope } from "./scope";
+import { outsideWork } from "./work-context";
 
 /**
  * How long the work with this name waits for a connection.
@@ -44,17 +44,17 @@ async function refuse(pool: Pool, { name, millis, own }: PoolWait, timers: NodeJ
 /** @internal */
 export class Session {
   readonly pool: Pool;
-  readonly #borrowed: Borrowed;
+  readonly borrowed: Borrowed;
   /** Aborts when the connection is destroyed. Its reason says more than the driver's errors for later statements. */
   readonly #destroyed = new AbortController();
   readonly #lost = new AbortController();
 
   private constructor(pool: Pool, borrowed: Borrowed) {
     this.pool = pool;
-    this.#borrowed = borrowed;
+    this.borrowed = borrowed;
     // pg's pool does not listen to a client that it has lent, so the server could end the process by ending that client.
-    borrowed.events.on("error", this.destroy);
-    borrowed.events.on("end", this.#noticeEnd);
+    borrowed.connection.on("error", this.destroy);
+    borrowed.connection.on("end", this.#noticeEnd);
   }
 
   static async borrow(pool: Pool, wait: PoolWait | undefined, signal?: AbortSignal): Promise<Session> {
@@ -71,7 +71,7 @@ export class Session {
 
   /** Tells its statements from those on the pool's other connections. */
   get sender(): unknown {
-    return this.#borrowed.sender;
+    return this.borrowed.sender;
   }
 
   /** Aborts if the connection ends before it is given back, and with it the transaction. */
@@ -79,18 +79,13 @@ export class Session {
     return this.#lost.signal;
   }
 
-  /** Returns the work's `tx`. */
-  lend(scope: Scope): object {
-    return this.#borrowed.lend(scope);
-  }
-
   async execute(sql: string, params: string[], returnsRows: boolean): Promise<Result> {
-    return await this.#send(() => this.#borrowed.execute(sql, params, returnsRows));
+    return await this.#send(() => this.borrowed.execute(sql, params, returnsRows));
   }
 
   /** Returns the result as the driver gives it to the application. */
   async query(sql: string): Promise<unknown> {
-    return await this.#send(() => this.#borrowed.query(sql));
+    return await this.#send(() => this.borrowed.query(sql));
   }
 
   /** Closes the connection, so that the server rolls back. Statements then fail with `reason`. */
@@ -101,12 +96,12 @@ export class Session {
 
   /** Gives the connection back to the pool, or closes it if it is not as it was found. */
   async end(isClean: boolean): Promise<void> {
-    this.#borrowed.events.off("end", this.#noticeEnd);
+    this.borrowed.connection.off("end", this.#noticeEnd);
     if (!isClean) {
       this.#close(undefined);
     } else if (!this.#destroyed.signal.aborted) {
-      this.#borrowed.events.off("error", this.destroy);
-      await outsideWork(() => this.#borrowed.release());
+      this.borrowed.connection.off("error", this.destroy);
+      await outsideWork(() => this.borrowed.release());
     }
   }
 
@@ -119,7 +114,7 @@ export class Session {
     if (!this.#destroyed.signal.aborted) {
       this.#destroyed.abort(reason);
       outsideWork(() => {
-        this.#borrowed.destroy();
+        this.borrowed.destroy();
       });
     }
   }

@@ -1,10 +1,10 @@
 // A database transaction, with the work that has joined it and the leases that last until it has ended.
 
-import type { Connection } from "./connection";
-import type { Grant } from "./grant";
+import type { Connection } from "../connection";
+import type { Grant } from "../grant";
+import { log } from "../log";
+import { Request } from "../message";
 import { KeptLocks } from "./kept";
-import { log } from "./log";
-import { Request } from "./message";
 import type { Transaction } from "./phases";
 import type { Pool } from "./pool";
 import type { Session } from "./session";

@@ -1,11 +1,12 @@
 // Tells what the option `db` is, or what to write instead.
 
+import { databaseError } from "../errors";
+import { describe } from "../input";
 import { hasMethods } from "./adapter";
 import { adapterPool } from "./adapter-pool";
-import { databaseError } from "./errors";
-import { describe } from "./input";
+import { driverPool } from "./drivers";
 import type { AnyAdapter } from "./orm-transaction";
-import { driverPool, type Pool } from "./pool";
+import type { Pool } from "./pool";
 
 /** Each ORM's objects and its transactions have these methods. */
 const ORMS = [

@@ -1,8 +1,8 @@
 // Runs the phases of a transaction. The engine has all the SQL and makes every decision; this executes its steps.
 
-import { unlessAborted } from "./abort";
-import { type Reply, Request } from "./message";
-import { call, invoke } from "./native";
+import { unlessAborted } from "../abort";
+import { type Reply, Request } from "../message";
+import { call, invoke } from "../native";
 import type { Pool } from "./pool";
 import { serverCode } from "./server-error";
 import { type PoolWait, Session } from "./session";

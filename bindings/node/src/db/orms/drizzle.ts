@@ -12,8 +12,9 @@ import {
   wrongDriver,
   wrongObject,
 } from "../adapter";
+import { driverPool, wireOf } from "../drivers";
 import { watchPool } from "../elsewhere";
-import { type Dialect, driverPool, wireOf } from "../pool";
+import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
 
 /** What `drizzle()` returns. */

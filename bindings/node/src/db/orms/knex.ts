@@ -14,8 +14,9 @@ import {
   wrongDriver,
   wrongObject,
 } from "../adapter";
+import { wireOf } from "../drivers";
 import { noticeStatement, startWatching } from "../elsewhere";
-import { type Dialect, wireOf } from "../pool";
+import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
 import { wrap } from "../wrap";
 

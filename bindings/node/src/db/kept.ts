@@ -1,11 +1,11 @@
 // The locks of one client that a transaction keeps until it has ended, and the blocks that use them meanwhile.
 
-import { follow } from "./abort";
+import { follow } from "../abort";
+import { LeaseLostError } from "../errors";
+import type { Grant, Held } from "../grant";
+import type { Identity } from "../identity";
+import { log } from "../log";
 import { Block } from "./block";
-import { LeaseLostError } from "./errors";
-import type { Grant, Held } from "./grant";
-import type { Identity } from "./identity";
-import { log } from "./log";
 
 /**
  * The kind of a block. A `"plain"` one excludes all others. Readers may share a lock, and so may blocks with `db`: they

@@ -1,5 +1,6 @@
 // The adapter for TypeORM.
 
+import { databaseError } from "../../errors";
 import {
   type Adapter,
   type Attachment,
@@ -12,9 +13,9 @@ import {
   wrongDriver,
   wrongObject,
 } from "../adapter";
+import { driverPool, wireOf } from "../drivers";
 import { noticeStatement, startWatching } from "../elsewhere";
-import { databaseError } from "../errors";
-import { type Dialect, driverPool, wireOf } from "../pool";
+import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
 import { wrap } from "../wrap";
 

@@ -3,67 +3,7 @@
 import type { EventEmitter } from "node:events";
 
 import { watchPool } from "./elsewhere";
-import { lend } from "./lend";
-import type { Scope } from "./scope";
-
-/** The kind of a database's SQL. MariaDB's is `"mysql"`. */
-export type Dialect = "postgres" | "mysql";
-
-/** @internal */
-export interface Result {
-  readonly rows: readonly (readonly (string | undefined)[])[];
-  readonly changed: number;
-}
-
-/**
- * A connection of `pg` or `mysql2`.
- * @internal
- */
-export interface Wire {
-  /** The driver's own object. */
-  readonly connection: EventEmitter & { query(sql: string): Promise<unknown> };
-  /** The same, without mysql2's wrapper for promises. */
-  readonly core: EventEmitter;
-  execute(sql: string, params: string[]): Promise<Result>;
-  close(): void;
-}
-
-/**
- * A connection that a pool has lent.
- * @internal
- */
-export interface Borrowed {
-  /** Emits `error` or `end` if the connection is lost. */
-  readonly events: EventEmitter;
-  /** Tells its statements from those on the pool's other connections. */
-  readonly sender: unknown;
-  /** Returns the work's `tx`. */
-  lend(scope: Scope): object;
-  execute(sql: string, params: string[], returnsRows: boolean): Promise<Result>;
-  /** Returns the result as the driver gives it to the application. */
-  query(sql: string): Promise<unknown>;
-  release(): void | Promise<void>;
-  destroy(): void;
-}
-
-/**
- * Rejects if a wait for a connection takes too long, or is aborted.
- * @internal
- */
-export type WaitLimit = <T>(waiting: Promise<T>) => Promise<T>;
-
-/** @internal */
-export interface Pool {
-  readonly dialect: Dialect;
-  readonly placeholders: "$" | "?";
-  /** The driver's own pool, which all of mysql2's wrappers for promises share. */
-  readonly core: object;
-  /** The ORM's object whose transactions the work gets, if `db` is an adapter. */
-  readonly orm?: object;
-  borrow(limit: WaitLimit): Promise<Borrowed>;
-  /** Returns whether callers are waiting for a connection to be given back. */
-  hasQueue(): boolean;
-}
+import type { Borrowed, Dialect, Pool, Result, WaitLimit, Wire } from "./pool";
 
 interface PgClient extends EventEmitter {
   query(query: object | string): Promise<{ rows: (string | null)[][]; rowCount: number | null }>;
@@ -161,9 +101,8 @@ async function within<C extends { release(): void }>(limit: WaitLimit, borrowing
 
 function borrowed(wire: Wire, connection: { release(): void }, destroy: () => void): Borrowed {
   return {
-    events: wire.connection,
+    connection: wire.connection,
     sender: wire.core,
-    lend: (scope) => lend(scope, wire.connection),
     execute: (sql, params) => wire.execute(sql, params),
     query: (sql) => wire.connection.query(sql),
     release(): void {

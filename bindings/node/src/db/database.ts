@@ -1,13 +1,13 @@
 // The option `db`: its types, its checks, and the tables that it needs.
 
+import { databaseError } from "../errors";
+import * as input from "../input";
+import type { Duration } from "../input";
+import { Request } from "../message";
+import type { CallSite } from "../mistakes";
+import { invoke, NO_HANDLE } from "../native";
 import type { Adapter } from "./adapter";
-import { databaseError } from "./errors";
-import * as input from "./input";
-import type { Duration } from "./input";
 import { scopeOf } from "./lend";
-import { Request } from "./message";
-import type { CallSite } from "./mistakes";
-import { invoke, NO_HANDLE } from "./native";
 import type { Dialect, Pool } from "./pool";
 import { recognize } from "./recognize";
 import type { Scope } from "./scope";

@@ -3,8 +3,9 @@
 
 import type { EventEmitter } from "node:events";
 
-import { bindCallbacks, scopeOn } from "./scope";
+import { scopeOn } from "./scope";
 import { isWrite, sqlOf } from "./statement";
+import { bindCallbacks } from "./work-context";
 import { wrap } from "./wrap";
 
 const BORROWING = ["connect", "getConnection"];

@@ -1,12 +1,14 @@
 // Runs work in a database transaction: one of its own, or that of the work around it.
 
-import { onAbort } from "./abort";
+import { onAbort } from "../abort";
+import { BusyError, databaseError, nameLock } from "../errors";
+import type { Grant, Held, NamedToken } from "../grant";
+import { Request } from "../message";
+import { invoke, NO_HANDLE } from "../native";
 import type { Adapter } from "./adapter";
+import { AdapterConnection } from "./adapter-pool";
 import type { Database, Use } from "./database";
-import { BusyError, databaseError, nameLock } from "./errors";
-import type { Grant, Held, NamedToken } from "./grant";
-import { Request } from "./message";
-import { invoke, NO_HANDLE } from "./native";
+import { lend } from "./lend";
 import { Outer } from "./outer";
 import { describeDriver, runAlone, type Step, Transaction } from "./phases";
 import type { Pool } from "./pool";
@@ -71,6 +73,11 @@ function newScope(outer: Outer, parent: Scope | undefined, { site }: Use, held: 
   });
 }
 
+function txOf(scope: Scope): object {
+  const { borrowed } = scope.outer.session;
+  return borrowed instanceof AdapterConnection ? borrowed.lend(scope) : lend(scope, borrowed.connection);
+}
+
 async function open(transaction: Transaction, { locks }: Grant): Promise<Step> {
   try {
     return await transaction.run(new Request().text("open"));
@@ -129,7 +136,7 @@ export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promis
     const stopListening = onAbort(session.lost, () => {
       scope.interrupt(session.lost.reason);
     });
-    const value = await scope.run(() => plan.work(outer.session.lend(scope), scope)).finally(stopListening);
+    const value = await scope.run(() => plan.work(txOf(scope), scope)).finally(stopListening);
     await outer.verify();
     return value;
   };
@@ -165,7 +172,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
   const work = async (): Promise<T> => {
     // Closing the connection would have ended the outer work too, so an abort during the opening takes effect only now.
     held.signal.throwIfAborted();
-    return await scope.run(() => plan.work(outer.session.lend(scope), scope));
+    return await scope.run(() => plan.work(txOf(scope), scope));
   };
   parent.child = scope;
   try {
