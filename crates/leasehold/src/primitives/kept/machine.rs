@@ -156,8 +156,8 @@ impl KeptLocks {
         }
         let rivals: Vec<_> = leases().flat_map(|lease| self.rivals(lease, request)).collect();
         if rivals.iter().any(|rival| is_same(rival.caller, request.caller)) {
-            // That turn would never come. The engine explains that a lock is not reentrant.
-            return self.ask_for_all(request, wait, false);
+            // That turn would never come. The engine lets a scope in again, or explains that a lock is not reentrant.
+            return self.ask_for_all(request, wait, true);
         }
         if rivals.is_empty() && leases().all(|lease| may_borrow(lease, request)) {
             return self.borrow(request, found, wait);
@@ -194,6 +194,12 @@ impl KeptLocks {
                 self.by_key.entry(key.clone()).or_insert(block);
             }
         }
+    }
+
+    /// Enters a block that has its lease already, in place of [`enter`](Self::enter) and [`acquired`](Self::acquired).
+    pub fn adopt(&mut self, request: &Request) {
+        self.ask_for_all(request, None, true);
+        self.acquired(request.block);
     }
 
     /// Returns the leases of a block: those that it has borrowed, and then its own.

@@ -79,7 +79,7 @@ fn a_second_block_gets_the_answer_of_its_row() {
         ("a lock after a reader", reader(first()), Left, second(), acquire(&["a"], None, true)),
         ("inside the lock that began the transaction", beginner(), Inside, other_name(), acquire(&["b"], None, true)),
         ("after the lock that began it", beginner(), Left, other_name(), acquire(&["b"], TWO_TTLS, true)),
-        ("its own caller", first(), Inside, second(), acquire(&["a"], TWO_TTLS, false)),
+        ("its own caller", first(), Inside, second(), acquire(&["a"], TWO_TTLS, true)),
         ("another caller", first(), Inside, other_caller(), TakeTurns(TWO_TTLS)),
         ("another caller before its grant", first(), Asking, other_caller(), TakeTurns(None)),
         ("another caller's try", first(), Inside, waiting(zero, other_caller()), acquire(&["a"], Some(Duration::ZERO), false)),
@@ -104,6 +104,16 @@ fn turns_count_toward_the_wait() {
     assert_eq!(kept.enter(&second, TTL), Answer::TakeTurns(Some(TTL)));
     assert_eq!(kept.enter(&second, TTL * 3), acquire(&["a"], Some(LAST_ATTEMPT), false));
     assert_eq!(kept.leave(SECOND), []);
+}
+
+#[test]
+fn an_adopted_lease_is_released_even_if_a_lost_one_has_its_name() {
+    let mut kept = after(&plain(FIRST, &["a"]), Stage::Left);
+    kept.adopt(&plain(SECOND, &["a"]));
+    assert_eq!(kept.leases_of(SECOND), [SECOND]);
+    assert!(kept.keep(SECOND, OUTER));
+    assert_eq!(kept.leave(SECOND), []);
+    assert_eq!(kept.end(OUTER), [FIRST, SECOND]);
 }
 
 #[test]
