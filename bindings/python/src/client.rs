@@ -37,6 +37,11 @@ impl Connection {
         client.get_or_try_init(|| Box::pin(self.connect())).await
     }
 
+    /// Returns the client, if this process has connected.
+    pub(crate) fn opened(&self) -> Option<&Leasehold> {
+        self.client.as_ref()?.get()
+    }
+
     async fn connect(&self) -> Result<Leasehold> {
         let Settings { target, circuit_breaker, program } = &*self.settings;
         let target =
@@ -89,7 +94,7 @@ impl Client {
     /// The store's name without secrets, once this process has connected.
     #[getter]
     fn store(&self, py: Python<'_>) -> Option<String> {
-        self.connection(py).client?.get().map(|client| client.store().to_owned())
+        self.connection(py).opened().map(|client| client.store().to_owned())
     }
 
     fn connect(&self, py: Python<'_>) -> Call {

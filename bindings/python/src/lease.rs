@@ -63,26 +63,8 @@ impl Lease {
         self.leases.read(py, |held| leases::views(held))
     }
 
-    fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
-        self.leases.read(py, |held| leases::check(held))?
-    }
-}
-
-impl Drop for Lease {
-    /// After `if lock.try_acquire():`, the work would otherwise run without the lock and without a sign of that.
-    fn drop(&mut self) {
-        let dropped = self.leases.dropped_value().filter(|_| self.is_received);
-        for lease in dropped.into_iter().flatten().filter(|lease| lease.check().is_ok()) {
-            tracing::warn!(name = %lease.name(), "a lease was garbage collected, which releases it; keep it in a variable");
-        }
-    }
-}
-
-#[pymethods]
-impl Lease {
     /// Returns a handle to the parts of `leases` that have these names, which does not release them. Fails if one has ended.
-    #[staticmethod]
-    fn view_of(py: Python<'_>, leases: Vec<Py<Self>>, names: Vec<String>) -> PyResult<Self> {
+    pub(crate) fn view_of(py: Python<'_>, leases: Vec<Py<Self>>, names: &[String]) -> PyResult<Self> {
         let lost = |lost: Lost| to_exception(py, &lost.into());
         let mut parts = BTreeMap::new();
         for lease in leases {
@@ -101,6 +83,28 @@ impl Lease {
         Ok(Self::new(&names, views, Waker::noop().clone()))
     }
 
+    /// Returns whether the program has released or exported the leases by itself, or has forked.
+    pub(crate) fn is_given_up(&self, py: Python<'_>) -> bool {
+        self.validity(py).is_err_and(|lost| matches!(lost.reason, LostReason::Released | LostReason::Forked))
+    }
+
+    fn validity(&self, py: Python<'_>) -> Result<(), Lost> {
+        self.leases.read(py, |held| leases::check(held))?
+    }
+}
+
+impl Drop for Lease {
+    /// After `if lock.try_acquire():`, the work would otherwise run without the lock and without a sign of that.
+    fn drop(&mut self) {
+        let dropped = self.leases.dropped_value().filter(|_| self.is_received);
+        for lease in dropped.into_iter().flatten().filter(|lease| lease.check().is_ok()) {
+            tracing::warn!(name = %lease.name(), "a lease was garbage collected, which releases it; keep it in a variable");
+        }
+    }
+}
+
+#[pymethods]
+impl Lease {
     #[getter]
     fn tokens(&self) -> Vec<(String, u64)> {
         self.tokens.clone()
@@ -176,13 +180,6 @@ impl Lease {
         let views = self.views(py).map_err(|lost| to_exception(py, &lost.into()))?;
         transaction.get().get(py).map_err(|error| to_exception(py, &error))?.keep(&views);
         Ok(())
-    }
-
-    /// Returns for how many seconds work with this `wait` may wait for a connection of a pool.
-    fn connection_wait(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<f64> {
-        let wait = optional_duration(wait)?;
-        let wait = self.leases.read(py, |held| db::connection_wait_of_lock(held, wait));
-        wait.map(|wait| wait.as_secs_f64()).map_err(|lost| to_exception(py, &lost.into()))
     }
 
     /// Returns a call that ends when a lease does.

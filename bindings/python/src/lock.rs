@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::Held;
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
+use leasehold::{Error, Held};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -18,37 +18,64 @@ use crate::lease::{Lease, holder};
 #[derive(Debug)]
 pub(crate) struct Lock {
     #[pyo3(get)]
-    client: Py<Client>,
-    scope: Option<Py<Scope>>,
-    description: Arc<Description>,
-    wait: Option<Duration>,
+    pub(crate) client: Py<Client>,
+    pub(crate) scope: Option<Py<Scope>>,
+    pub(crate) description: Arc<Description>,
+    pub(crate) wait: Option<Duration>,
+}
+
+/// One acquire of a lock, or of some of its names.
+#[derive(Debug)]
+pub(crate) struct Acquire {
+    pub(crate) description: Arc<Description>,
+    pub(crate) wait: Wait,
+    /// How long the caller has waited already, which a timeout includes.
+    pub(crate) waited: Duration,
+    pub(crate) in_scope: bool,
+    pub(crate) fails_open: bool,
 }
 
 impl Lock {
-    /// Without a `wait`, it has that of a lock in its caller's transaction.
-    fn start(&self, py: Python<'_>, wait: Option<Wait>, fails_open: bool) -> Call {
+    pub(crate) fn start(&self, py: Python<'_>, acquire: Acquire) -> PyResult<Call> {
+        let Acquire { description, wait, waited: earlier, in_scope, fails_open } = acquire;
+        if fails_open && description.kind() == Kind::All {
+            return Err(PyValueError::new_err("a multi-lock cannot fail open"));
+        }
         let connection = self.client.get().connection(py);
-        let description = self.description.clone();
-        let scope = self.scope.as_ref().map(|scope| (scope.get().label.clone(), scope.get().identity(py)));
-        Call::new(async move {
+        let scope = match &self.scope {
+            Some(scope) if in_scope => Some((scope.get().label.clone(), scope.get().identity(py))),
+            Some(_) | None => None,
+        };
+        let with_whole_wait = move |error| match error {
+            Error::TimedOut { waited, busy } => Error::TimedOut { waited: earlier + waited, busy },
+            other => other,
+        };
+        Ok(Call::new(async move {
             let client = connection.client().await?;
             let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));
-            let wait = wait.map_or_else(|| description.joined_wait(client).map(Wait::Within), Ok)?;
             let leases = if fails_open {
-                match Box::pin(description.acquire_or_fail_open(client, scope, wait)).await? {
+                let held = Box::pin(description.acquire_or_fail_open(client, scope, wait)).await;
+                match held.map_err(with_whole_wait)? {
                     Held::Lease(lease) => Some(vec![lease]),
                     Held::Open(_) => None,
                 }
             } else {
-                description.acquire(client, scope, wait).await?
+                description.acquire(client, scope, wait).await.map_err(with_whole_wait)?
             };
             let holder = holder().await;
             Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))
-        })
+        }))
     }
 
-    fn wait(&self, wait: Option<&Bound<'_, PyAny>>) -> PyResult<Wait> {
-        Ok(optional_duration(wait)?.or(self.wait).map_or(Wait::Forever, Wait::Within))
+    /// Returns the acquire of all the names, with the lock's own options.
+    fn plain_acquire(&self) -> Acquire {
+        Acquire {
+            description: self.description.clone(),
+            wait: self.wait.map_or(Wait::Forever, Wait::Within),
+            waited: Duration::ZERO,
+            in_scope: true,
+            fails_open: false,
+        }
     }
 }
 
@@ -95,28 +122,28 @@ impl Lock {
         Ok(Self { client, scope, description: Arc::new(Description::new(names, kind, settings)), wait })
     }
 
-    #[pyo3(signature = (wait=None))]
-    fn acquire(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
-        Ok(self.start(py, Some(self.wait(wait)?), false))
+    /// The lock's own limit for a wait, in seconds.
+    #[getter]
+    fn wait(&self) -> Option<f64> {
+        self.wait.map(|wait| wait.as_secs_f64())
     }
 
-    /// Acquires a lock with `db` inside its caller's transaction.
-    fn acquire_joined(&self, py: Python<'_>) -> Call {
-        self.start(py, self.wait.map(Wait::Within), false)
+    #[pyo3(signature = (wait=None))]
+    fn acquire(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
+        let mut acquire = self.plain_acquire();
+        if let Some(wait) = optional_duration(wait)? {
+            acquire.wait = Wait::Within(wait);
+        }
+        self.start(py, acquire)
     }
 
     /// The result is `None` if the lock is busy.
-    fn try_acquire(&self, py: Python<'_>) -> Call {
-        self.start(py, Some(Wait::Try), false)
+    fn try_acquire(&self, py: Python<'_>) -> PyResult<Call> {
+        self.start(py, Acquire { wait: Wait::Try, ..self.plain_acquire() })
     }
 
-    /// The result is `None` if the store is unreachable. If it `is_joined`, it waits as `acquire_joined` does.
-    #[pyo3(signature = (is_joined=false))]
-    fn acquire_or_fail_open(&self, py: Python<'_>, is_joined: bool) -> PyResult<Call> {
-        if self.description.kind() == Kind::All {
-            return Err(PyValueError::new_err("a multi-lock cannot fail open"));
-        }
-        let wait = if is_joined { self.wait.map(Wait::Within) } else { Some(self.wait(None)?) };
-        Ok(self.start(py, wait, true))
+    /// The result is `None` if the store is unreachable.
+    fn acquire_or_fail_open(&self, py: Python<'_>) -> PyResult<Call> {
+        self.start(py, Acquire { fails_open: true, ..self.plain_acquire() })
     }
 }

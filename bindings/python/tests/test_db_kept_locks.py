@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -280,12 +281,58 @@ async def test_a_transaction_that_keeps_a_lock_waits_only_two_ttls_for_the_next(
     assert client.list() == []
 
 
+@on("driver-sqlite")
+async def test_that_limit_also_applies_inside_the_block_of_the_kept_lock(way, client, other):
+    def work():
+        with client.lock("first"), client.lock("second", ttl="1s"):
+            pass
+
+    with other.lock("second"), pytest.raises(leasehold.TimedOut):
+        client.idempotent("pay", db=way.db).run(work)
+    assert client.list() == []
+
+
+@on("async_session-sqlite")
+async def test_a_timeout_after_taking_turns_reports_the_whole_wait(way):
+    shop = Shop(way)
+    shop.client = way.client("memory:")
+
+    async def block():
+        async with shop.client.lock("stock", wait="1s"):
+            pass
+
+    async def work(lease):
+        async with shop.client.lock("stock"):
+            with pytest.raises(leasehold.TimedOut) as raised:
+                await asyncio.create_task(block())
+        assert re.search(r"after \d+\.\ds", str(raised.value))
+
+    await shop.pay(work)
+
+
+@on("driver-sqlite")
+async def test_a_scope_enters_its_kept_lock_inside_a_block_that_has_borrowed_it(way, client):
+    scope = client.scope()
+
+    def work():
+        with scope.lock("stock") as first:
+            pass
+        with client.lock("stock"), scope.lock("stock", wait=0) as again:
+            assert again.token == first.token
+
+    client.idempotent("pay", db=way.db).run(work)
+    assert client.list() == []
+
+
+@pytest.mark.parametrize("wait", [None, 0])
 @pytest.mark.parametrize("is_scoped", [False, True])
 @on("driver-postgres")
-async def test_the_same_lock_on_a_second_connection_is_refused_instead_of_waiting_for_itself(way, client, is_scoped):
+async def test_the_same_lock_on_a_second_connection_is_refused_instead_of_waiting_for_itself(
+    way, client, is_scoped, wait
+):
     locks = client.scope() if is_scoped else client
     with contextlib.closing(way.server.connect()) as second, locks.lock("stock", db=way.db) as lease:
-        with refused("the same `db`"), locks.lock("stock", db=second):
+        with refused("the same db"), locks.lock("stock", db=second, wait=wait):
             pass
         lease.check()
     assert client.list() == []

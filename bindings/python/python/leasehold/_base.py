@@ -24,7 +24,7 @@ from leasehold.errors import LeaseholdError, LeaseLost
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from leasehold._db.kept import Block
+    from leasehold._db.lock_block import Block
 
 Duration: TypeAlias = str | float | timedelta
 """Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds.

@@ -68,10 +68,6 @@ class Named(Generic[_T]):
             raise computed_outside_decorator()
         return self._fixed
 
-    def only(self, names: Sequence[str]) -> _T:
-        """Returns the same lock for some of its names."""
-        return self._build(*names)
-
     @property
     def is_computed(self) -> bool:
         """Whether a name depends on the arguments."""
@@ -96,11 +92,6 @@ class Named(Generic[_T]):
             return Named(self._build, *names)
 
         return build
-
-    @property
-    def names(self) -> tuple[Names, ...]:
-        """The names as they were given."""
-        return self._names
 
     def _checked(self, result: object) -> list[str]:
         many = result if self._takes_many and isinstance(result, Iterable) and not isinstance(result, str) else [result]

@@ -15,6 +15,7 @@ __all__ = [
     "PROCESS_SQL",
     "STALE_TOKEN_CODE",
     "VERSION",
+    "Block",
     "Call",
     "Caller",
     "Client",
@@ -23,6 +24,7 @@ __all__ = [
     "IdempotentRun",
     "Job",
     "JobRun",
+    "KeptLocks",
     "Lease",
     "Lock",
     "Lookup",
@@ -30,6 +32,7 @@ __all__ = [
     "Schedule",
     "Scope",
     "Sim",
+    "TakeTurns",
     "Takeover",
     "Term",
     "TimedLease",
@@ -119,8 +122,6 @@ class Transaction:
 
 @final
 class Lease:
-    @staticmethod
-    def view_of(leases: Sequence[Lease], names: Sequence[str]) -> Lease: ...
     @property
     def tokens(self) -> list[tuple[str, int]]: ...
     @property
@@ -141,7 +142,6 @@ class Lease:
     def let_expire(self) -> None: ...
     def release(self, cooldown: _Duration | None = None) -> Call[None]: ...
     def keep_in(self, transaction: Transaction) -> None: ...
-    def connection_wait(self, wait: _Duration | None) -> float: ...
     def transaction(
         self, dialect: str, placeholders: str, is_joined: bool, max_idle: _Duration | None, wait: _Duration | None
     ) -> Transaction: ...
@@ -153,10 +153,43 @@ class Lock:
     ) -> Self: ...
     @property
     def client(self) -> Client: ...
+    @property
+    def wait(self) -> float | None: ...
     def acquire(self, wait: _Duration | None = None) -> Call[Lease]: ...
-    def acquire_joined(self) -> Call[Lease]: ...
     def try_acquire(self) -> Call[Lease | None]: ...
-    def acquire_or_fail_open(self, is_joined: bool = False) -> Call[Lease | None]: ...
+    def acquire_or_fail_open(self) -> Call[Lease | None]: ...
+
+@final
+class KeptLocks:
+    def __new__(cls) -> Self: ...
+    def is_kept(self, transaction: int, lock: Lock) -> bool: ...
+    def end(self, transaction: int) -> list[Lease]: ...
+
+@final
+class TakeTurns:
+    @property
+    def timeout(self) -> float | None: ...
+
+@final
+class Block:
+    def __new__(
+        cls,
+        locks: KeptLocks,
+        lock: Lock,
+        manner: str,
+        *,
+        around: Sequence[int],
+        caller: int,
+        connection: int | None,
+        is_joined: bool,
+    ) -> Self: ...
+    def enter(self, waited: float) -> TakeTurns | Call[Lease | None] | None: ...
+    def lease(self, acquired: Lease | None) -> Lease: ...
+    def keep(self, transaction: int) -> bool: ...
+    def leave(self) -> tuple[list[Lease], list[Lease]]: ...
+    @property
+    def is_behind_own_fence(self) -> bool: ...
+    def other_connection(self) -> Exception: ...
 
 @final
 class Takeover:

@@ -105,6 +105,12 @@ impl Description {
         &self.names
     }
 
+    /// Returns the same lock for other names.
+    #[must_use]
+    pub fn with_names(&self, names: Vec<String>) -> Self {
+        Self::new(names, self.kind, self.settings.clone())
+    }
+
     /// Returns the primitive.
     pub fn kind(&self) -> Kind {
         self.kind

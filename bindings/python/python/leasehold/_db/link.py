@@ -9,15 +9,13 @@ import sys
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
 from leasehold import _native
+from leasehold._db.kept import KeptLocks
 from leasehold._db.pause import Pause
 from leasehold._process import logger
 from leasehold.errors import Busy, ConfigError, LeaseholdError
-
-if TYPE_CHECKING:
-    from leasehold._db.work import Work
 
 _T = TypeVar("_T")
 
@@ -26,6 +24,8 @@ Purpose: TypeAlias = Literal["call", "fences", "sweep"]
 
 EndStep: TypeAlias = Callable[[bool], Awaitable[None]]
 """A step after the end of a transaction."""
+
+_outer_ids = itertools.count(1)
 
 _CONTROL = re.compile(
     r"\s*(?:(?P<commit>COMMIT|END)\b"
@@ -65,10 +65,21 @@ def is_silent_exit(module: str) -> bool:
     return False
 
 
+class BegunWork(Protocol):
+    """What a transaction needs to know of the work in it."""
+
+    locks: KeptLocks
+    is_running: bool
+
+    async def verify(self) -> None:
+        """Raises unless the transaction, which is about to commit, still has this work."""
+
+
 class Outer:
     """The outermost transaction of a connection. It keeps the leases of the work in it until it has ended."""
 
     def __init__(self, give_back: EndStep, *, is_enclosed: bool = False) -> None:
+        self.id = next(_outer_ids)
         self._give_back = give_back
         self.is_enclosed = is_enclosed
         """Whether it stands for one call inside a transaction whose end is not followed, such as that of a test.
@@ -81,9 +92,9 @@ class Outer:
         self._savepoints: dict[str, int] = {}
         """How much work had finished before each savepoint."""
         self.is_clean = True
-        self.works: list[Work] = []
+        self.works: list[BegunWork] = []
         """All work that has begun in it. It is empty once the leases have ended."""
-        self.finished: list[Work] = []
+        self.finished: list[BegunWork] = []
         """The joined work that has succeeded, without what the caller has rolled back to a savepoint since."""
         self.leases: dict[Hashable, Any] = {}
         """What a later call with the same key reuses."""
@@ -91,7 +102,7 @@ class Outer:
         self.lease_ends: list[EndStep] = []
         """These and the last statements are told whether the transaction has committed."""
 
-    def enter(self, work: Work) -> None:
+    def enter(self, work: BegunWork) -> None:
         """Postpones the end, for work that still needs the connection."""
         self.works.append(work)
         self._users += 1

@@ -9,26 +9,55 @@ from __future__ import annotations
 import inspect
 import os
 import weakref
+from abc import ABC, abstractmethod
 from concurrent.futures import Future
 from contextvars import ContextVar
 from types import FrameType
-from typing import TYPE_CHECKING
 
-from leasehold import _grants
-from leasehold._db.link import Link, refusal
+from leasehold import _grants, _native
+from leasehold._db.kept import KeptLocks
+from leasehold._db.link import Link, Outer, refusal
 from leasehold._db.pause import Pause
 from leasehold._process import warn_at_caller
 from leasehold.errors import ConfigError
 
-if TYPE_CHECKING:
-    from leasehold._db.work import Work
-
 _POOLS = ("anyio.", "starlette.", "fastapi.", "concurrent.futures.")
 
-_entered: ContextVar[tuple[weakref.ref[Work], ...]] = ContextVar("leasehold_work", default=())
+
+class Owner(ABC):
+    """A piece of work with `db`, as the code around it and inside it sees it. `Work` adds its transaction."""
+
+    outer: Outer
+    locks: KeptLocks
+
+    def __init__(self, link: Link, *, is_handed_on: bool) -> None:
+        self.link = link
+        self.caller = _grants.caller()
+        self.process = os.getpid()
+        self.is_handed_on = is_handed_on
+        """Whether its body runs in other contexts, so that any caller with its connection acts for it."""
+        self.parent: Owner | None = None
+        """The work around it on the same connection."""
+        self.connection: object = None
+        self.waiters: list[Future[None]] = []
+        """The events of those who wait for their turn on its connection."""
+        self.is_claimed = False
+        self.is_running = False
+
+    @property
+    @abstractmethod
+    def awaits_commit(self) -> bool:
+        """Whether it has ended, inside a transaction that has not."""
+
+    @abstractmethod
+    def keep(self, lease: _native.Lease) -> None:
+        """Makes the commit fail if the lease of a lock without `db` is lost by then."""
+
+
+_entered: ContextVar[tuple[weakref.ref[Owner], ...]] = ContextVar("leasehold_work", default=())
 """The work that this context has begun or inherited, outermost first. Some of it may have ended."""
 
-_users: dict[object, Work] = {}
+_users: dict[object, Owner] = {}
 """The owner of each connection by the connection's id, and by each work the nested work whose turn it is."""
 
 
@@ -39,12 +68,12 @@ def _shared_connection() -> ConfigError:
     )
 
 
-def _inherited() -> list[Work]:
+def _inherited() -> list[Owner]:
     """A forked child inherits the context too, but the transactions stay its parent's."""
     return [work for each in _entered.get() if (work := each()) is not None and work.process == os.getpid()]
 
 
-def around() -> list[Work]:
+def around() -> list[Owner]:
     """Returns the work whose transactions the caller is in, outermost first.
 
     That is work which is running, and the caller's own earlier work in a joined transaction that is still open.
@@ -55,7 +84,7 @@ def around() -> list[Work]:
     return [work for work in inherited if work.is_running or (work.caller == caller and work.awaits_commit)]
 
 
-def enclosing(link: Link) -> Work | None:
+def enclosing(link: Link) -> Owner | None:
     """Returns the innermost work on the link's connection that the caller acts for. Refuses anybody else."""
     if (user := _users.get(link.id)) is None:
         return None
@@ -69,7 +98,7 @@ def enclosing(link: Link) -> Work | None:
     return parent
 
 
-async def claim(work: Work) -> None:
+async def claim(work: Owner) -> None:
     """Makes the work the only user of its connection. Inside other work on that connection, it waits for its turn."""
     parent = work.parent = enclosing(work.link)
     if parent is None:
@@ -90,7 +119,7 @@ async def claim(work: Work) -> None:
     _entered.set(tuple(map(weakref.ref, [*earlier, work])))
 
 
-async def _take_turn(parent: Work, work: Work) -> bool:
+async def _take_turn(parent: Owner, work: Owner) -> bool:
     """Returns `False` if the wait would keep the present user from finishing."""
     while (user := _users.setdefault(parent, work)) is not work:
         thread, task = _grants.caller()
@@ -104,12 +133,12 @@ async def _take_turn(parent: Work, work: Work) -> bool:
     return True
 
 
-async def wait_for_nested(work: Work) -> None:
+async def wait_for_nested(work: Owner) -> None:
     """Waits until no task or thread is in a nested call on the work's connection, and lets no further one begin."""
     await _take_turn(work, work)
 
 
-def release(work: Work) -> None:
+def release(work: Owner) -> None:
     """Undoes `claim`, also one that has failed. A second call does nothing."""
     work.is_claimed = False
     for key in (work, work.parent or work.link.id):

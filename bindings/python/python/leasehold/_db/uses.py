@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from leasehold import _grants, _native
 from leasehold._db import owners
-from leasehold._db.kept import Block, Traits, release
 from leasehold._db.link import Link, only_logged, refusal
+from leasehold._db.lock_block import Block, release
 from leasehold._db.option import Database
 from leasehold._db.work import Work
 from leasehold._names import Named
@@ -48,15 +48,14 @@ class LockUse:
 
     named: Named[_native.Lock]
     db: Database
-    traits: Traits
     is_optional: bool = False
 
     async def open(self, work: Work) -> _native.Lease | None:
         """Acquires the lock and begins the work. Returns `None` if it is optional and busy."""
         link = work.link
         async with work:
-            block = Block.fenced(self.named, self.traits, "try" if self.is_optional else "wait", work)
-            if (lease := await block.acquire(link.pause, link.wait, is_joined=link.is_joined)) is None:
+            block = Block(self.named.fixed, "try" if self.is_optional else "wait", owners.around(), work)
+            if (lease := await block.acquire(link.pause, link.wait)) is None:
                 return None
             try:
                 await self._begin(work, block, lease)
@@ -64,25 +63,20 @@ class LockUse:
                 for unused in block.leave():
                     await only_logged(partial(release, link, unused), False)
                 raise
-            block.keep_until(work.outer)
+            block.keep_until(work.outer.id)
             work.block = block
             return lease
 
     async def _begin(self, work: Work, block: Block, lease: _native.Lease) -> None:
         link = work.link
         # Only the database knows whether the other connection has the same fence.
-        may_wait_for_itself = block.is_behind_own_fence
-        wait = 0 if self.is_optional or may_wait_for_itself else self.traits.wait
-        try:
+        wait = 0 if self.is_optional or block.is_behind_own_fence else self.named.fixed.wait
+        with block.explaining_busy():
             await work.open(
                 lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, self.db.max_idle, wait),
                 None,
                 "fences",
             )
-        except Busy as busy:
-            if may_wait_for_itself:
-                raise block.other_connection() from busy
-            raise
 
 
 class OpenBlocks(Generic[_T]):

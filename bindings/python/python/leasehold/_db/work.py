@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable
-from concurrent.futures import Future
+from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from leasehold import _grants, _native
+from leasehold import _native
 from leasehold._db import django_watch, owners
 from leasehold._db.failures import describe
-from leasehold._db.kept import Block, KeptLocks
-from leasehold._db.link import EndStep, Link, Outer, Purpose, only_logged
+from leasehold._db.kept import KeptLocks
+from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
+from leasehold._db.lock_block import Block, release
 from leasehold.errors import Busy, LeaseholdError
 
 _MakeNative: TypeAlias = "Callable[[], _native.Transaction | _native.Call[_native.Transaction]]"
@@ -94,31 +94,16 @@ class _Phases:
         return self.transaction.failed(*failure)
 
 
-class Work:
+class Work(owners.Owner):
     """One piece of work in a transaction. Begin it inside `async with`, which claims the connection.
 
     After `open` has returned `None`, call `close`, `abort` or `abandon`.
     """
 
-    outer: Outer
-    locks: KeptLocks
-
     def __init__(self, link: Link, *, is_handed_on: bool = False) -> None:
-        self.link = link
-        self.caller = _grants.caller()
-        self.process = os.getpid()
-        self.is_handed_on = is_handed_on
-        """Whether its body runs in other contexts, so that any caller with its connection acts for it."""
-        self.parent: Work | None = None
-        """The work around it on the same connection."""
-        self.connection: object = None
+        super().__init__(link, is_handed_on=is_handed_on)
         self.block: Block | None = None
         """The block of its lock, which ends with the work."""
-        self.waiters: list[Future[None]] = []
-        """The events of those who wait for their turn on its connection."""
-        self.is_claimed = False
-        self.is_attached = False
-        self.is_running = False
         self.has_succeeded = False
         self._phases: _Phases
         self._is_verified = False
@@ -127,7 +112,6 @@ class Work:
 
     @property
     def awaits_commit(self) -> bool:
-        """Whether it has ended, inside a transaction that has not."""
         return self._has_left and bool(self.outer.works)
 
     async def __aenter__(self) -> None:
@@ -229,11 +213,12 @@ class Work:
         """Gives up work whose coroutine is being closed, and so cannot wait. It can no longer commit."""
         self.is_running = False
         self.link.abandon()
-        self.locks.abandon(self.outer)
+        # A cancelled release continues in the background.
+        for lease in self.locks.end(self.outer.id):
+            lease.release().cancel()
         owners.release(self)
 
     def keep(self, lease: _native.Lease) -> None:
-        """Makes the commit fail if the lease of a lock without `db` is lost by then."""
         if self.parent is not None:
             self.parent.keep(lease)
         else:
@@ -260,9 +245,10 @@ class Work:
         django_watch.watch_writes()
         self.outer = self.link.attach(purpose)
         self.outer.enter(self)
-        self.is_attached = True
         try:
-            self.locks.follow(self.outer, self.link)
+            if self.outer.id not in self.locks.transactions:
+                self.locks.transactions.add(self.outer.id)
+                self.outer.lease_ends.append(self._release_kept)
             self.connection = self.link.driver_connection
             transaction = native()
             if not isinstance(transaction, _native.Transaction):
@@ -271,6 +257,10 @@ class Work:
         except BaseException:
             await self._leave_outer()
             raise
+
+    async def _release_kept(self, is_committed: bool) -> None:
+        if leases := self.locks.end(self.outer.id):
+            await run_end_steps([partial(release, self.link, lease) for lease in leases], is_committed)
 
     async def _abort(self, error: BaseException) -> None:
         try:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from leasehold import _base, _jobs, _milliseconds, _native, _options
 from leasehold._base import Duration, LockOptions
-from leasehold._db.kept import Traits
 from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
 from leasehold._idempotent import IdempotentOptions
@@ -77,7 +76,7 @@ class _Locks:
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        return db_lock.describe(Named(describe, name), Lease, db, Traits(kind, self._scope, options.get("wait")))
+        return db_lock.describe(Named(describe, name), Lease, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
@@ -143,7 +142,7 @@ class Client(_Locks, _base.BaseClient):
             *names,
             takes_many=True,
         )
-        return db_lock.describe(named, LeaseSet, db, Traits("all", None, options.get("wait")))
+        return db_lock.describe(named, LeaseSet, db)
 
     def take_over(self, ticket: str) -> Takeover:
         """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""

@@ -12,7 +12,6 @@ from leasehold import _native
 from leasehold._base import Duration
 from leasehold._db import owners
 from leasehold._db.blocking import run_blocking
-from leasehold._db.kept import Traits
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
 from leasehold._db.work import Work
@@ -26,11 +25,9 @@ _R = TypeVar("_R")
 _L = TypeVar("_L", bound=_Held)
 
 
-def describe(
-    named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], db: Database | None, traits: Traits
-) -> Lock[_L]:
+def describe(named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], db: Database | None) -> Lock[_L]:
     """Returns a lock, with or without `db`."""
-    return Lock(named, traits, wrap) if db is None else DbLock(LockUse(named, db, traits), wrap)
+    return Lock(named, wrap) if db is None else DbLock(LockUse(named, db), wrap)
 
 
 class _InTransaction:
@@ -62,7 +59,7 @@ class DbLock(_InTransaction, Lock[_L]):
     """A lock with `db`."""
 
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__(use.named, use.traits, wrap)
+        super().__init__(use.named, wrap)
         self._use = use
         self._open = OpenBlocks()
 
@@ -85,7 +82,7 @@ class DbLock(_InTransaction, Lock[_L]):
 
         @self._named.wraps(function)
         def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            with describe(lock_for(args, kwargs), self._wrap, db_for(args, kwargs), self._use.traits):
+            with describe(lock_for(args, kwargs), self._wrap, db_for(args, kwargs)):
                 return check_result(function(*args, **kwargs))
 
         return locked
@@ -93,6 +90,6 @@ class DbLock(_InTransaction, Lock[_L]):
 
 class _OptionalDbLock(_InTransaction, OptionalLock[_L]):
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__(use.named, use.traits, "try", wrap)
+        super().__init__(use.named, "try", wrap)
         self._use = use
         self._open = OpenBlocks()

@@ -10,7 +10,7 @@ from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 from leasehold import _base, _grants, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
-from leasehold._db import kept
+from leasehold._db import lock_block, owners
 from leasehold._db.blocking import pause_thread, run_blocking, wait_in_thread
 from leasehold._decorators import check_decorated, check_result
 from leasehold._event_loops import check_blocking
@@ -106,12 +106,14 @@ _E = TypeVar("_E", bound=_Held | None)
 
 
 def _enter_block(
-    named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
+    named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
 ) -> _L | None:
-    if (block := kept.Block.plain(named, traits, manner)) is None:
-        native = wait_for(kept.start(named.fixed, manner))
-    else:
+    if around := owners.around():
+        block = lock_block.Block(named.fixed, manner, around)
         native = run_blocking(block.acquire(pause_thread, wait_in_thread))
+    else:
+        block = None
+        native = wait_for(lock_block.start(named.fixed, manner))
     if native is None:
         return None
     lease = wrap(native)
@@ -176,10 +178,9 @@ class Lock(_ContextManager[_L]):
 
     __slots__ = ("_named", "_traits", "_wrap")
 
-    def __init__(self, named: Named[_native.Lock], traits: kept.Traits, wrap: Callable[[_native.Lease], _L]) -> None:
+    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
         super().__init__()
         self._named = named
-        self._traits = traits
         self._wrap = wrap
 
     @property
@@ -200,7 +201,8 @@ class Lock(_ContextManager[_L]):
         """
         _options.refuse(unknown)
         _milliseconds.check("wait", wait)
-        kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
+        if wait is None:
+            lock_block.check_not_kept(self._named)
         check_blocking()
         return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
 
@@ -211,15 +213,15 @@ class Lock(_ContextManager[_L]):
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
-        return OptionalLock(self._named, self._traits, "try", self._wrap)
+        return OptionalLock(self._named, "try", self._wrap)
 
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
-        return OptionalLock(self._named, self._traits, "fail_open", self._wrap)
+        return OptionalLock(self._named, "fail_open", self._wrap)
 
     def _enter(self) -> _L:
         check_blocking()
-        return cast(_L, _enter_block(self._named, self._traits, "wait", self._wrap))
+        return cast(_L, _enter_block(self._named, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
@@ -228,7 +230,7 @@ class Lock(_ContextManager[_L]):
 
         @self._named.wraps(function)
         def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            with Lock(lock_for(args, kwargs), self._traits, self._wrap):
+            with Lock(lock_for(args, kwargs), self._wrap):
                 return check_result(function(*args, **kwargs))
 
         return locked
@@ -238,16 +240,15 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     """A context manager whose block runs with a lease or with `None`."""
 
     def __init__(
-        self, named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
+        self, named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
     ) -> None:
         super().__init__()
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named
-        self._traits = traits
         self._manner = manner
         self._wrap = wrap
 
     def _enter(self) -> _L | None:
         check_blocking()
-        return _enter_block(self._named, self._traits, self._manner, self._wrap)
+        return _enter_block(self._named, self._manner, self._wrap)

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from leasehold import _base, _jobs, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import exit_method
-from leasehold._db.kept import Traits
 from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
 from leasehold._idempotent import IdempotentOptions
@@ -91,9 +90,7 @@ class _Locks:
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        return _db_lock.describe(
-            Named(describe, name), Lease, on_lost, db, Traits(kind, self._scope, options.get("wait"))
-        )
+        return _db_lock.describe(Named(describe, name), Lease, on_lost, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
@@ -164,7 +161,7 @@ class Client(_Locks, _base.BaseClient):
             *names,
             takes_many=True,
         )
-        return _db_lock.describe(named, LeaseSet, on_lost, db, Traits("all", None, options.get("wait")))
+        return _db_lock.describe(named, LeaseSet, on_lost, db)
 
     def take_over(self, ticket: str, *, on_lost: OnLost = "raise") -> Takeover:
         """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""

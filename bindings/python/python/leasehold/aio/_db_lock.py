@@ -9,7 +9,6 @@ from typing import Any, NamedTuple, NoReturn, ParamSpec, TypeVar
 
 from leasehold import _native
 from leasehold._base import Duration
-from leasehold._db.kept import Traits
 from leasehold._db.link import Link
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
@@ -25,14 +24,10 @@ _L = TypeVar("_L", bound=_Held)
 
 
 def describe(
-    named: Named[_native.Lock],
-    wrap: Callable[[_native.Lease], _L],
-    on_lost: OnLost,
-    db: Database | None,
-    traits: Traits,
+    named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost, db: Database | None
 ) -> Lock[_L]:
     """Returns a lock, with or without `db`."""
-    return Lock(named, traits, wrap, on_lost) if db is None else DbLock(LockUse(named, db, traits), wrap, on_lost)
+    return Lock(named, wrap, on_lost) if db is None else DbLock(LockUse(named, db), wrap, on_lost)
 
 
 class _Block(NamedTuple):
@@ -82,7 +77,7 @@ class DbLock(_InTransaction, Lock[_L]):
     """A lock with `db`."""
 
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(use.named, use.traits, wrap, on_lost)
+        super().__init__(use.named, wrap, on_lost)
         self._use = use
         self._open = OpenBlocks()
 
@@ -106,7 +101,7 @@ class DbLock(_InTransaction, Lock[_L]):
         @self._named.wraps(function)
         async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
             named = lock_for(args, kwargs)
-            async with describe(named, self._wrap, self._on_lost, db_for(args, kwargs), self._use.traits):
+            async with describe(named, self._wrap, self._on_lost, db_for(args, kwargs)):
                 return check_result(await function(*args, **kwargs))
 
         return locked
@@ -114,6 +109,6 @@ class DbLock(_InTransaction, Lock[_L]):
 
 class _OptionalDbLock(_InTransaction, OptionalLock[_L]):
     def __init__(self, use: LockUse, wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(use.named, use.traits, "try", wrap, on_lost)
+        super().__init__(use.named, "try", wrap, on_lost)
         self._use = use
         self._open = OpenBlocks()

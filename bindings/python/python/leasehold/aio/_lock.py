@@ -11,7 +11,7 @@ from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, ge
 from leasehold import _base, _grants, _milliseconds, _native, _options
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
-from leasehold._db import kept
+from leasehold._db import lock_block, owners
 from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
@@ -121,12 +121,14 @@ class LossWatcher:
 
 
 async def _enter_block(
-    named: Named[_native.Lock], traits: kept.Traits, manner: kept.Manner, wrap: Callable[[_native.Lease], _L]
+    named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
 ) -> _L | None:
-    if (block := kept.Block.plain(named, traits, manner)) is None:
-        native = await wait_for(kept.start(named.fixed, manner))
-    else:
+    if around := owners.around():
+        block = lock_block.Block(named.fixed, manner, around)
         native = await block.acquire(Pause.wait_async, wait_for)
+    else:
+        block = None
+        native = await wait_for(lock_block.start(named.fixed, manner))
     if native is None:
         return None
     lease = wrap(native)
@@ -177,12 +179,9 @@ class Lock(_ContextManager[_L]):
 
     __slots__ = ("_named", "_traits", "_wrap")
 
-    def __init__(
-        self, named: Named[_native.Lock], traits: kept.Traits, wrap: Callable[[_native.Lease], _L], on_lost: OnLost
-    ) -> None:
+    def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
         super().__init__(on_lost)
         self._named = named
-        self._traits = traits
         self._wrap = wrap
 
     @property
@@ -196,7 +195,8 @@ class Lock(_ContextManager[_L]):
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
         _milliseconds.check("wait", wait)
-        kept.check_not_kept(self._named, self._traits.wait if wait is None else wait)
+        if wait is None:
+            lock_block.check_not_kept(self._named)
         return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 
     async def try_acquire(self) -> _L | None:
@@ -206,14 +206,14 @@ class Lock(_ContextManager[_L]):
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
-        return OptionalLock(self._named, self._traits, "try", self._wrap, self._on_lost)
+        return OptionalLock(self._named, "try", self._wrap, self._on_lost)
 
     def fail_open(self) -> OptionalLock[_L]:
         """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
-        return OptionalLock(self._named, self._traits, "fail_open", self._wrap, self._on_lost)
+        return OptionalLock(self._named, "fail_open", self._wrap, self._on_lost)
 
     async def _enter(self) -> _L:
-        return cast(_L, await _enter_block(self._named, self._traits, "wait", self._wrap))
+        return cast(_L, await _enter_block(self._named, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
@@ -222,7 +222,7 @@ class Lock(_ContextManager[_L]):
 
         @self._named.wraps(function)
         async def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R:
-            async with Lock(lock_for(args, kwargs), self._traits, self._wrap, self._on_lost):
+            async with Lock(lock_for(args, kwargs), self._wrap, self._on_lost):
                 return check_result(await function(*args, **kwargs))
 
         return locked
@@ -234,8 +234,7 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     def __init__(
         self,
         named: Named[_native.Lock],
-        traits: kept.Traits,
-        manner: kept.Manner,
+        manner: lock_block.Manner,
         wrap: Callable[[_native.Lease], _L],
         on_lost: OnLost,
     ) -> None:
@@ -243,9 +242,8 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named
-        self._traits = traits
         self._manner = manner
         self._wrap = wrap
 
     async def _enter(self) -> _L | None:
-        return await _enter_block(self._named, self._traits, self._manner, self._wrap)
+        return await _enter_block(self._named, self._manner, self._wrap)
