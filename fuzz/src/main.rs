@@ -32,6 +32,7 @@ const TARGETS: &[(&str, &[Property])] = &[
     ("redis", &[leasehold_redis::fuzz::answers]),
     ("shell", &[leasehold_cli::fuzz::shell_lines]),
     ("sql", &[leasehold_sql::fuzz::rows]),
+    ("statements", &[leasehold_fence::fuzz::statements]),
     ("times", &[leasehold::config::fuzz::times]),
     ("urls", &[leasehold_core::fuzz::url]),
     ("values", &[leasehold_core::fuzz::line_of_words, leasehold_etcd::fuzz::values]),

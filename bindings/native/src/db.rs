@@ -76,6 +76,11 @@ pub fn connection_wait(lease: Handle, mut request: Request<'_>) -> Result<Reply>
     Ok(Reply::done().duration(Some(wait?)))
 }
 
+/// Replies with how long a sweep or a `forget` inside other work may wait for a connection.
+pub fn connection_wait_without_lease(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().duration(Some(db::connection_wait_without_lease())))
+}
+
 /// Always fails, with the error for work that has got no connection in time.
 pub fn refuse_connection(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     Err(db::no_connection(&request.text(), request.duration().unwrap_or_default()))

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use leasehold::bindings::idempotent::{Begun, Description, Lookup, Options, Replay, Run, Value};
+use leasehold::bindings::idempotent::{Begun, Description, Lookup, Options, Remember, Replay, Run, Value};
 use leasehold::bindings::lock::Setting;
 use leasehold::{Lost, LostReason, Result};
 
@@ -18,16 +18,23 @@ const LOOKUP: i64 = 2;
 /// Each has the name of its lock.
 static LOOKUPS: Table<(String, Lookup)> = Table::new();
 
+/// Reads `FOREVER`, or `FOR` and a duration, which is not set for the default.
+fn read_remember(request: &mut Request<'_>) -> Option<Remember> {
+    match request.text().as_str() {
+        "FOREVER" => Some(Remember::Forever),
+        _ => request.duration().map(Remember::For),
+    }
+}
+
 /// Reads what the binding writes.
 pub(crate) fn read_description(request: &mut Request<'_>) -> Result<Description> {
     let key = request.text();
     let mut options = Options {
         fingerprint: request.optional_text().map(String::into_bytes),
         wait: request.duration(),
-        remember: request.duration(),
+        remember: read_remember(request),
         lock: request.duration().map(Setting::Ttl).into_iter().collect(),
         canonical: request.optional_text().map(String::into_bytes),
-        is_forever: request.flag(),
     };
     options.lock.extend(request.optional_text().map(Setting::Note));
     Description::new(key, options)

@@ -159,12 +159,14 @@ export class IdempotentCall {
 
   /** Writes what `idempotent::read_description` reads. */
   #describe(): Request {
-    const request = new Request().text(this.#key).text(this.#fingerprint?.value);
-    const remember = this.#remember;
-    const isForever = remember === "forever";
-    request.duration(this.#wait).duration(isForever ? undefined : remember).duration(this.#ttl);
+    const request = new Request().text(this.#key).text(this.#fingerprint?.value).duration(this.#wait);
+    if (this.#remember === "forever") {
+      request.text("FOREVER");
+    } else {
+      request.text("FOR").duration(this.#remember);
+    }
     // A fingerprint is text, which has no other canonical form.
-    return request.text(undefined).flag(isForever).text(this.#note);
+    return request.duration(this.#ttl).text(undefined).text(this.#note);
   }
 
   async #run<T>(work: AnyWork<Lease, T>, use: Use | undefined, caller: Caller): Promise<T> {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use leasehold::bindings::idempotent::{self, Description, Options, Run, Value};
+use leasehold::bindings::idempotent::{self, Description, Options, Remember, Run, Value};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::{db, leases};
 use leasehold::{Lost, LostReason};
@@ -20,8 +20,10 @@ use crate::process::Owned;
 /// The content of a fingerprint, and of its canonical form.
 type Fingerprints = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-fn is_forever(value: &Bound<'_, PyAny>) -> bool {
-    value.extract::<&str>().is_ok_and(|text| text.trim().eq_ignore_ascii_case("forever"))
+/// Returns whether a value of the option `remember` stands for "forever".
+#[pyfunction]
+pub(crate) fn is_forever(value: &Bound<'_, PyAny>) -> bool {
+    value.extract::<&str>().is_ok_and(idempotent::is_forever)
 }
 
 fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
@@ -30,8 +32,8 @@ fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
         match option.extract::<&str>()? {
             "wait" | "remember" | "ttl" | "note" if value.is_none() => {}
             "wait" => options.wait = Some(duration(&value)?),
-            "remember" if is_forever(&value) => options.is_forever = true,
-            "remember" => options.remember = Some(duration(&value)?),
+            "remember" if is_forever(&value) => options.remember = Some(Remember::Forever),
+            "remember" => options.remember = Some(Remember::For(duration(&value)?)),
             "ttl" => options.lock.push(Setting::Ttl(duration(&value)?)),
             "note" => options.lock.push(Setting::Note(value.extract()?)),
             option => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{option}'"))),

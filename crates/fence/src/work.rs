@@ -6,6 +6,7 @@
 //! Leasehold's library uses this module, and exports the stable part of it as `leasehold::db`.
 
 // Layers, from top to bottom. A module imports only from those below it.
+mod effects;
 mod lookup;
 mod sweep;
 
@@ -25,11 +26,13 @@ mod session;
 
 mod failure;
 mod sql;
+mod tokens;
 
 mod database;
 
 pub use self::database::{Database, Dialect, Failure, Reply, Statement, StatementKind};
 pub use self::done::{Row, RowKey, Verdict};
+pub use self::effects::{Control, Effects, InnerTransaction, SavepointUse};
 pub use self::failure::Stop;
 pub use self::fence::Fence;
 pub use self::limits::{Limits, restore_limits};

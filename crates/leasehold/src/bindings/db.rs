@@ -21,8 +21,8 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Error, LockName, Result};
 use leasehold_fence::work::{self, Row, RowAccess, Stop};
 pub use leasehold_fence::work::{
-    Dialect, Failure, POSTGRES_PROCESS, Placeholders, Reply, Statement, StatementKind, blockers, done_table,
-    fence_table, restore_limits,
+    Control, Dialect, Effects, Failure, InnerTransaction, POSTGRES_PROCESS, Placeholders, Reply,
+    SavepointUse, Statement, StatementKind, blockers, done_table, fence_table, restore_limits,
 };
 
 use self::relay::{DriverError, Relay};
@@ -178,6 +178,11 @@ pub fn connection_wait_of_lock(leases: &[Lease], wait: Option<Duration>) -> Dura
 /// Returns how long the work of a job may wait for a connection of a pool.
 pub fn connection_wait_of_job(run: &job::Run) -> Duration {
     guard::connection_wait(guard::wait_of(&run.0, false), run.0.lease().ttl())
+}
+
+/// Returns how long a sweep or a `forget` inside other work may wait for a connection of a pool.
+pub fn connection_wait_without_lease() -> Duration {
+    guard::connection_wait(None, Duration::ZERO)
 }
 
 /// Builds the error for work that has got no connection of its pool in time.

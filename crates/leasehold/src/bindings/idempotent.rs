@@ -19,9 +19,15 @@ use super::leases;
 use super::lock::{Setting, configure};
 use crate::client::Leasehold;
 use crate::db::{guard, lookup};
+pub use crate::jobs::idempotent::Remember;
 pub use crate::jobs::idempotent::stored::{MAX_RESULT_BYTES, Replay, Value};
 use crate::jobs::idempotent::{self, Idempotent, IdempotentRun};
 use crate::lease::Lease;
+
+/// Returns whether the text of the option `remember` stands for [`Remember::Forever`]. Any other text is a duration.
+pub fn is_forever(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("forever")
+}
 
 /// The options of an idempotent call, as the caller wrote them.
 #[derive(Clone, Default)]
@@ -33,9 +39,7 @@ pub struct Options {
     /// How long to wait for a concurrent caller. Defaults to two TTLs, and at least 10 seconds.
     pub wait: Option<Duration>,
     /// How long the result is kept. Defaults to 24 hours.
-    pub remember: Option<Duration>,
-    /// Whether the result is kept for ever instead, which needs `db`.
-    pub is_forever: bool,
+    pub remember: Option<Remember>,
     /// The options of the key's lock. Offer [`Setting::Ttl`] and [`Setting::Note`].
     pub lock: Vec<Setting>,
 }
@@ -69,7 +73,7 @@ impl Description {
     }
 
     pub(super) fn bind(&self, client: &Leasehold) -> Idempotent {
-        let Options { fingerprint, canonical, wait, remember, is_forever, lock } = &self.options;
+        let Options { fingerprint, canonical, wait, remember, lock } = &self.options;
         let mut call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
         if let Some(fingerprint) = fingerprint {
             call = call.fingerprint(fingerprint);
@@ -80,13 +84,11 @@ impl Description {
         if let Some(wait) = wait {
             call = call.wait(*wait);
         }
-        if let Some(remember) = remember {
-            call = call.remember(*remember);
+        match remember {
+            Some(Remember::For(duration)) => call.remember(*duration),
+            Some(Remember::Forever) => call.remember_forever(),
+            None => call,
         }
-        if *is_forever {
-            call = call.remember_forever();
-        }
-        call
     }
 
     /// Returns the stored result (`Break`), or a run whose work this caller must do (`Continue`). Cancel safe.

@@ -26,6 +26,7 @@ use crate::client::Leasehold;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
 use crate::markers::PeriodSlot;
+use crate::mistakes::Mistake;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
@@ -76,8 +77,16 @@ pub struct Idempotent {
     job: Job,
     request: Request,
     wait: Option<Duration>,
-    remember: Option<Duration>,
-    is_forever: bool,
+    remember: Option<Remember>,
+}
+
+/// How long the result of an idempotent call is kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remember {
+    /// For this long.
+    For(Duration),
+    /// For ever, which needs `db`.
+    Forever,
 }
 
 impl Leasehold {
@@ -102,7 +111,6 @@ impl Leasehold {
             request: Request::default(),
             wait: None,
             remember: None,
-            is_forever: false,
         }
     }
 }
@@ -130,13 +138,13 @@ impl Idempotent {
     /// Sets how long the result is kept. After that, the key runs again. Defaults to the configuration key `once_keep`,
     /// or else to 24 hours.
     pub fn remember(self, duration: Duration) -> Self {
-        Self { remember: Some(duration), is_forever: false, ..self }
+        Self { remember: Some(Remember::For(duration)), ..self }
     }
 
     /// Keeps the result for ever, in the database of [`run_in`](Self::run_in). [`run`](Self::run) refuses such a call,
     /// because a lock store is no place for permanent records.
     pub fn remember_forever(self) -> Self {
-        Self { remember: None, is_forever: true, ..self }
+        Self { remember: Some(Remember::Forever), ..self }
     }
 
     /// Sets how long other callers are blocked if this machine dies during the work. See [`Lock::ttl`].
@@ -210,13 +218,18 @@ impl Idempotent {
         // This reports an empty key, before its lock reports an empty name.
         self.job.options.clone()?;
         let ttl = self.job.lock.options(true)?.ttl;
-        let resolved = job_options(self.wait, self.remember, ttl, &self.job.file());
+        let remember = match self.remember {
+            Some(Remember::For(duration)) => Some(duration),
+            // Only the row is kept for ever. Its marker lasts as long as by default.
+            Some(Remember::Forever) | None => None,
+        };
+        let resolved = job_options(self.wait, remember, ttl, &self.job.file());
         Ok(self.job.clone().set(|options| *options = resolved))
     }
 
     /// Returns the stored result, or takes the key's lock.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
-        if self.is_forever {
+        if self.is_forever() {
             let error = ConfigError::new("a call is remembered forever only with db, which keeps its result");
             let help = "give the call db, or remember it for a limited time, such as 30d";
             return Err(error.code(Code::DATABASE).help(help).into());
@@ -280,7 +293,7 @@ impl Idempotent {
     }
 
     pub(crate) fn is_forever(&self) -> bool {
-        self.is_forever
+        self.remember == Some(Remember::Forever)
     }
 
     pub(crate) fn may_wait(&self) -> bool {
@@ -322,10 +335,9 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(name: &LockName, value: T)
     if serde_json::to_value(&decoded).ok() == serde_json::to_value(&value).ok() {
         return (Value::Json(json), decoded);
     }
-    tracing::warn!(
-        target: "leasehold::idempotent",
-        %name, "later callers will get another value, because the result changes when it is decoded from its JSON"
-    );
+    if let Some(text) = Mistake::ChangedResult.warning(None, &[("name", name.as_str())]) {
+        tracing::warn!(target: "leasehold::idempotent", %name, "{text}");
+    }
     (Value::Json(json), value)
 }
 

@@ -43,7 +43,12 @@ record CallOptions(
     }
 
     Request write(Request request) {
-        return request.text(fingerprint).duration(waitFor).duration(remember).duration(ttl).text(canonical)
-                .flag(isForever).text(note);
+        request.text(fingerprint).duration(waitFor);
+        if (isForever) {
+            request.text("FOREVER");
+        } else {
+            request.text("FOR").duration(remember);
+        }
+        return request.duration(ttl).text(canonical).text(note);
     }
 }
