@@ -2,7 +2,10 @@
 
 use std::cell::RefCell;
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
+
+use leasehold::bindings::mistakes::Warned;
+use leasehold::bindings::mistakes::keys::RecentKeys;
 
 use crate::queue::Queue;
 
@@ -19,13 +22,21 @@ thread_local! {
 pub struct Worker {
     /// The handles that the binding should poll again.
     pub(crate) woken: Queue<Handle>,
+    /// Each thread of Node.js has its own logger, so each gets its own warnings.
+    pub(crate) warned: Box<Warned>,
+    pub(crate) recent_keys: Mutex<RecentKeys>,
     notify: Box<dyn Fn() + Send + Sync>,
 }
 
 impl Worker {
     /// Creates a worker. Any thread calls `notify` when its first handle is woken, so that must not block.
     pub fn new(notify: impl Fn() + Send + Sync + 'static) -> Arc<Self> {
-        Arc::new(Self { woken: Queue::new(usize::MAX), notify: Box::new(notify) })
+        Arc::new(Self {
+            woken: Queue::new(usize::MAX),
+            warned: Box::default(),
+            recent_keys: Mutex::default(),
+            notify: Box::new(notify),
+        })
     }
 
     /// Returns the worker of the running operation. Outside [`enter`](Self::enter), that is the whole process.

@@ -16,6 +16,7 @@ pub mod kept;
 pub mod leases;
 pub mod lock;
 pub mod log;
+pub mod mistakes;
 mod polling;
 pub mod schedule;
 mod shedlock;

@@ -41,6 +41,7 @@ use crate::engine::shared::paths::Paths;
 use crate::engine::shared::waiter::Waiter;
 use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, thread};
+use crate::mistakes::Warned;
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
 
@@ -102,10 +103,8 @@ pub(crate) struct Client {
     pub(crate) schedulers: Schedulers,
     /// Whether it has left a lease of its own in the store on purpose, without renewing it.
     pub(crate) has_kept_lease: AtomicBool,
-    /// Whether it has warned that a transaction keeps a lock without `db`.
-    pub(crate) has_warned_of_kept_lock: AtomicBool,
-    /// Whether it has warned that a transaction cannot keep a lock.
-    pub(crate) has_warned_of_early_release: AtomicBool,
+    /// The mistakes that get one warning for each client.
+    pub(crate) warned: Warned<1>,
     process: Process,
 }
 
@@ -131,8 +130,7 @@ impl Client {
             ending_runs: Mutex::default(),
             schedulers: Schedulers::default(),
             has_kept_lease: AtomicBool::new(false),
-            has_warned_of_kept_lock: AtomicBool::new(false),
-            has_warned_of_early_release: AtomicBool::new(false),
+            warned: Warned::new(),
             process: Process::this(),
         })
     }

@@ -125,6 +125,7 @@ pub mod history;
 
 pub mod config;
 
+mod mistakes;
 mod namespace;
 
 mod sys;

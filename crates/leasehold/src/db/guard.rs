@@ -15,6 +15,7 @@ use crate::jobs::idempotent::stored::{Replay, Request, Value};
 use crate::jobs::outcome::{Commit, Committed, Remembered};
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
+use crate::mistakes::Mistake;
 use crate::primitives::kept::Kept;
 use crate::primitives::kept::machine::default_limit;
 
@@ -203,30 +204,21 @@ impl Guard {
 
     /// Logs an error if work that has failed has ended its transaction by itself.
     fn report_split_failure(&self) {
-        if self.transaction.was_split() {
-            tracing::error!(
-                target: "leasehold::db",
-                name = %self.holder.lease().name(),
-                "the work has ended its transaction by itself and has then failed, so a retry repeats what it has committed; \
-                 do not commit inside the work"
-            );
+        if self.transaction.was_split()
+            && let Some(text) = Mistake::FailureAfterCommitInWork.warning(None, &[])
+        {
+            tracing::error!(target: "leasehold::db", name = %self.holder.lease().name(), "{text}");
         }
     }
 
     fn report_split_success(&self, dialect: Dialect) {
         let name = self.holder.lease().name();
         if dialect == Dialect::MySql {
-            tracing::warn!(
-                target: "leasehold::db",
-                %name,
-                "the database has committed in the middle of the work, as MySQL does at DDL and TRUNCATE; a crash would repeat that part"
-            );
-        } else {
-            tracing::error!(
-                target: "leasehold::db",
-                %name,
-                "the work has committed by itself, so a failure or a crash would repeat that part; do not commit inside the work"
-            );
+            if let Some(text) = Mistake::ImplicitCommit.warning(None, &[]) {
+                tracing::warn!(target: "leasehold::db", %name, "{text}");
+            }
+        } else if let Some(text) = Mistake::CommitInWork.warning(None, &[]) {
+            tracing::error!(target: "leasehold::db", %name, "{text}");
         }
     }
 

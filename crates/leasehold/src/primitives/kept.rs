@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use self::machine::{BlockId, KeptLocks, TransactionId};
 use crate::client::Client;
 use crate::lease::{Lease, check_all};
+use crate::mistakes::Mistake;
 
 thread_local! {
     /// The innermost transaction whose work is being polled on this thread.
@@ -177,14 +178,7 @@ impl Drop for Entered {
 
 /// Warns, once for each client, that a lock without `db` is kept.
 pub(crate) fn warn_of_kept(lease: &Lease) {
-    if !lease.client().has_warned_of_kept_lock.swap(true, Ordering::Relaxed) {
-        tracing::warn!(
-            target: "leasehold::db",
-            name = %lease.name(),
-            "a lock without db is kept until the transaction around it ends, but cannot refresh that transaction's snapshot \
-             or the objects that it has loaded; give the lock the same db, or take it outside the work"
-        );
-    }
+    warn_once(lease, Mistake::KeptWithoutDb, &[]);
 }
 
 /// Warns, once for each client, of a block inside `db` work whose exclusive lock the transaction cannot keep.
@@ -193,14 +187,15 @@ pub(crate) fn warn_unless_kept(leases: &[&Lease]) {
         return;
     }
     for lease in leases {
-        let is_released_early = !lease.is_lent() && lease.shared().mode() == LockMode::EXCLUSIVE;
-        if is_released_early && !lease.client().has_warned_of_early_release.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                target: "leasehold::db",
-                name = %lease.name(),
-                "this lock is released before the transaction around it commits, so its next holder may read old data; \
-                 take it outside the work, or use a plain lock with the same db"
-            );
+        if !lease.is_lent() && lease.shared().mode() == LockMode::EXCLUSIVE {
+            let advice = "take it outside the work, or use a plain lock with the same db";
+            warn_once(lease, Mistake::ReleasedBeforeCommit, &[("advice", advice)]);
         }
+    }
+}
+
+fn warn_once(lease: &Lease, mistake: Mistake, details: &[(&str, &str)]) {
+    if let Some(text) = mistake.warning(Some(lease.client().warned.place("anywhere")), details) {
+        tracing::warn!(target: "leasehold::db", name = %lease.name(), "{text}");
     }
 }

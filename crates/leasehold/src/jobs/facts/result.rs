@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use super::key::Fingerprint;
 use crate::markers;
+use crate::mistakes::Mistake;
 
 /// The maximum size of a result's JSON.
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
@@ -110,8 +111,10 @@ impl Stored {
     /// Like [`new`](Self::new), for the call with this lock name. It warns if later callers will get no result.
     pub(crate) fn of_call(name: &str, request: Request, value: Value) -> Self {
         let stored = Self { canonical: request.canonical, ..Self::new(request.fingerprint, value) };
-        if let Some(why) = stored.missing {
-            tracing::warn!(target: "leasehold::idempotent", %name, "later callers will get an error, because {why}");
+        if let Some(why) = stored.missing
+            && let Some(text) = Mistake::MissingResult.warning(None, &[("cause", &why.to_string())])
+        {
+            tracing::warn!(target: "leasehold::idempotent", %name, "{text}");
         }
         stored
     }

@@ -1,0 +1,64 @@
+//! Warnings of mistakes in the program. The binding logs their texts. Each worker warns once for each place.
+
+use leasehold::Result;
+use leasehold::bindings::IgnorePoison as _;
+use leasehold::bindings::mistakes::Mistake;
+use leasehold::bindings::mistakes::keys::{self, Finding, Function, Words};
+
+use crate::message::{Reply, Request};
+use crate::worker::{Handle, Worker};
+
+/// Takes a mistake's name, an optional place, and a list of details, each a name and a value. Replies with the text to
+/// log, which is empty if the place has had this warning.
+pub fn warning(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let name = request.text();
+    let Some(mistake) = Mistake::find(&name) else { unreachable!("there is no mistake {name}") };
+    let place = request.optional_text();
+    let details: Vec<_> = (0..request.number()).map(|_| (request.text(), request.text())).collect();
+    let details: Vec<_> = details.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let worker = Worker::current();
+    let text = mistake.warning(place.as_deref().map(|place| worker.warned.place(place)), &details);
+    Ok(Reply::done().text(&text.unwrap_or_default()))
+}
+
+/// Checks the parts of a key. The request and the reply are those of `check`. Unless the handle is 0, this also finds
+/// another function with the same key and handle, which is any number that stands for the client.
+pub fn check_key(client: Handle, request: Request<'_>) -> Result<Reply> {
+    Ok(check(request, |key, function, words| {
+        let mut findings = Vec::from_iter(keys::check_parts(key, function, words));
+        if client != 0 {
+            findings
+                .extend(Worker::current().recent_keys.lock().ignore_poison().check(client, key, function));
+        }
+        findings
+    }))
+}
+
+/// Checks a fingerprint. The request and the reply are those of `check`.
+pub fn check_fingerprint(_: Handle, request: Request<'_>) -> Result<Reply> {
+    Ok(check(request, |text, function, words| Vec::from_iter(keys::check_fingerprint(text, function, words))))
+}
+
+/// Lets any function use a key, with the handle that [`check_key`] was given.
+pub fn forget_key(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    Worker::current().recent_keys.lock().ignore_poison().forget(client, &request.text());
+    Ok(Reply::done())
+}
+
+/// Reads a text, the function's identity and label, the words for an absent value with spaces between them, and the
+/// optional form of an object. Replies with a list of what [`warning`] takes, so that the binding has to look for the
+/// caller's line only after a mistake.
+fn check(
+    mut request: Request<'_>,
+    find: impl FnOnce(&str, Function<'_>, Words<'_>) -> Vec<Finding>,
+) -> Reply {
+    let (text, identity, label) = (request.text(), request.text(), request.text());
+    let (absent, object) = (request.text(), request.optional_text());
+    let absent: Vec<_> = absent.split_whitespace().collect();
+    let function = Function { identity: &identity, label: &label };
+    let findings = find(&text, function, Words { absent: &absent, object: object.as_deref() });
+    Reply::done().list(findings, |reply, finding| {
+        let reply = reply.text(finding.mistake.name()).text(&finding.place);
+        reply.list(finding.details, |reply, (name, value)| reply.text(name).text(&value))
+    })
+}

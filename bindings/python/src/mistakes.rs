@@ -1,0 +1,109 @@
+//! Warnings of mistakes in the program. Python logs their texts.
+
+use std::sync::Mutex;
+
+use leasehold::bindings::IgnorePoison as _;
+use leasehold::bindings::mistakes::keys::{self, Argument, Finding, Function, Words};
+use leasehold::bindings::mistakes::{Mistake, Warned};
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyInt, PyString};
+
+const WORDS: Words<'_> = Words { absent: &["None"], object: None };
+
+static WARNED: Warned = Warned::new();
+
+/// A text that may have lone surrogates, as the name of a file can. A warning must not raise for those.
+pub(crate) struct Lossy(String);
+
+impl FromPyObject<'_, '_> for Lossy {
+    type Error = PyErr;
+
+    fn extract(text: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        Ok(Self(text.cast::<PyString>()?.to_string_lossy().into_owned()))
+    }
+}
+
+/// Returns the text to log for a mistake, unless the place has had it. Without a place, it warns every time.
+#[pyfunction]
+pub(crate) fn warning(
+    name: &str,
+    place: Option<Lossy>,
+    details: &Bound<'_, PyDict>,
+) -> PyResult<Option<String>> {
+    let mistake = Mistake::find(name).ok_or_else(|| PyValueError::new_err(format!("no mistake {name}")))?;
+    let mut texts: Vec<(Lossy, Lossy)> = Vec::new();
+    for (name, value) in details {
+        texts.push((name.extract()?, value.extract()?));
+    }
+    let details: Vec<_> = texts.iter().map(|(name, value)| (name.0.as_str(), value.0.as_str())).collect();
+    Ok(mistake.warning(place.as_ref().map(|place| WARNED.place(&place.0)), &details))
+}
+
+/// Lets each place have its warnings again.
+#[pyfunction]
+pub(crate) fn forget_warnings() {
+    WARNED.clear();
+}
+
+/// The latest keys of one client. Only threads that hold the GIL lock the mutex, so it is never locked at a fork.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct RecentKeys(Mutex<keys::RecentKeys>);
+
+#[pymethods]
+#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes what it has converted by value")]
+impl RecentKeys {
+    #[new]
+    fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Returns the texts to log for a decorator. `form` is equal for two decorators that compute the same keys.
+    fn declare(&self, form: Lossy, identity: Lossy, label: Lossy) -> Vec<String> {
+        let function = Function { identity: &identity.0, label: &label.0 };
+        warnings([self.check_sharing(&form.0, function)])
+    }
+
+    /// Returns the texts to log for the key of a call. `arguments` are those from which it was computed.
+    fn check(
+        &self,
+        key: Lossy,
+        identity: Lossy,
+        label: Lossy,
+        arguments: Vec<Bound<'_, PyAny>>,
+    ) -> Vec<String> {
+        let function = Function { identity: &identity.0, label: &label.0 };
+        let arguments: Vec<_> = arguments.iter().filter_map(argument).collect();
+        warnings([
+            self.check_sharing(&key.0, function),
+            keys::check_parts(&key.0, function, WORDS),
+            keys::check_arguments(&key.0, function, &arguments),
+        ])
+    }
+}
+
+impl RecentKeys {
+    fn check_sharing(&self, key: &str, function: Function<'_>) -> Option<Finding> {
+        self.0.lock().ignore_poison().check(0, key, function)
+    }
+}
+
+fn argument(value: &Bound<'_, PyAny>) -> Option<Argument> {
+    let number = if value.is_instance_of::<PyInt>() {
+        value.extract::<i64>().ok()
+    } else if value.is_instance_of::<PyString>() {
+        None
+    } else {
+        return None;
+    };
+    Some(Argument { text: value.str().ok()?.to_string_lossy().into_owned(), number })
+}
+
+fn warnings(findings: impl IntoIterator<Item = Option<Finding>>) -> Vec<String> {
+    let warning = |finding: Finding| {
+        let details: Vec<_> = finding.details.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        finding.mistake.warning(Some(WARNED.place(&finding.place)), &details)
+    };
+    findings.into_iter().flatten().filter_map(warning).collect()
+}

@@ -1,0 +1,3 @@
+//! The warnings of mistakes in a program, which every language shares.
+
+pub use crate::mistakes::{Mistake, Place, Warned, keys};
