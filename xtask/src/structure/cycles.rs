@@ -1,4 +1,4 @@
-//! Checks that there is no import cycle among the files of the engine, of the jobs, or of the Node.js package.
+//! Checks that there is no import cycle among the files of the engine, of the jobs, or of the Node.js or Python package.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,18 @@ use crate::sources::{self, Files};
 
 const LIBRARY: &str = "crates/leasehold/src/";
 const TYPESCRIPT: &str = "bindings/node/src/";
+const PYTHON: &str = "bindings/python/python/";
 
 /// The paths of the files that each file imports, by its path.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) fn check(files: &Files) -> Result<Vec<String>> {
-    let graphs = [rust_graph(files, "engine")?, rust_graph(files, "jobs")?, typescript_graph(files)];
+    let graphs = [
+        rust_graph(files, "engine")?,
+        rust_graph(files, "jobs")?,
+        typescript_graph(files),
+        python_graph(files),
+    ];
     let in_cycles = graphs.into_iter().flat_map(files_in_cycles);
     Ok(in_cycles.map(|file| format!("{file}: is part of an import cycle")).collect())
 }
@@ -71,6 +77,46 @@ fn resolve_typescript(importer: &str, specifier: &str) -> String {
     format!("{}.ts", parts.join("/"))
 }
 
+/// Returns the imports among the files of the Python package, including those under `TYPE_CHECKING` and in functions.
+fn python_graph(files: &Files) -> Graph {
+    // An imported name is a module, or else an item of the module before it.
+    let file_of = |name: &String| {
+        let parts: Vec<&str> = name.split('.').collect();
+        let modules = (1..=parts.len()).rev().map(|length| parts[..length].join("/"));
+        let mut candidates = modules
+            .flat_map(|module| [".py", ".pyi", "/__init__.py"].map(|end| format!("{PYTHON}{module}{end}")));
+        candidates.find(|file| files.contains_key(file))
+    };
+    let mut graph = Graph::new();
+    for (path, text) in files.iter().filter(|(path, _)| path.starts_with(PYTHON)) {
+        let names = python_imports(text);
+        graph.insert(path.clone(), names.iter().filter_map(file_of).filter(|other| other != path).collect());
+    }
+    graph
+}
+
+/// Returns the full name of everything that a Python file imports. The package has no relative imports.
+fn python_imports(text: &str) -> Vec<String> {
+    let mut imported = Vec::new();
+    // Every second part is a docstring, which may show a sample.
+    let mut lines = text.split(r#"""""#).step_by(2).flat_map(str::lines).map(str::trim);
+    while let Some(line) = lines.next() {
+        let (prefix, names) = match line.strip_prefix("from ").and_then(|rest| rest.split_once(" import ")) {
+            Some((module, names)) => (format!("{module}."), names),
+            None => (String::new(), line.strip_prefix("import ").unwrap_or_default()),
+        };
+        let names: Vec<&str> = if names == "(" {
+            lines.by_ref().take_while(|line| *line != ")").collect()
+        } else {
+            names.split(',').collect()
+        };
+        for name in names.iter().filter_map(|name| name.split_whitespace().next()) {
+            imported.push(format!("{prefix}{}", name.trim_end_matches(',')));
+        }
+    }
+    imported
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,5 +154,29 @@ mod tests {
             r#"type A = import("../a").A;"#,
         ];
         assert_eq!(closing.map(problems), [3; 4]);
+    }
+
+    #[test]
+    fn every_kind_of_import_closes_a_cycle_in_python() {
+        let problems = |last: &str| {
+            let files = sources::fixture(&[
+                (&format!("{PYTHON}leasehold/__init__.py"), "from leasehold.a import A"),
+                (&format!("{PYTHON}leasehold/a.py"), "from leasehold._db import (\n    b,\n)"),
+                (&format!("{PYTHON}leasehold/_db/b.py"), "from leasehold._db.c import C"),
+                (&format!("{PYTHON}leasehold/_db/c.py"), last),
+                (&format!("{PYTHON}leasehold/_native.pyi"), ""),
+            ]);
+            check(&files).unwrap().len()
+        };
+        let harmless = ["from leasehold import _native", "import a", "\"\"\"\nimport leasehold.a\n\"\"\""];
+        assert_eq!(harmless.map(problems), [0; 3]);
+        let closing = [
+            "from leasehold import _native, a as other",
+            "import leasehold.a",
+            "if TYPE_CHECKING:\n    from leasehold.a import A",
+            "def late():\n    from leasehold import a",
+        ];
+        assert_eq!(closing.map(problems), [3; 4]);
+        assert_eq!(problems("from leasehold import A"), 4);
     }
 }
