@@ -1,13 +1,13 @@
 //! An operation in progress. It advances only while the binding polls it, and is cancelled when it is dropped.
 
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold::bindings::IgnorePoison as _;
-use leasehold::bindings::poll_blocking;
+use leasehold::bindings::{Parker, poll_blocking};
 use leasehold::{Clock, Result};
 
 use crate::handles::{Table, new_handle};
@@ -25,48 +25,18 @@ struct Call {
     signal: Arc<Signal>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// A thread is polling it in [`block`].
-    Polling,
-    /// That thread is waiting.
-    Waiting,
-    /// It will be polled again, so further wake-ups need do nothing.
-    Woken,
-    /// The next wake-up goes to the worker's queue.
-    Forwarding,
-}
-
+/// Wakes the thread that waits in [`block`]. If there is none, the wake-up goes to the worker's queue.
 #[derive(Debug)]
 struct Signal {
     call: Handle,
     worker: Arc<Worker>,
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-impl Signal {
-    /// Returns whether it was woken in time. If not, the next wake-up is forwarded.
-    fn wait(&self, timeout: Duration) -> bool {
-        let mut state = self.state.lock().ignore_poison();
-        if *state == State::Polling {
-            *state = State::Waiting;
-        }
-        let waited = self.changed.wait_timeout_while(state, timeout, |it| *it == State::Waiting);
-        let mut state = waited.ignore_poison().0;
-        let woken = *state == State::Woken;
-        *state = if woken { State::Polling } else { State::Forwarding };
-        woken
-    }
+    parker: Parker,
 }
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        let previous = std::mem::replace(&mut *self.state.lock().ignore_poison(), State::Woken);
-        match previous {
-            State::Forwarding => self.worker.wake(self.call),
-            State::Waiting => self.changed.notify_one(),
-            State::Polling | State::Woken => {}
+        if !self.parker.unpark() {
+            self.worker.wake(self.call);
         }
     }
 }
@@ -98,12 +68,7 @@ pub(crate) fn start(future: impl Future<Output = Result<Reply>> + Send + 'static
 /// Creates a call.
 pub(crate) fn add(future: impl Future<Output = Result<Reply>> + Send + 'static) -> Handle {
     let call = new_handle();
-    let signal = Arc::new(Signal {
-        call,
-        worker: Worker::current(),
-        state: Mutex::new(State::Polling),
-        changed: Condvar::new(),
-    });
+    let signal = Arc::new(Signal { call, worker: Worker::current(), parker: Parker::default() });
     CALLS.insert(call, Arc::new(Call { future: Mutex::new(Some(future.boxed())), signal }));
     call
 }
@@ -115,14 +80,14 @@ fn pending() -> Result<Reply> {
 /// Polls without waiting. A call that has ended is reported as pending.
 pub fn poll(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
-    *call.signal.state.lock().ignore_poison() = State::Forwarding;
+    call.signal.parker.leave();
     call.poll(false).unwrap_or_else(pending)
 }
 
 /// Polls for a thread that does nothing else until the call ends. It also waits a little.
 pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
     let Some(call) = CALLS.read(call, Arc::clone) else { return pending() };
-    *call.signal.state.lock().ignore_poison() = State::Polling;
+    call.signal.parker.attend();
     let clock = Clock::system();
     let mut until = None;
     loop {
@@ -130,7 +95,7 @@ pub fn block(call: Handle, _: Request<'_>) -> Result<Reply> {
             return result;
         }
         let now = clock.now();
-        if !call.signal.wait(until.get_or_insert(now.after(NATIVE_WAIT)).since(now)) {
+        if !call.signal.parker.wait(until.get_or_insert(now.after(NATIVE_WAIT)).since(now)) {
             return pending();
         }
     }

@@ -1,13 +1,12 @@
 //! An operation in progress. It advances only while Python polls it, and is cancelled when it is dropped.
 
-use std::sync::{Arc, Condvar, Mutex};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use leasehold::bindings::IgnorePoison as _;
-use leasehold::bindings::poll_blocking;
+use leasehold::bindings::{Parker, poll_blocking};
 use pyo3::prelude::*;
 
 use crate::convert::{ToPython, to_exception};
@@ -55,6 +54,7 @@ impl Call {
             let slice = deadline.map_or(SLICE, |deadline| deadline.since(clock.now()).min(SLICE));
             let polled = py.detach(|| {
                 let slice_end = clock.now().after(slice);
+                parker.attend();
                 // An operation may be woken for each of its steps. Taking the GIL between them would stall other threads.
                 loop {
                     let polled = poll_blocking(future.as_mut(), &mut Context::from_waker(&waker));
@@ -90,41 +90,5 @@ impl Call {
 
     fn cancel(&self, py: Python<'_>) {
         drop(self.0.take(py));
-    }
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-enum ParkerState {
-    #[default]
-    Polling,
-    Waiting,
-    Woken,
-}
-
-#[derive(Debug, Default)]
-struct Parker {
-    state: Mutex<ParkerState>,
-    changed: Condvar,
-}
-
-impl Parker {
-    /// Returns whether it was woken in time.
-    fn wait(&self, timeout: Duration) -> bool {
-        let mut state = self.state.lock().ignore_poison();
-        if *state == ParkerState::Polling {
-            *state = ParkerState::Waiting;
-        }
-        let waited = self.changed.wait_timeout_while(state, timeout, |state| *state == ParkerState::Waiting);
-        std::mem::take(&mut *waited.ignore_poison().0) == ParkerState::Woken
-    }
-}
-
-impl Wake for Parker {
-    fn wake(self: Arc<Self>) {
-        let previous = std::mem::replace(&mut *self.state.lock().ignore_poison(), ParkerState::Woken);
-        // A notification is a system call, even if nobody waits for it.
-        if previous == ParkerState::Waiting {
-            self.changed.notify_one();
-        }
     }
 }

@@ -33,7 +33,7 @@ pub use self::connect::{connect_configured, create_schema, with_login, with_vari
 pub use self::election::{next_term, watch_stalls};
 pub use self::leases::view;
 pub use self::lock::{all_for_job, check_supported, for_job};
-pub use self::polling::poll_blocking;
+pub use self::polling::{Parker, poll_blocking};
 pub use self::shedlock::{shares_shedlock, shedlock_needs_utc};
 pub use self::target::Target;
 pub use crate::client::login::Login;
