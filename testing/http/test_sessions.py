@@ -9,25 +9,22 @@ terminal, on a new SQLite store.
 - A command may fail only if the page shows its output, or goes on with `$ echo $?`.
 """
 
-import contextlib
 import os
 import pty
 import re
 import select
-import signal
 import socket
-import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from bash import Bash
 from guide import DIRECTORY, blocks
 from support import Processes, until
 
 ROOT = DIRECTORY.parents[1]
-EXECUTABLE = Path(os.environ["LEASEHOLD_TEST_EXECUTABLE"])
 SHOWN_FILE = re.compile(r"cat (\S*(?:\.sh|\.toml|crontab))")
 STATUS = re.compile(r"\[status (\d+)\]\r\n")
 CLEAR_LINE = "\x1b[K"
@@ -83,9 +80,7 @@ class Shell:
     def __init__(self, processes: Processes) -> None:
         self.output = ""
         self.screen, terminal = pty.openpty()
-        environment = {
-            **processes.environment,
-            "PATH": os.pathsep.join([str(EXECUTABLE.parent), os.environ["PATH"]]),
+        variables = {
             "LEASEHOLD_STORE": processes.store,
             "TERM": "dumb",
             "NO_COLOR": "1",
@@ -93,16 +88,7 @@ class Shell:
             "LC_ALL": "C.UTF-8",
             "TZ": "UTC",
         }
-        self.process = subprocess.Popen(
-            ["bash"],
-            stdin=subprocess.PIPE,
-            stdout=terminal,
-            stderr=terminal,
-            cwd=processes.directory,
-            env=environment,
-            text=True,
-            start_new_session=True,
-        )
+        self.bash = Bash(processes, terminal, variables)
         os.close(terminal)
 
     def read(self) -> str:
@@ -118,8 +104,7 @@ class Shell:
         self.read()
         self.output = ""
         print("$", command)
-        script = f'(exit $last); {{\n{command}\n}} < /dev/null; last=$?; echo "[status $last]"'
-        print(script, file=self.process.stdin, flush=True)
+        self.bash.enter(command, before="(exit $last)", after='last=$?; echo "[status $last]"')
         return int(until(lambda: STATUS.search(self.read()))[1])
 
     def run(self, step: Step) -> int:
@@ -146,10 +131,8 @@ def shell(processes: Processes) -> Iterator[Shell]:
     if until_midnight < 300:
         time.sleep(until_midnight)
     shell = Shell(processes)
-    with shell.process:
-        yield shell
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(shell.process.pid, signal.SIGKILL)
+    yield shell
+    shell.bash.close()
     os.close(shell.screen)
 
 

@@ -1,17 +1,14 @@
 """Runs the tutorial and the set-up of the crontab guide as a reader does: block by block, in one shell."""
 
-import contextlib
-import os
 import re
-import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 import pytest
+from bash import Bash
 from guide import DIRECTORY, adapt
 from proxies import reserved_port
 from stores import own_store, url_of
@@ -19,7 +16,6 @@ from support import TIMEOUT, Processes, until
 
 SIMULATION, REAL_SET_UP = (DIRECTORY.parent / "tutorial.md").read_text().split("\n## On real servers\n")
 CRONTAB_CHECK, CRONTAB_SET_UP = (DIRECTORY / "cron.md").read_text().split("\n## Connect each host to Redis\n")
-EXECUTABLE = Path(os.environ["LEASEHOLD_TEST_EXECUTABLE"])
 ANY_PORT = {"leasehold serve": "leasehold serve --listen 127.0.0.1:0"}
 DONE = "[end of block]"
 
@@ -30,33 +26,19 @@ class Terminal:
     def __init__(self, processes: Processes) -> None:
         self.log = processes.directory / "terminal.log"
         self.block_start = 0
-        path = [EXECUTABLE.parent, Path(sys.executable).parent, os.environ["PATH"]]
-        environment = {
-            **processes.environment,
-            "PATH": os.pathsep.join(map(str, path)),
-            # A zone in which it is about noon, so that the day does not change during the test.
-            "TZ": f"Etc/GMT{time.gmtime().tm_hour - 12:+}",
-        }
+        # A zone in which it is about noon, so that the day does not change during the test.
+        zone = f"Etc/GMT{time.gmtime().tm_hour - 12:+}"
         with self.log.open("a") as log:
-            self.shell = subprocess.Popen(
-                ["bash", "-e"],
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=log,
-                cwd=processes.directory,
-                env=environment,
-                text=True,
-                start_new_session=True,
-            )
+            self.bash = Bash(processes, log.fileno(), {"TZ": zone}, "-e")
 
     def output(self) -> str:
         """Returns the output since the last block began."""
-        assert self.shell.poll() is None, "a command failed"
+        assert self.bash.process.poll() is None, "a command failed"
         return self.log.read_bytes()[self.block_start :].decode(errors="replace")
 
     def run(self, block: str) -> None:
         self.block_start = self.log.stat().st_size
-        print(f"{{\n{block}\n}} < /dev/null; echo '{DONE}'", file=self.shell.stdin, flush=True)
+        self.bash.enter(block, after=f"echo '{DONE}'")
         until(lambda: DONE in self.output())
 
     def expect(self, lines: str) -> None:
@@ -74,10 +56,8 @@ class Terminal:
 @pytest.fixture
 def terminal(processes: Processes) -> Iterator[Terminal]:
     terminal = Terminal(processes)
-    with terminal.shell:
-        yield terminal
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(terminal.shell.pid, signal.SIGKILL)
+    yield terminal
+    terminal.bash.close()
     # pytest shows this with a failure.
     print(terminal.log.read_text())
 
