@@ -10,7 +10,7 @@ use crate::config::LockSettings;
 use crate::config::period::{Zone, timestamp};
 use crate::history::digest;
 use crate::jobs::outcome::Skip;
-use crate::jobs::policy::{ConfigKeys, Rules};
+use crate::jobs::policy::ConfigKeys;
 use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::library::begin;
 use crate::jobs::run::requested::Requested;
@@ -92,10 +92,7 @@ impl Job {
         file: &LockSettings,
     ) -> Result<ControlFlow<Skip, JobRun>> {
         let mut lock = self.primary_lock(&spec, file)?;
-        // The marker of an idempotent call has a fixed key, which its user has not written.
-        if self.rules != Rules::Idempotent
-            && let Some(once) = &spec.settings().once
-        {
+        if let Some(once) = &spec.settings().once {
             if let Some(warning) = once.spec.lookalike_warning() {
                 tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
             }
