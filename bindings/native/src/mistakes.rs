@@ -52,8 +52,11 @@ fn check(
     mut request: Request<'_>,
     find: impl FnOnce(&str, Function<'_>, Words<'_>) -> Vec<Finding>,
 ) -> Reply {
-    let (text, identity, label) = (request.text(), request.text(), request.text());
-    let (absent, object) = (request.text(), request.optional_text());
+    let text = request.text();
+    let identity = request.text();
+    let label = request.text();
+    let absent = request.text();
+    let object = request.optional_text();
     let absent: Vec<_> = absent.split_whitespace().collect();
     let function = Function { identity: &identity, label: &label };
     let findings = find(&text, function, Words { absent: &absent, object: object.as_deref() });

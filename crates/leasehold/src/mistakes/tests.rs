@@ -117,7 +117,8 @@ fn two_functions_share_a_key_only_on_one_client_and_until_it_is_forgotten() {
     assert!(recent.check(1, "k", CHARGE).is_none());
     assert!(recent.check(1, "k", CHARGE).is_none());
     assert!(recent.check(2, "k", REFUND).is_none());
-    let (first, reversed) = (recent.check(1, "k", REFUND).unwrap(), recent.check(2, "k", CHARGE).unwrap());
+    let first = recent.check(1, "k", REFUND).unwrap();
+    let reversed = recent.check(2, "k", CHARGE).unwrap();
     assert_eq!(first.place, reversed.place);
     assert!(text(Some(first)).starts_with("charge and refund use the same key"));
     recent.forget(1, "k");
