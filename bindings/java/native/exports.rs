@@ -8,7 +8,9 @@ use jni::errors::ThrowRuntimeExAndDefault;
 use jni::objects::{JByteArray, JClass};
 use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
 use leasehold_native::operation::{self, Operation};
-use leasehold_native::{call, client, db, election, idempotent, job, lease, log, meter, password, schedule};
+use leasehold_native::{
+    call, client, db, election, idempotent, job, kept, lease, log, meter, parse, password, schedule,
+};
 
 use crate::{fence, sys};
 
@@ -96,6 +98,7 @@ export! {
     Java_io_leasehold_Native_endIdempotent => idempotent::end,
     Java_io_leasehold_Native_refuseReplay => idempotent::refuse_replay,
     Java_io_leasehold_Native_forgetIdempotent => idempotent::forget,
+    Java_io_leasehold_Native_isForever => parse::is_forever,
     Java_io_leasehold_Native_newTransaction => db::new,
     Java_io_leasehold_Native_newSweep => db::new_sweep,
     Java_io_leasehold_Native_startPhase => db::start,
@@ -111,6 +114,17 @@ export! {
     Java_io_leasehold_Native_keepLease => db::keep,
     Java_io_leasehold_Native_connectionWait => db::connection_wait,
     Java_io_leasehold_Native_refuseConnection => db::refuse_connection,
+    Java_io_leasehold_Native_newKeptLocks => kept::new,
+    Java_io_leasehold_Native_freeKeptLocks => kept::free,
+    Java_io_leasehold_Native_waitLimit => kept::wait_limit,
+    Java_io_leasehold_Native_enterBlock => kept::enter,
+    Java_io_leasehold_Native_blockAcquired => kept::acquired,
+    Java_io_leasehold_Native_adoptLease => kept::adopt,
+    Java_io_leasehold_Native_leasesOfBlock => kept::leases_of,
+    Java_io_leasehold_Native_keepBlock => kept::keep,
+    Java_io_leasehold_Native_forgetKeptLease => kept::forget,
+    Java_io_leasehold_Native_leaveBlock => kept::leave,
+    Java_io_leasehold_Native_endKeeping => kept::end,
     Java_io_leasehold_Native_campaign => election::campaign,
     Java_io_leasehold_Native_leader => election::leader,
     Java_io_leasehold_Native_checkTerm => election::check,

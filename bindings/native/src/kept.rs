@@ -34,12 +34,14 @@ fn read_transaction(request: &mut Request<'_>) -> TransactionId {
 
 /// Reads a client's handle, a lock as for an acquire, its wait, whether it joins, the transactions around it, and the
 /// numbers of its block, caller, scope and connection.
-fn read_request(request: &mut Request<'_>) -> Result<kept::Request> {
+fn read_request(request: &mut Request<'_>) -> kept::Request {
     let client = request.number();
     let lock = lease::read_description(request);
     let wait = Wait::of(request.duration(), request.flag());
     let around = (0..request.number()).map(|_| read_transaction(request)).collect();
-    Ok(kept::Request {
+    // A closed client or an invalid option fails the acquire, but not a block that borrows or has its lease.
+    let ttl = client::get(client).and_then(|client| lock.ttl(&client)).unwrap_or_default();
+    kept::Request {
         block: read_block(request),
         around,
         caller: read_id(request),
@@ -49,8 +51,8 @@ fn read_request(request: &mut Request<'_>) -> Result<kept::Request> {
         scope: read_id(request),
         connection: read_id(request),
         wait,
-        ttl: lock.ttl(&client::get(client)?)?,
-    })
+        ttl,
+    }
 }
 
 fn leases(ids: Vec<BlockId>) -> Reply {
@@ -71,7 +73,7 @@ pub fn free(kept: Handle, _: Request<'_>) -> Result<Reply> {
 /// Takes a block's request, and the time for which it has taken turns. Replies with `borrow`; with `acquire`, the names, the
 /// wait and whether to ask in the scope; or with `take_turns` and its limit. A refusal is an error.
 pub fn enter(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let block = read_request(&mut request)?;
+    let block = read_request(&mut request);
     let waited = request.duration().unwrap_or_default();
     match with(kept, |kept| kept.enter(&block, waited))? {
         Answer::Borrow => Ok(Reply::done().text("borrow")),
@@ -86,13 +88,20 @@ pub fn enter(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
 
 /// Takes a request as `enter` does, and replies with the limit of an acquire that does not enter.
 pub fn wait_limit(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let kept::Request { around, wait, ttl, .. } = read_request(&mut request)?;
+    let kept::Request { around, wait, ttl, .. } = read_request(&mut request);
     Ok(Reply::done().duration(with(kept, |kept| kept.wait_limit(&around, wait, ttl))?))
 }
 
 /// Takes a block that has got its lease.
 pub fn acquired(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
     with(kept, |kept| kept.acquired(read_block(&mut request)))?;
+    Ok(Reply::done())
+}
+
+/// Takes a request as `enter` does, for a block that has its lease already.
+pub fn adopt(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let block = read_request(&mut request);
+    with(kept, |kept| kept.adopt(&block))?;
     Ok(Reply::done())
 }
 

@@ -34,7 +34,7 @@ public class BusyException extends LeaseholdException {
         super(basics);
         holder = Holder.readOptional(details).orElse(null);
         cooldown = details.duration();
-        lockName = details.shortName();
+        lockName = details.namespace().removeFrom(details.text());
     }
 
     /** {@return the busy lock's name, without a namespace} It may be one that work in progress has asked for. */

@@ -16,17 +16,17 @@ final class Call {
 
     private final long handle;
     /** What an error leaves out of a lock's name. */
-    private final String namespace;
+    private final Namespace namespace;
 
     Call(Native.Function function, long target, Request request) {
         this(Native.invoke(function, target, request));
     }
 
     Call(Reply started) {
-        this(started, "");
+        this(started, Namespace.NONE);
     }
 
-    Call(Reply started, String namespace) {
+    Call(Reply started, Namespace namespace) {
         handle = started.number();
         this.namespace = namespace;
     }

@@ -6,48 +6,56 @@ import java.time.Duration;
 record CallOptions(
         String fingerprint,
         Duration waitFor,
-        Duration remember,
-        boolean isForever,
+        Remember remember,
         Duration ttl,
         String note,
         String canonical,
         String function) {
-    static final CallOptions DEFAULTS = new CallOptions(null, null, null, false, null, null, null, null);
+    static final CallOptions DEFAULTS = new CallOptions(null, null, new Remember.For(null), null, null, null, null);
+
+    /** How long a result is kept. */
+    sealed interface Remember {
+        record For(Duration time) implements Remember {
+        }
+
+        record Forever() implements Remember {
+        }
+    }
 
     CallOptions withFingerprint(String value) {
-        return new CallOptions(value, waitFor, remember, isForever, ttl, note, canonical, function);
+        return new CallOptions(value, waitFor, remember, ttl, note, canonical, function);
     }
 
     CallOptions withWait(Duration value) {
-        return new CallOptions(fingerprint, value, remember, isForever, ttl, note, canonical, function);
+        return new CallOptions(fingerprint, value, remember, ttl, note, canonical, function);
     }
 
     CallOptions withRemember(Duration value) {
-        return new CallOptions(fingerprint, waitFor, value, false, ttl, note, canonical, function);
+        return new CallOptions(fingerprint, waitFor, new Remember.For(value), ttl, note, canonical, function);
     }
 
     CallOptions withRememberForever() {
-        return new CallOptions(fingerprint, waitFor, null, true, ttl, note, canonical, function);
+        return new CallOptions(fingerprint, waitFor, new Remember.Forever(), ttl, note, canonical, function);
     }
 
     CallOptions withTtl(Duration value) {
-        return new CallOptions(fingerprint, waitFor, remember, isForever, value, note, canonical, function);
+        return new CallOptions(fingerprint, waitFor, remember, value, note, canonical, function);
     }
 
     CallOptions withNote(String value) {
-        return new CallOptions(fingerprint, waitFor, remember, isForever, ttl, value, canonical, function);
+        return new CallOptions(fingerprint, waitFor, remember, ttl, value, canonical, function);
     }
 
     CallOptions describedAs(String method, String content) {
-        return new CallOptions(fingerprint, waitFor, remember, isForever, ttl, note, content, method);
+        return new CallOptions(fingerprint, waitFor, remember, ttl, note, content, method);
     }
 
     Request write(Request request) {
         request.text(fingerprint).duration(waitFor);
-        if (isForever) {
-            request.text("FOREVER");
+        if (remember instanceof Remember.For limited) {
+            request.text("FOR").duration(limited.time());
         } else {
-            request.text("FOR").duration(remember);
+            request.text("FOREVER");
         }
         return request.duration(ttl).text(canonical).text(note);
     }

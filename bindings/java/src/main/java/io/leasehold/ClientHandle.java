@@ -5,12 +5,12 @@ import java.lang.ref.Reference;
 /** The means to use a client. The client, its locks and its jobs share one, and it is reclaimed with the last. */
 final class ClientHandle {
     private final long handle;
-    private final String namespace;
+    private final Namespace namespace;
     private final ClientState state;
 
     ClientHandle(long handle, Runnable onStop) {
         this.handle = handle;
-        namespace = Native.invoke(Native::namespace, handle).text();
+        namespace = new Namespace(Native.invoke(Native::namespace, handle).text());
         state = new ClientState(this, handle, onStop);
     }
 
@@ -18,13 +18,13 @@ final class ClientHandle {
         return state;
     }
 
-    String namespace() {
+    Namespace namespace() {
         return namespace;
     }
 
-    /** Returns a name with this client's namespace. */
-    String fullName(String name) {
-        return namespace.isEmpty() ? name : namespace + ":" + name;
+    /** Returns the number by which the engine knows this client. */
+    long id() {
+        return handle;
     }
 
     Reply invoke(Native.Function function, Request request) {

@@ -82,7 +82,7 @@ public final class DatabaseLock {
         return lock.<T, E>runUnder(granted, lease -> {
             try {
                 if (isJoined) {
-                    return new JoinedLock(enclosing, lock.client(), maxIdle, wait).run(lease, finishing);
+                    return new JoinedLock(enclosing, lock, maxIdle, wait).run(lease, finishing);
                 }
                 return commit(lease, wait, finishing);
             } catch (FailedResult failed) {
@@ -99,11 +99,12 @@ public final class DatabaseLock {
         List<Lease> parts = lease.parts();
         try (OwnTransaction own = OwnTransaction.borrow(source, new Transaction.Subject(parts.get(0), maxIdle, wait))) {
             own.open();
+            own.scope().setOwnLock(lock, lease);
             T value = own.<Lease, T, E>commit(lease, (held, connection) -> {
                 if (parts.size() == 1) {
                     return work.run(held, connection);
                 }
-                return new JoinedLock(WorkScope.working(), lock.client(), maxIdle, wait).run(held, work);
+                return new JoinedLock(WorkScope.working(), lock, maxIdle, wait).run(held, work);
             }, any -> null);
             lease.noteSettled();
             return value;

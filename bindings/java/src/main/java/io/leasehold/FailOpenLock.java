@@ -61,7 +61,7 @@ public final class FailOpenLock {
      */
     public <T, E extends Exception> T run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runHere(Mode.WAIT, null, work);
+        return runHere(null, work);
     }
 
     /**
@@ -79,7 +79,7 @@ public final class FailOpenLock {
      */
     public <T, E extends Exception> T run(Duration wait, Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runHere(Mode.WAIT, Arguments.duration(wait, "wait"), work);
+        return runHere(Arguments.duration(wait, "wait"), work);
     }
 
     /**
@@ -116,8 +116,8 @@ public final class FailOpenLock {
     public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
         lock.warnIfInWork();
-        Mode mode = LeaseLock.limited(Mode.WAIT);
-        return Runner.submit(executor, () -> runHere(mode, null, work));
+        Duration limit = lock.waitLimit(Mode.WAIT, null);
+        return Runner.submit(executor, () -> runHere(limit, work));
     }
 
     /**
@@ -250,9 +250,8 @@ public final class FailOpenLock {
         return Runner.async(() -> lock.startFailingOpen(Mode.WAIT, wait), reply -> runWith(read(reply), work));
     }
 
-    private <T, E extends Exception> T runHere(Mode mode, Duration wait, Work<T, E> work)
-            throws E, InterruptedException {
-        return runWith(take(mode, wait, Call::await), work);
+    private <T, E extends Exception> T runHere(Duration wait, Work<T, E> work) throws E, InterruptedException {
+        return runWith(take(Mode.WAIT, wait, Call::await), work);
     }
 
     private <T, E extends Exception> T runWith(Held held, Work<T, E> work) throws E, InterruptedException {

@@ -9,15 +9,15 @@ import java.util.Deque;
 /** The work of a lock with {@code db} in the transaction of enclosing work. A failure undoes only its changes. */
 final class JoinedLock {
     private final WorkScope scope;
-    private final ClientHandle client;
+    private final LeaseLock lock;
     private final Duration maxIdle;
     private final Duration wait;
     /** One for each part of the lease, with the latest first, because their savepoints are nested. */
     private final Deque<Transaction> open = new ArrayDeque<>();
 
-    JoinedLock(WorkScope scope, ClientHandle client, Duration maxIdle, Duration wait) {
+    JoinedLock(WorkScope scope, LeaseLock lock, Duration maxIdle, Duration wait) {
         this.scope = scope;
-        this.client = client;
+        this.lock = lock;
         this.maxIdle = maxIdle;
         this.wait = wait;
     }
@@ -28,7 +28,8 @@ final class JoinedLock {
             for (Lease part : lease.parts()) {
                 fence(part);
             }
-            scope.keep(client, lease);
+            scope.keep(lock, lease);
+            scope.takeOver(lease);
             WorkConnection lent = new WorkConnection(scope.connection());
             T value = work.run(lease, lent.view());
             FailedResult.throwIfFailure(value);

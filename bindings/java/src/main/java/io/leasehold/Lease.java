@@ -32,13 +32,13 @@ public final class Lease implements AutoCloseable {
     private final long handle;
     /** The engine's grants: this lease itself, unless it is made of leases that transactions keep. */
     private final List<Lease> parts;
-    /** Gives those back. It is {@code null} for a lease that the engine has granted. */
-    private final Runnable giveBack;
     private final AtomicBoolean isReleased = new AtomicBoolean();
     /** A loss that the release has found. The engine's own watch ends when the release begins. */
     private final CompletableFuture<LeaseLostException> lateLoss = new CompletableFuture<>();
     /** Set if the application must end this lease itself. */
     private volatile Grant grant;
+    /** Set if this lease is made of others, or if a transaction has been asked to keep it. */
+    private volatile KeptLocks.Block block;
     private volatile boolean hasDeadline;
     /** Whether a job releases this lease when its work has returned, and with which cooldown. */
     private volatile boolean isReleaseDeferred;
@@ -57,16 +57,15 @@ public final class Lease implements AutoCloseable {
         tokens = Collections.unmodifiableMap(read);
         fullNames = new HashMap<>();
         for (String name : read.keySet()) {
-            fullNames.put(name, reply.withNamespace(name));
+            fullNames.put(name, reply.namespace().addTo(name));
         }
         keys = read.entrySet().stream().map(it -> new LiveLeases.Key(it.getKey(), it.getValue())).toList();
         handle = reply.number();
         parts = List.of(this);
-        giveBack = null;
         HANDOFFS.incrementAndGet();
     }
 
-    private Lease(Map<String, Lease> byName, Runnable giveBack) {
+    private Lease(Map<String, Lease> byName, KeptLocks.Block block) {
         Map<String, Long> chosen = new LinkedHashMap<>();
         byName.forEach((name, part) -> chosen.put(name, part.tokens.get(name)));
         tokens = Collections.unmodifiableMap(chosen);
@@ -75,12 +74,16 @@ public final class Lease implements AutoCloseable {
         keys = List.of();
         parts = byName.values().stream().distinct().toList();
         handle = parts.get(0).handle;
-        this.giveBack = giveBack;
+        this.block = block;
     }
 
-    /** Returns a lease for some names of other leases. Its release releases those, and then calls {@code giveBack}. */
-    static Lease madeOf(Map<String, Lease> byName, Runnable giveBack) {
-        return new Lease(byName, giveBack);
+    /** Returns a lease for some names of other leases. Its release releases those, and then leaves the block. */
+    static Lease madeOf(List<String> names, List<Lease> parts, KeptLocks.Block block) {
+        Map<String, Lease> byName = new TreeMap<>();
+        for (Lease part : parts) {
+            names.stream().filter(part.tokens::containsKey).forEach(name -> byName.put(name, part));
+        }
+        return new Lease(byName, block);
     }
 
     /**
@@ -218,7 +221,7 @@ public final class Lease implements AutoCloseable {
 
     /** Like {@link #onLost}. Returns what ends the watch, so that the release wakes no other thread. */
     Runnable watch(Consumer<? super LeaseLostException> callback) {
-        if (giveBack != null) {
+        if (isMadeOfOthers()) {
             AtomicBoolean isTold = new AtomicBoolean();
             List<Runnable> ends = parts.stream().map(part -> part.watch(lost -> {
                 if (!isTold.getAndSet(true)) {
@@ -255,7 +258,7 @@ public final class Lease implements AutoCloseable {
      */
     public void releaseWithCooldown(Duration cooldown) {
         Arguments.duration(cooldown, "cooldown");
-        if (giveBack != null) {
+        if (isMadeOfOthers()) {
             releaseParts(cooldown);
         } else if (isKept) {
             if (!cooldown.isZero()) {
@@ -269,7 +272,7 @@ public final class Lease implements AutoCloseable {
 
     /** {@return a future of <code>release()</code>} Cancelling it does not stop the release. */
     public CompletableFuture<Void> releaseAsync() {
-        if (giveBack != null || isKept) {
+        if (isMadeOfOthers() || isKept) {
             try {
                 release();
                 return CompletableFuture.completedFuture(null);
@@ -327,17 +330,24 @@ public final class Lease implements AutoCloseable {
         return isReleased.get();
     }
 
-    boolean isKept() {
-        return isKept;
+    KeptLocks.Block block() {
+        return block;
     }
 
-    /** Makes the public methods leave the release to a transaction, which calls {@link #releaseKept}. */
+    void setBlock(KeptLocks.Block block) {
+        this.block = block;
+    }
+
+    /** Makes the public methods leave the release to a transaction, which calls {@link #releaseIfKept}. */
     void noteKept() {
         isKept = true;
     }
 
     /** Releases after the transaction has ended. A loss that matters has already stopped its commit. */
-    void releaseKept() {
+    void releaseIfKept() {
+        if (!isKept) {
+            return;
+        }
         Duration cooldown = deferredCooldown == null ? Duration.ZERO : deferredCooldown;
         isKept = false;
         try {
@@ -360,7 +370,7 @@ public final class Lease implements AutoCloseable {
 
     /** Leaves it to the application to end this lease. {@code acquirer} is {@code null} for the result of a future. */
     Lease watched(ClientState client, Thread acquirer) {
-        if (giveBack == null) {
+        if (!isMadeOfOthers()) {
             grant = Grant.of(client, this, acquirer);
         }
         return this;
@@ -378,7 +388,7 @@ public final class Lease implements AutoCloseable {
 
     /** Turns a write lease into a read lease. One that a transaction keeps stays exclusive. */
     void downgrade() {
-        if (giveBack != null || isKept) {
+        if (isMadeOfOthers() || isKept) {
             return;
         }
         HANDOFFS.incrementAndGet();
@@ -397,6 +407,9 @@ public final class Lease implements AutoCloseable {
         isReleaseDeferred = false;
         isReleased.set(true);
         stopWatching();
+        if (block != null) {
+            block.leave();
+        }
         return new Call(function, handle, request);
     }
 
@@ -436,6 +449,10 @@ public final class Lease implements AutoCloseable {
         return hasCommitted ? new LeaseLostAfterCommitException(name(), lost) : lost;
     }
 
+    private boolean isMadeOfOthers() {
+        return parts.get(0) != this;
+    }
+
     private void noteLoss(Throwable error) {
         if (error instanceof LeaseLostException lost && lost.reason() != LeaseLostException.Reason.RELEASED) {
             lateLoss.complete(lost);
@@ -471,7 +488,7 @@ public final class Lease implements AutoCloseable {
                 failure = error;
             }
         }
-        giveBack.run();
+        block.leave();
         if (failure != null && !isSettled) {
             throw failure;
         }

@@ -65,7 +65,7 @@ public final class LeaseLock {
     enum Mode {
         WAIT,
         TRY,
-        /** Like {@link #WAIT}, with a default limit of two TTLs. */
+        /** Like {@link #WAIT}, for a lock that joins an open transaction. */
         JOINED
     }
 
@@ -183,7 +183,7 @@ public final class LeaseLock {
      */
     public <T, E extends Exception> T run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runHere(Mode.WAIT, null, work);
+        return runHere(null, work);
     }
 
     /**
@@ -206,7 +206,7 @@ public final class LeaseLock {
      */
     public <T, E extends Exception> T run(Duration wait, Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runHere(Mode.WAIT, Arguments.duration(wait, "wait"), work);
+        return runHere(Arguments.duration(wait, "wait"), work);
     }
 
     /**
@@ -247,8 +247,8 @@ public final class LeaseLock {
     public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
         warnIfInWork();
-        Mode mode = limited(Mode.WAIT);
-        return Runner.submit(executor, () -> runHere(mode, null, work));
+        Duration limit = waitLimit(Mode.WAIT, null);
+        return Runner.submit(executor, () -> runHere(limit, work));
     }
 
     /**
@@ -411,9 +411,8 @@ public final class LeaseLock {
         return !target.kind().equals("read") && !target.kind().equals("semaphore");
     }
 
-    private <T, E extends Exception> T runHere(Mode mode, Duration wait, Work<T, E> work)
-            throws E, InterruptedException {
-        return runBlock(take(mode, wait, Call::await), work);
+    private <T, E extends Exception> T runHere(Duration wait, Work<T, E> work) throws E, InterruptedException {
+        return runBlock(take(Mode.WAIT, wait, Call::await), work);
     }
 
     /** Like {@link #runUnder}, but a transaction whose work this thread is doing takes over the lease. */
@@ -422,6 +421,7 @@ public final class LeaseLock {
             return runUnder(granted, work);
         }
         return this.<T, E>runUnder(granted, lease -> {
+            beginInWork(lease);
             try {
                 return Runner.finished(work.run(lease), lease);
             } finally {
@@ -431,13 +431,21 @@ public final class LeaseLock {
         });
     }
 
+    /** Begins a block that will end with {@link #keepInWork}. Until then, its holder may still release the lease. */
+    void beginInWork(Lease lease) {
+        WorkScope scope = WorkScope.working();
+        if (scope != null) {
+            scope.keep(this, lease);
+        }
+    }
+
     /** Leaves the release to the transaction whose work this thread is doing. Returns whether that is possible. */
     boolean keepInWork(Lease lease) {
         WorkScope scope = WorkScope.working();
-        if (scope == null || !isExclusive() || lease.isReleased()) {
+        if (scope == null || lease.isReleased() || !scope.keep(this, lease)) {
             return false;
         }
-        scope.keepPlain(client, lease);
+        scope.takeOverPlain(lease);
         return true;
     }
 
@@ -469,53 +477,25 @@ public final class LeaseLock {
         return new LeaseLock(client, target, changed);
     }
 
+    LeaseLock withNames(List<String> names) {
+        return new LeaseLock(client, new Target(target.kind(), names, target.permits()), options);
+    }
+
     ClientHandle client() {
         return client;
     }
 
     /** Acquires on this thread, or returns {@code null} if a try fails. Its transactions lend the names they keep. */
     <E extends Exception> Lease take(Mode mode, Duration wait, Waiter<E> waiter) throws E {
-        if (WorkScope.open().isEmpty() || target.kind().equals("semaphore")) {
+        if (WorkScope.open().isEmpty()) {
             return read(waiter.await(start(mode, wait)));
         }
-        Loan loan = new Loan(client, target.names());
-        if (loan.isEmpty()) {
-            return read(waiter.await(start(mode, wait)));
-        }
-        Lease lease = null;
-        try {
-            loan.check();
-            if (loan.missing().isEmpty()) {
-                lease = loan.complete(null);
-            } else {
-                LeaseLock rest = new LeaseLock(client, new Target(target.kind(), loan.missing(), 0), options);
-                Lease granted = read(waiter.await(rest.start(mode, wait)));
-                lease = granted == null ? null : loan.complete(granted);
-            }
-            return lease;
-        } finally {
-            if (lease == null) {
-                loan.giveBack();
-            }
-        }
+        return WorkScope.keptLocks().<E>take(this, mode, rest -> read(waiter.await(rest.start(mode, wait))));
     }
 
-    /** Returns the lease of a lock with one name if a transaction of this thread lends it, or else {@code null}. */
+    /** Returns the lease if the transactions of this thread lend all of its names, or else {@code null}. */
     Lease borrowKept() {
-        if (target.kind().equals("semaphore")) {
-            return null;
-        }
-        Loan loan = new Loan(client, target.names());
-        if (loan.isEmpty()) {
-            return null;
-        }
-        try {
-            loan.check();
-        } catch (LeaseLostException lost) {
-            loan.giveBack();
-            throw lost;
-        }
-        return loan.complete(null);
+        return WorkScope.open().isEmpty() ? null : WorkScope.keptLocks().take(this, Mode.TRY, rest -> null);
     }
 
     Call start(Mode mode, Duration wait) {
@@ -527,16 +507,21 @@ public final class LeaseLock {
     }
 
     private Call start(Mode mode, Duration wait, boolean failsOpen) {
-        Request request = new Request().number(target.names().size());
-        target.names().forEach(request::text);
-        options.write(request.text(target.kind()).number(target.permits()));
-        request.text(limited(mode).name()).duration(wait).flag(failsOpen).number(NO_SCOPE);
+        Request request = describe(new Request());
+        request.text(mode.name()).duration(waitLimit(mode, wait)).flag(failsOpen).number(NO_SCOPE);
         return client.call(Native::acquire, request);
     }
 
-    /** Two transactions may each keep a lease that the other waits for, and the database cannot see that. */
-    static Mode limited(Mode mode) {
-        return mode == Mode.WAIT && WorkScope.keepsAnyLease() ? Mode.JOINED : mode;
+    /** Writes this lock for {@code read_description} in {@code lease.rs}. */
+    Request describe(Request request) {
+        request.number(target.names().size());
+        target.names().forEach(request::text);
+        return options.write(request.text(target.kind()).number(target.permits()));
+    }
+
+    /** Returns the limit of a wait, or {@code null}. The transactions of this thread may set one. */
+    Duration waitLimit(Mode mode, Duration wait) {
+        return WorkScope.open().isEmpty() ? wait : WorkScope.keptLocks().waitLimit(this, mode, wait);
     }
 
     void warnIfInWork() {

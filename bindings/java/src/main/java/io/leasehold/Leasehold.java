@@ -71,7 +71,7 @@ public final class Leasehold implements AutoCloseable {
 
     /** {@return the namespace of every lock name, or empty text} */
     public String namespace() {
-        return handle.namespace();
+        return handle.namespace().name();
     }
 
     /** {@return whether the store's URL has <code>layout=shedlock</code>} */

@@ -117,6 +117,8 @@ final class Native {
 
     static native byte[] forgetIdempotent(long handle, byte[] request);
 
+    static native byte[] isForever(long handle, byte[] request);
+
     static native byte[] campaign(long handle, byte[] request);
 
     static native byte[] leader(long handle, byte[] request);
@@ -154,6 +156,28 @@ final class Native {
     static native byte[] endTransaction(long handle, byte[] request);
 
     static native byte[] databaseSql(long handle, byte[] request);
+
+    static native byte[] newKeptLocks(long handle, byte[] request);
+
+    static native byte[] freeKeptLocks(long handle, byte[] request);
+
+    static native byte[] waitLimit(long handle, byte[] request);
+
+    static native byte[] enterBlock(long handle, byte[] request);
+
+    static native byte[] blockAcquired(long handle, byte[] request);
+
+    static native byte[] adoptLease(long handle, byte[] request);
+
+    static native byte[] leasesOfBlock(long handle, byte[] request);
+
+    static native byte[] keepBlock(long handle, byte[] request);
+
+    static native byte[] forgetKeptLease(long handle, byte[] request);
+
+    static native byte[] leaveBlock(long handle, byte[] request);
+
+    static native byte[] endKeeping(long handle, byte[] request);
 
     static native byte[] poll(long handle, byte[] request);
 

@@ -73,6 +73,10 @@ final class OwnTransaction implements AutoCloseable {
         }
     }
 
+    WorkScope scope() {
+        return scope;
+    }
+
     Transaction.Step open() throws SQLException {
         scope.claim(lease);
         return transaction.run(Transaction.Phase.OPEN);

@@ -15,13 +15,13 @@ final class Reply {
 
     private final ByteBuffer bytes;
     private final byte status;
-    private final String namespace;
+    private final Namespace namespace;
 
     Reply(byte[] reply) {
-        this(reply, "");
+        this(reply, Namespace.NONE);
     }
 
-    Reply(byte[] reply, String namespace) {
+    Reply(byte[] reply, Namespace namespace) {
         this.namespace = namespace;
         bytes = ByteBuffer.wrap(reply);
         status = bytes.get();
@@ -62,15 +62,9 @@ final class Reply {
         return new String(text, StandardCharsets.UTF_8);
     }
 
-    /** Returns a lock's name with the client's namespace. */
-    String withNamespace(String name) {
-        return namespace.isEmpty() ? name : namespace + ":" + name;
-    }
-
-    /** Reads a lock's full name, and returns it without the client's namespace. */
-    String shortName() {
-        String name = text();
-        return !namespace.isEmpty() && name.startsWith(namespace + ":") ? name.substring(namespace.length() + 1) : name;
+    /** Returns the namespace of the client that has made the call. */
+    Namespace namespace() {
+        return namespace;
     }
 
     <T> List<T> list(Function<Reply, T> read) {

@@ -21,7 +21,7 @@ public final class Schedule implements AutoCloseable {
     static final Duration INTERRUPT_WAIT = Duration.ofSeconds(3);
 
     private final String name;
-    private final String namespace;
+    private final Namespace namespace;
     private final long handle;
     private final Job.Work<?, ? extends Exception> work;
     /** Passes a failure on, and returns whether its stack trace is then somebody else's to log. */

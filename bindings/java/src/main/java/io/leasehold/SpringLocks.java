@@ -43,7 +43,7 @@ public final class SpringLocks {
      * @return whether they overlap
      */
     public static boolean overlaps(LeaseLock lock, Lease lease) {
-        return lock.names().stream().map(lock.client()::fullName).anyMatch(lease::hasFullName);
+        return lock.names().stream().map(lock.client().namespace()::addTo).anyMatch(lease::hasFullName);
     }
 
     /**

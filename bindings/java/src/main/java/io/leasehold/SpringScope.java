@@ -32,6 +32,16 @@ public final class SpringScope {
     }
 
     /**
+     * Begins the work of a lock that will end with {@link #keep} or {@link #lend}.
+     *
+     * @param lock the lock
+     * @param lease its lease
+     */
+    public static void begin(LeaseLock lock, Lease lease) {
+        lock.beginInWork(lease);
+    }
+
+    /**
      * Leaves the release of a lock without {@code db} to the transaction whose work this thread is doing.
      *
      * @param lock the lock
@@ -40,6 +50,19 @@ public final class SpringScope {
      */
     public static boolean keep(LeaseLock lock, Lease lease) {
         return lock.keepInWork(lease);
+    }
+
+    /**
+     * Lets later locks borrow the lease of a lock with {@code db}, whose work in Spring's current transaction is over.
+     *
+     * @param lock the lock
+     * @param lease its lease, which the caller closes after the transaction
+     */
+    public static void lend(LeaseLock lock, Lease lease) {
+        WorkScope current = WorkScope.ofSpring();
+        if (current != null && !lease.isReleased() && current.keep(lock, lease)) {
+            lease.block().leave();
+        }
     }
 
     /**

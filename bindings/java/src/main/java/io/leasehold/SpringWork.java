@@ -149,6 +149,17 @@ public final class SpringWork {
     }
 
     /**
+     * Returns whether the text of the option {@code remember} stands for no limit.
+     *
+     * @param text the text
+     * @return whether it does
+     */
+    public static boolean isForever(String text) {
+        NativeLibrary.load();
+        return Native.invoke(Native::isForever, Native.NO_HANDLE, new Request().text(text)).flag();
+    }
+
+    /**
      * Adds what only the starter knows to a call.
      *
      * @param call the call
@@ -178,7 +189,7 @@ public final class SpringWork {
      * @return the key
      */
     public static String fullKey(IdempotentCall call) {
-        return call.client().fullName(call.key());
+        return call.client().namespace().addTo(call.key());
     }
 
     /**

@@ -7,6 +7,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
 import javax.sql.DataSource;
 
 /**
@@ -16,16 +17,22 @@ import javax.sql.DataSource;
 final class WorkScope {
     private static final ThreadLocal<List<WorkScope>> OPEN = new ThreadLocal<>();
     private static final ThreadLocal<WorkScope> WORKING = new ThreadLocal<>();
+    private static final AtomicLong LAST_ID = new AtomicLong();
 
+    private final long id = LAST_ID.incrementAndGet();
     /** It is {@code null} if Spring does not show where the connection is from. */
     private final DataSource source;
     private final Connection connection;
     private final boolean isSprings;
-    private final KeptLeases kept = new KeptLeases();
     /** The leases whose loss must stop the commit. An enclosing transaction may keep some of them. */
     private final Set<Lease> watched = new HashSet<>();
     /** The leases whose fences or rows this transaction has locked. */
     private final Set<Lease> claimed = new HashSet<>();
+    /** It is {@code null} until this thread takes a lock while the transaction is open. */
+    private KeptLocks kept;
+    /** The lock that has begun this transaction, and its lease. They are {@code null} for other work. */
+    private LeaseLock ownLock;
+    private Lease ownLease;
     private Transaction outermostWork;
     private boolean isSuspended;
     private boolean isSpoiled;
@@ -60,21 +67,33 @@ final class WorkScope {
         return scope == null || scope.isSuspended || scope.isEnding ? null : scope;
     }
 
+    /** Returns Spring's current transaction, or {@code null} if that has had no work with {@code db}. */
+    static WorkScope ofSpring() {
+        return open().stream().filter(scope -> scope.isSprings && !scope.isSuspended).findFirst().orElse(null);
+    }
+
     /** Returns whether this thread is inside any work, even that of a suspended transaction. */
     static boolean isInsideWork() {
         return WORKING.get() != null;
     }
 
-    static boolean keepsAnyLease() {
-        return open().stream().anyMatch(scope -> !scope.kept.isEmpty());
+    /** Returns the machine that this thread's open transactions share. There must be such a transaction. */
+    static KeptLocks keptLocks() {
+        List<WorkScope> open = open();
+        KeptLocks shared = open.stream().map(scope -> scope.kept).filter(Objects::nonNull).findFirst()
+                .orElseGet(KeptLocks::new);
+        for (int index = 0; index < open.size(); index++) {
+            open.get(index).join(shared, open.subList(0, index));
+        }
+        return shared;
+    }
+
+    long id() {
+        return id;
     }
 
     Connection connection() {
         return connection;
-    }
-
-    KeptLeases kept() {
-        return kept;
     }
 
     boolean isOf(DataSource other) {
@@ -103,24 +122,34 @@ final class WorkScope {
         };
     }
 
-    /** Takes over the lease of a lock with {@code db}, until the transaction ends. */
-    void keep(ClientHandle client, Lease lease) {
-        for (Lease part : lease.parts()) {
-            watched.add(part);
-            if (!part.isKept()) {
-                kept.add(client, part);
-            }
-        }
+    /** Notes the lock that has begun this transaction, so that its work can join that lock again. */
+    void setOwnLock(LeaseLock lock, Lease lease) {
+        ownLock = lock;
+        ownLease = lease;
     }
 
-    /** Like {@link #keep}, for a lock without {@code db} whose block ends inside the work. */
-    void keepPlain(ClientHandle client, Lease lease) {
+    /** Asks that a lease last until this transaction ends, and returns whether it will. */
+    boolean keep(LeaseLock lock, Lease lease) {
+        return keptLocks().keep(lock, lease, this);
+    }
+
+    /** Takes a {@linkplain #keep kept} lease from its holder, who then cannot release it. Later locks may borrow it. */
+    void takeOver(Lease lease) {
+        for (Lease part : lease.parts()) {
+            watched.add(part);
+            part.noteKept();
+        }
+        lease.block().leave();
+    }
+
+    /** Like {@link #takeOver}, for a lock without {@code db} whose block ends inside the work. */
+    void takeOverPlain(Lease lease) {
         for (Lease part : lease.parts()) {
             if (!claimed.contains(part)) {
                 outermostWork.keep(part);
             }
         }
-        keep(client, lease);
+        takeOver(lease);
     }
 
     /** Notes that the failed work of a joined lock could not be undone. */
@@ -163,7 +192,26 @@ final class WorkScope {
         if (open != null && open.remove(this) && open.isEmpty()) {
             OPEN.remove();
         }
-        kept.end();
+        if (kept == null) {
+            return;
+        }
+        if (ownLease != null && ownLease.block() != null) {
+            ownLease.block().leave();
+        }
+        kept.end(this);
+        kept = null;
+    }
+
+    private void join(KeptLocks shared, List<WorkScope> around) {
+        if (kept != null) {
+            return;
+        }
+        kept = shared;
+        shared.begin();
+        if (ownLease != null && !ownLease.isReleased()) {
+            shared.adopt(ownLock, LeaseLock.Mode.JOINED, ownLease, around);
+            shared.keep(ownLock, ownLease, this);
+        }
     }
 
     private boolean isSameDatabase(Connection other) throws SQLException {

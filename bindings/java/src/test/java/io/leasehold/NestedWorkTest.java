@@ -140,6 +140,114 @@ class NestedWorkTest extends WithClients {
         }
     }
 
+    @Test
+    void theWaitIsLimitedInsideTheBlockOfAKeptLock() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite"); Lease busy = other.lock("b").acquire()) {
+            LeaseLock wanted = client.lock(busy.name()).ttl(Duration.ofMillis(200));
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> client.lock("a").run(held -> {
+                assertThatThrownBy(wanted::acquire).isInstanceOf(TimedOutException.class);
+                assertThatThrownBy(wanted.failOpen()::acquire).isInstanceOf(TimedOutException.class);
+                assertThatThrownBy(wanted.acquireAsync()::join).hasCauseInstanceOf(TimedOutException.class);
+                assertThatThrownBy(wanted.runAsync(Lease::name, task -> new Thread(task).start())::join)
+                        .hasCauseInstanceOf(TimedOutException.class);
+                return null;
+            }));
+            assertThat(isFree("a")).isTrue();
+        }
+    }
+
+    @Test
+    void aLeaseThatItsBlockReleasesIsNotKept() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                client.lock("a").run(Lease::check);
+                for (LeaseLock lock : List.of(client.lock("b"), client.lockAll("a", "b"))) {
+                    lock.run(held -> {
+                        held.release();
+                        assertThat(List.of("a", "b")).filteredOn(this::isFree).containsExactly("b");
+                        client.lock("b").acquire().close();
+                        return null;
+                    });
+                }
+                return Ledger.book(connection);
+            });
+            assertThat(List.of("a", "b")).allMatch(this::isFree);
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @Test
+    void aJoinedLockLendsItsLeaseInsideItsBlock() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            DataSource pool = ledger.source();
+            LeaseLock both = client.lockAll("a", "b");
+            client.idempotent("pay").in(pool).run((lease, connection) -> client.lock("a").in(pool).run((a, first) -> {
+                assertThat(client.lock("a").run(Lease::token)).isEqualTo(a.token());
+                return both.in(pool).run((held, second) -> client.lock("b").run(b -> Ledger.book(second)));
+            }));
+            assertThat(List.of("a", "b")).allMatch(this::isFree);
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @Test
+    void theLockThatHasBegunATransactionCanJoinIt() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            DatabaseLock lock = client.lock("a").in(ledger.source());
+            lock.run((lease, connection) -> {
+                lock.run(BOOK);
+                assertThat(isFree("a")).isFalse();
+                return lease.check();
+            });
+            assertThat(isFree("a")).isTrue();
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @Test
+    void aKeptLockCanFenceAnotherDatabase() throws Exception {
+        try (Ledger first = new Ledger("sqlite"); Ledger second = new Ledger("sqlite")) {
+            client.idempotent("pay").in(first.source()).run((lease, connection) -> {
+                client.lock("a").in(first.source()).run(BOOK);
+                client.lockAll("a", "b").in(second.source()).run(BOOK);
+                assertThat(List.of("a", "b")).filteredOn(this::isFree).containsExactly("b");
+                return null;
+            });
+            assertThat(isFree("a")).isTrue();
+            assertThat(List.of(first.effects(), second.effects())).containsOnly(1L);
+        }
+    }
+
+    @Test
+    void anotherThreadCanCloseABorrowedLeaseAfterTheTransaction() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            Lease borrowed = client.lock("outer").in(ledger.source()).run((lease, connection) -> {
+                client.lock("a").run(Lease::check);
+                return client.lock("a").acquire();
+            });
+            assertThat(isFree("a")).isFalse();
+            Await.result(Await.inThread(() -> borrowed.releaseAsync().join()));
+            assertThat(isFree("a")).isTrue();
+        }
+    }
+
+    @Test
+    void workCanTakeAKeptLockAgainAfterItsClientIsClosed() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            Leasehold closing = Leasehold.connect(url);
+            LeaseLock lock = closing.lock("a");
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                lock.run(held -> {
+                    closing.close();
+                    return null;
+                });
+                return lock.run(held -> Ledger.book(connection));
+            });
+            assertThat(isFree("a")).isTrue();
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
     @ParameterizedTest
     @MethodSource("io.leasehold.support.Ledger#kinds")
     void aLockWithTheSameDatabaseJoins(String kind) throws Exception {

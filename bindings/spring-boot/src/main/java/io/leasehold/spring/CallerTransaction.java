@@ -20,6 +20,7 @@ final class CallerTransaction {
     private Phase phase = Phase.BEFORE_BODY;
     private boolean isSuspended;
     private boolean isJoined;
+    private Runnable onJoin = () -> { };
 
     private enum Phase { BEFORE_BODY, IN_BODY, AFTER_BODY }
 
@@ -84,6 +85,9 @@ final class CallerTransaction {
             return body.proceed();
         }
         caller.isJoined |= !caller.isSuspended || caller.isAnyResourceBound();
+        if (caller.isJoined) {
+            caller.onJoin.run();
+        }
         caller.phase = Phase.IN_BODY;
         try {
             return body.proceed();
@@ -106,6 +110,11 @@ final class CallerTransaction {
 
     boolean isJoined() {
         return isJoined;
+    }
+
+    /** Calls back before the method's own code, if that runs in the caller's transaction. */
+    void onJoin(Runnable callback) {
+        onJoin = callback;
     }
 
     /** The transaction of another manager suspends the caller's, but can still write through its connection. */

@@ -61,7 +61,7 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
     }
 
     private static UnaryOperator<IdempotentCall> readRemember(String text, boolean hasDb) {
-        if (text.strip().equalsIgnoreCase("forever")) {
+        if (!text.isBlank() && SpringWork.isForever(text)) {
             if (!hasDb) {
                 throw new IllegalArgumentException("remember = \"forever\" needs db = true.");
             }

@@ -85,6 +85,7 @@ final class LockedCall {
         return holding == null ? request.skippedValue() : runThen(holding, entered.getHoldCount() == 1, lease -> {
             if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
                 Transactions.holdUntilEnd(request.use(), lease, entered::unlock);
+                lendIfJoined(lease);
                 lease.check();
             } else {
                 entered.unlock();
@@ -97,11 +98,27 @@ final class LockedCall {
         return holding == null ? request.skippedValue() : runThen(holding, true, lease -> {
             if (!keepInWork(lease) && caller.isJoined()) {
                 Transactions.keepUntilEnd(request.use(), lease);
+                lendIfJoined(lease);
                 lease.check();
             } else {
                 lease.close();
             }
         });
+    }
+
+    /** Tells enclosing work with {@code db} of a lease that will last until its transaction ends. */
+    private void beginInWork(Lease lease) {
+        if (SpringScope.isWorking()) {
+            caller.onJoin(() -> SpringScope.begin(request.lock(), lease));
+        } else if (!Transactions.isOpen() && request.use().db().isEmpty()) {
+            SpringScope.begin(request.lock(), lease);
+        }
+    }
+
+    private void lendIfJoined(Lease lease) {
+        if (request.use().db().isPresent()) {
+            SpringScope.lend(request.lock(), lease);
+        }
     }
 
     /** Returns whether the transaction of enclosing work with {@code db} has taken over the lease. */
@@ -119,6 +136,9 @@ final class LockedCall {
         }
         Release release = () -> end.accept(holding.lease().get());
         try (release) {
+            if (isNew) {
+                beginInWork(holding.lease().get());
+            }
             return proceed(holding, isNew);
         }
     }

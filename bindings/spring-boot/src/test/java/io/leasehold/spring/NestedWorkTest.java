@@ -3,8 +3,10 @@ package io.leasehold.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.leasehold.BusyException;
 import io.leasehold.ConfigException;
 import io.leasehold.Lease;
+import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
 import io.leasehold.support.Ledger;
@@ -48,6 +50,11 @@ class NestedWorkTest extends WithLedger {
         @Locked("#name")
         public Lease plain(String name) {
             return CurrentLease.get();
+        }
+
+        @Locked("'a'")
+        public String locked(Callable<String> work) throws Exception {
+            return work.call();
         }
 
         @Transactional
@@ -105,6 +112,20 @@ class NestedWorkTest extends WithLedger {
                 kept[0].setDeadline(Duration.ZERO);
             })).isInstanceOf(LeaseLostException.class);
             assertThat(ledger.effects()).isEqualTo(3);
+        });
+    }
+
+    @Test
+    void theWaitIsLimitedInsideALockedMethodThatKeepsItsLock() throws Exception {
+        withBank("postgres", () -> {
+            try (Lease busy = own.lock("b").acquireAsync().join()) {
+                LeaseLock wanted = own.lock(busy.name()).ttl(Duration.ofMillis(200));
+                Callable<String> waiting = () -> bank.locked(() -> wanted.run(Lease::name));
+                assertThatThrownBy(() -> bank.pay(1, waiting)).isInstanceOf(BusyException.class);
+                assertThatThrownBy(() -> own.idempotent("pay").in(pool).run((lease, connection) -> waiting.call()))
+                        .isInstanceOf(BusyException.class);
+            }
+            assertThat(isFree("a")).isTrue();
         });
     }
 

@@ -1,0 +1,153 @@
+package io.leasehold;
+
+import io.leasehold.LeaseLock.Mode;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+
+/**
+ * The engine's machine for the locks inside one thread's open transactions. {@code kept/machine.rs} decides what is
+ * lent, how long a lock waits and when a lease ends. This class owns the leases, which the machine knows by number.
+ */
+final class KeptLocks {
+    /** Only one thread takes locks here, so a block never waits for its turn. */
+    private static final long THIS_THREAD = 1;
+    /** All connections count as one, because {@link WorkScope#claim} asks whether two have the same database. */
+    private static final long ANY_CONNECTION = 1;
+    private static final long NONE = 0;
+
+    private final long handle = Native.invoke(Native::newKeptLocks, Native.NO_HANDLE).number();
+    private final AtomicLong lastBlock = new AtomicLong();
+    /** Each lease, by the block that has acquired it. */
+    private final Map<Long, Lease> leases = new ConcurrentHashMap<>();
+    /** The number of transactions and blocks that have not ended. The last one frees the machine. */
+    private final AtomicInteger users = new AtomicInteger();
+
+    /** Asks the store for a lock. The result is {@code null} if a try finds it busy. */
+    @FunctionalInterface
+    interface Acquire<E extends Exception> {
+        Lease run(LeaseLock lock) throws E;
+    }
+
+    /** One use of a lock. */
+    final class Block {
+        private final long id = lastBlock.incrementAndGet();
+        private final AtomicBoolean hasLeft = new AtomicBoolean();
+
+        private Block() {
+            users.incrementAndGet();
+        }
+
+        /** Ends the block. Any thread may call this, also repeatedly, and after the transactions have ended. */
+        void leave() {
+            if (hasLeft.getAndSet(true)) {
+                return;
+            }
+            Lease own = leases.get(id);
+            if (own != null && own.isReleased()) {
+                Native.invoke(Native::forgetKeptLease, handle, new Request().number(id));
+            }
+            finish(Native::leaveBlock, id);
+        }
+    }
+
+    /** Notes a transaction whose work takes locks. {@link #end} must follow. */
+    void begin() {
+        users.incrementAndGet();
+    }
+
+    void end(WorkScope transaction) {
+        finish(Native::endKeeping, transaction.id());
+    }
+
+    /** Returns the limit of a wait on this thread, or {@code null} if there is none. */
+    Duration waitLimit(LeaseLock lock, Mode mode, Duration wait) {
+        return Native.invoke(Native::waitLimit, handle, describe(NONE, lock, mode, wait, WorkScope.open())).duration();
+    }
+
+    /** Borrows the names that the machine lends, and acquires the others. Returns {@code null} if a try fails. */
+    <E extends Exception> Lease take(LeaseLock lock, Mode mode, Acquire<E> acquire) throws E {
+        Block block = new Block();
+        Lease lent = null;
+        try {
+            List<String> missing = enter(block, lock, mode);
+            List<Lease> borrowed = leasesOf(block);
+            if (borrowed.isEmpty()) {
+                // The lease is an ordinary one, until a transaction keeps it.
+                return acquire.run(lock);
+            }
+            borrowed.forEach(Lease::noteKept);
+            borrowed.forEach(Lease::check);
+            if (!missing.isEmpty()) {
+                Lease rest = acquire.run(lock.withNames(missing));
+                if (rest == null) {
+                    return null;
+                }
+                leases.put(block.id, rest);
+                Native.invoke(Native::blockAcquired, handle, new Request().number(block.id));
+            }
+            lent = Lease.madeOf(lock.names(), leasesOf(block), block);
+            return lent;
+        } finally {
+            if (lent == null) {
+                block.leave();
+            }
+        }
+    }
+
+    /** Gives a lease a block, unless it has one. {@code around} has the transactions in which it was acquired. */
+    void adopt(LeaseLock lock, Mode mode, Lease lease, List<WorkScope> around) {
+        if (lease.block() == null) {
+            Block block = new Block();
+            leases.put(block.id, lease);
+            Native.invoke(Native::adoptLease, handle, describe(block.id, lock, mode, null, around));
+            lease.setBlock(block);
+        }
+    }
+
+    /** Asks that a transaction keep a lease, and returns whether it does. */
+    boolean keep(LeaseLock lock, Lease lease, WorkScope transaction) {
+        adopt(lock, Mode.WAIT, lease, WorkScope.open());
+        Request request = new Request().number(lease.block().id).number(transaction.id());
+        return Native.invoke(Native::keepBlock, handle, request).flag();
+    }
+
+    /** Returns the names that the store must grant. */
+    private List<String> enter(Block block, LeaseLock lock, Mode mode) {
+        Request request = describe(block.id, lock, mode, null, WorkScope.open()).duration(Duration.ZERO);
+        Reply answer = Native.invoke(Native::enterBlock, handle, request);
+        return switch (answer.text()) {
+            case "borrow" -> List.of();
+            case "acquire" -> answer.list(Reply::text);
+            default -> throw new IllegalStateException("a thread cannot take turns with itself at " + lock);
+        };
+    }
+
+    private List<Lease> leasesOf(Block block) {
+        Reply reply = Native.invoke(Native::leasesOfBlock, handle, new Request().number(block.id));
+        return reply.list(id -> leases.get(id.number()));
+    }
+
+    /** Ends a block or a transaction, and releases the leases that the machine names. */
+    private void finish(Native.Function function, long id) {
+        List<Lease> due = Native.invoke(function, handle, new Request().number(id))
+                .list(reply -> leases.remove(reply.number()));
+        if (users.decrementAndGet() == 0) {
+            Native.invoke(Native::freeKeptLocks, handle);
+        }
+        due.forEach(Lease::releaseIfKept);
+    }
+
+    /** {@code read_request} in {@code kept.rs} reads this. */
+    private static Request describe(long block, LeaseLock lock, Mode mode, Duration wait, List<WorkScope> around) {
+        boolean isJoined = mode == Mode.JOINED;
+        Request request = lock.describe(new Request().number(lock.client().id()));
+        request.duration(wait).flag(isJoined).number(around.size());
+        around.forEach(transaction -> request.number(transaction.id()));
+        return request.number(block).number(THIS_THREAD).number(NONE).number(isJoined ? ANY_CONNECTION : NONE);
+    }
+}
