@@ -27,7 +27,9 @@ pub mod password;
 pub mod call;
 pub mod log;
 pub mod meter;
+pub mod mistakes;
 pub mod parse;
+pub mod sql;
 
 mod convert;
 
