@@ -17,6 +17,7 @@ class Outcome:
     response: str | None
     """The receipt that the caller got. A job that is skipped has none."""
     error: str | None
+    events: list[str]
 
 
 class Interpreter:
@@ -27,12 +28,12 @@ class Interpreter:
         self.log: list[str] = []
         """Leasehold's warnings and errors since the process started, as `LEVEL text`."""
 
-    def run(self, request: dict[str, Any]) -> list[Outcome]:
+    def run(self, request: dict[str, Any], hang_seconds: float = HANG_SECONDS) -> list[Outcome]:
         """Runs the callers of a request at once."""
         process = self._process or self._start()
         assert process.stdin and process.stdout
         print(json.dumps(request), file=process.stdin, flush=True)
-        is_ready, _, _ = select.select([process.stdout], [], [], HANG_SECONDS)
+        is_ready, _, _ = select.select([process.stdout], [], [], hang_seconds)
         line = process.stdout.readline() if is_ready else ""
         if not line:
             self.stop()
@@ -41,7 +42,7 @@ class Interpreter:
             )
         reply = json.loads(line)
         self.log += reply["log"]
-        return [Outcome(caller.get("response"), caller.get("error")) for caller in reply["callers"]]
+        return [Outcome(caller.get("response"), caller.get("error"), caller["events"]) for caller in reply["callers"]]
 
     def _start(self) -> subprocess.Popen[str]:
         self.log.clear()

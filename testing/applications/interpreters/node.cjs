@@ -17,12 +17,15 @@ const FRAMEWORK = process.argv[3];
 const POOL_SIZE = 3;
 const TTL = "2m";
 const WAIT = "5m";
+const POLL_MILLIS = 5;
 
 const log = [];
 setLogger({ warn: (line) => log.push(`WARN ${line}`), error: (line) => log.push(`ERROR ${line}`) });
 
 const libraries = new Map();
 let client;
+/** A second client, which stands for another process. */
+let prober;
 
 /** Returns what `ORMS` in the package's tests takes. */
 function settingsOf({ dialect, host, port, user, password, database }, isolation, tenant) {
@@ -72,8 +75,8 @@ async function openLibrary(settings) {
   return ORMS[FRAMEWORK](settings);
 }
 
-function libraryOf({ database, isolation }, tenant) {
-  const name = `${database.name} ${isolation} ${tenant}`;
+function libraryOf({ database, isolation }, tenant, pool = "usual") {
+  const name = `${database.name} ${isolation} ${tenant} ${pool}`;
   if (!libraries.has(name)) {
     libraries.set(name, openLibrary(settingsOf(database, isolation, tenant)));
   }
@@ -82,9 +85,24 @@ function libraryOf({ database, isolation }, tenant) {
 
 class PlannedFailure extends Error {}
 
+/** Returns the lock of a `take`. `locks` is a client or a scope. */
+function lockOf(locks, { names, kind }, options) {
+  switch (kind) {
+    case "read":
+    case "write":
+      return locks.readWriteLock(names[0], options)[kind];
+    case "semaphore":
+      return locks.semaphore(names[0], 1, options);
+    default:
+      return locks.lock(kind === "all" ? names : names[0], options);
+  }
+}
+
 /** Each kind of step is the method of that name. `tx` is the work's connection, if there is one. */
 class Caller {
   response = null;
+  events = [];
+  scope = client.scope();
 
   constructor(request, library) {
     this.request = request;
@@ -172,6 +190,56 @@ class Caller {
   fail() {
     throw new PlannedFailure("planned failure");
   }
+
+  async take(step, outer) {
+    const { form, body } = step;
+    const ttl = `${step.ttl}ms`;
+    const wait = step.wait === null ? undefined : `${step.wait}ms`;
+    const options = form === "db" ? { ttl, db: this.library.db() } : { ttl };
+    const lock = lockOf(step.reentrant ? this.scope : client, step, options);
+    if (form !== "acquire") {
+      return await lock.run({ wait }, (_, tx) => this.run(body, form === "db" ? tx : outer));
+    }
+    const lease = await lock.acquire({ wait });
+    try {
+      return await this.run(body, outer);
+    } finally {
+      await lease.release();
+    }
+  }
+
+  async catch({ body }, tx) {
+    await this.run(body, tx).catch((error) => this.events.push(`error ${describe(error)}`));
+  }
+
+  async elsewhere({ body }) {
+    const other = new Caller(this.request, await libraryOf(this.request, "public", "elsewhere"));
+    await Object.assign(other, { events: this.events, scope: this.scope }).run(body, undefined);
+  }
+
+  async together({ branches }, tx) {
+    await Promise.all(branches.map((body) => this.run(body, tx)));
+  }
+
+  async probe({ name }) {
+    const lease = await prober.lock(name).tryAcquire();
+    this.events.push(lease ? "free" : "held");
+    await lease?.release();
+  }
+
+  mark({ name }) {
+    this.events.push(name);
+  }
+
+  async wait_for({ name }) {
+    while (!this.events.includes(name)) {
+      await setTimeout(POLL_MILLIS);
+    }
+  }
+
+  async sleep({ millis }) {
+    await setTimeout(millis);
+  }
 }
 
 function describe(error) {
@@ -182,9 +250,9 @@ async function serve(request, steps) {
   const caller = new Caller(request, await libraryOf(request, "public"));
   try {
     await caller.run(steps, undefined);
-    return { response: caller.response };
+    return { response: caller.response, events: caller.events };
   } catch (error) {
-    return { error: describe(error) };
+    return { error: describe(error), events: caller.events };
   }
 }
 
@@ -192,6 +260,7 @@ async function main() {
   for await (const line of createInterface({ input: process.stdin })) {
     const request = JSON.parse(line);
     client ??= connect(request.store);
+    prober ??= connect(request.store);
     const callers = await Promise.all(request.callers.map((steps) => serve(request, steps)));
     // The engine's log lines arrive as events.
     await setImmediate();

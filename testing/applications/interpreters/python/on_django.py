@@ -1,6 +1,7 @@
 """A Django application. Each thread has its own connection, and each database and level is an alias."""
 
 import contextlib
+import copy
 import time
 from typing import Any
 
@@ -89,6 +90,12 @@ class DjangoCaller(Caller):
 
     def note_elsewhere(self, name: str) -> None:
         Note.objects.using(f"{self.request.database['name']} elsewhere").create(name=name)
+
+    def elsewhere(self, body: list[Step]) -> None:
+        other = copy.copy(self)
+        other.alias = f"{self.request.database['name']} elsewhere"
+        other.db = ConnectionProxy(connections, other.alias)
+        other.run(body)
 
     def transaction(self, read_only: bool, body: list[Step]) -> None:
         with transaction.atomic(self.alias):

@@ -34,12 +34,12 @@ pub(super) async fn run() -> Result<(), BoxError> {
     // The callers are tasks on other threads, so this one may block.
     for line in stdin().lines() {
         let Request { store, settings, callers } = serde_json::from_str(&line?)?;
-        let client = match &connected {
-            Some(client) => client,
-            None => connected.insert(Leasehold::connect(store.as_str()).await?),
+        let (client, prober) = match &connected {
+            Some(clients) => clients,
+            None => connected.insert((Leasehold::connect(&store).await?, Leasehold::connect(&store).await?)),
         };
         let tasks = callers.into_iter().map(|steps| {
-            let caller = Caller::new(client.clone(), pools.clone(), settings.clone());
+            let caller = Caller::new(client.clone(), prober.clone(), pools.clone(), settings.clone());
             tokio::spawn(caller.serve(steps))
         });
         let callers = try_join_all(tasks).await?;

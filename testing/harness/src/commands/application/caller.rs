@@ -3,16 +3,17 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use leasehold::{JobRun, Lease, Leasehold};
+use futures_util::future::{BoxFuture, join_all};
+use leasehold::{JobRun, Lease, LeaseSet, Leasehold, Lock, LockAll, Scope};
 use leasehold_core::poison::IgnorePoison as _;
 
 use super::connection::DriverError;
 use super::pool::{PooledDatabase, Pools};
-use super::protocol::{Outcome, Settings, Step};
+use super::protocol::{Form, Kind, Outcome, Settings, Step, Take};
 
 const TTL: Duration = Duration::from_secs(2 * 60);
 const WAIT: Duration = Duration::from_secs(5 * 60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A step's value is a receipt, if it has one.
 type StepResult = Result<Option<String>, StepError>;
@@ -31,21 +32,28 @@ enum StepError {
 
 pub(super) struct Caller {
     client: Leasehold,
+    /// A second client, which stands for another process.
+    prober: Leasehold,
+    scope: Scope,
     pools: Arc<Pools>,
     settings: Settings,
     response: Mutex<Option<String>>,
+    events: Mutex<Vec<String>>,
 }
 
 impl Caller {
-    pub(super) fn new(client: Leasehold, pools: Arc<Pools>, settings: Settings) -> Self {
-        Self { client, pools, settings, response: Mutex::default() }
+    pub(super) fn new(client: Leasehold, prober: Leasehold, pools: Arc<Pools>, settings: Settings) -> Self {
+        let scope = client.scope("caller");
+        Self { client, prober, scope, pools, settings, response: Mutex::default(), events: Mutex::default() }
     }
 
     pub(super) async fn serve(self, steps: Vec<Step>) -> Outcome {
         let mut db = self.pools.database(&self.settings, "public");
-        match self.run(&steps, &mut db).await {
-            Ok(_) => Outcome { response: self.response.lock().ignore_poison().take(), error: None },
-            Err(error) => Outcome { response: None, error: Some(error.to_string()) },
+        let result = self.run(&steps, &mut db).await;
+        let events = self.events.lock().ignore_poison().clone();
+        match result {
+            Ok(_) => Outcome { response: self.response.lock().ignore_poison().take(), error: None, events },
+            Err(error) => Outcome { response: None, error: Some(error.to_string()), events },
         }
     }
 
@@ -66,6 +74,7 @@ impl Caller {
             Step::Job { name, body } => return Box::pin(self.job(name, body, db)).await,
             Step::Lock { name, db: true, body } => return Box::pin(self.lock(name, body, db)).await,
             Step::Lock { name, db: false, body } => return Box::pin(self.plain_lock(name, body, db)).await,
+            Step::Take(take) => return Box::pin(self.take(take, db)).await,
             Step::Savepoint { body } => return self.savepoint(body, db).await,
             Step::Book { payment, receipt } => {
                 db.change("INSERT INTO bookings VALUES ($1, $2)", &[receipt.clone(), payment.clone()])
@@ -87,8 +96,107 @@ impl Caller {
             Step::Tenant { name } => *db = self.pools.database(&self.settings, name),
             Step::SwallowError => drop(db.query("SELECT * FROM missing", &[]).await),
             Step::Commit => db.change("COMMIT", &[]).await?,
+            Step::Catch { body } => {
+                if let Err(error) = self.run(body, db).await {
+                    self.record(format!("error {error}"));
+                }
+            }
+            Step::Elsewhere { body } => return self.run(body, &mut db.elsewhere()).await,
+            Step::Together { branches } => self.together(branches, db).await?,
+            Step::Probe { name } => Box::pin(self.probe(name)).await?,
+            Step::Mark { name } => self.record(name.clone()),
+            Step::WaitFor { name } => {
+                while !self.events.lock().ignore_poison().contains(name) {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+            Step::Sleep { millis } => tokio::time::sleep(Duration::from_millis(*millis)).await,
         }
         Ok(None)
+    }
+
+    fn record(&self, event: String) {
+        self.events.lock().ignore_poison().push(event);
+    }
+
+    async fn probe(&self, name: &str) -> leasehold::Result<()> {
+        let Some(lease) = self.prober.lock(name).try_acquire().await? else {
+            self.record("held".to_owned());
+            return Ok(());
+        };
+        self.record("free".to_owned());
+        lease.release().await
+    }
+
+    /// Only one branch could borrow the work's connection, so each gets another.
+    async fn together(&self, branches: &[Vec<Step>], db: &mut PooledDatabase) -> Result<(), StepError> {
+        let mut others: Vec<_> = branches.iter().map(|_| db.elsewhere()).collect();
+        let running: Vec<_> = branches.iter().zip(&mut others).map(|(body, db)| self.run(body, db)).collect();
+        join_all(running).await.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    async fn take(&self, take: &Take, db: &mut PooledDatabase) -> StepResult {
+        let ttl = Duration::from_millis(take.ttl);
+        let name = &take.names[0];
+        let mut lock = match take.kind {
+            Kind::Mutex => self.client.lock(name),
+            Kind::Read => self.client.rwlock(name).read(),
+            Kind::Write => self.client.rwlock(name).write(),
+            Kind::Semaphore => self.client.semaphore(name, 1),
+            Kind::All => {
+                return Box::pin(self.take_all(self.client.lock_all(&take.names).ttl(ttl), take, db)).await;
+            }
+        };
+        if take.reentrant {
+            lock = lock.within(&self.scope);
+        }
+        Box::pin(self.take_one(lock.ttl(ttl), take, db)).await
+    }
+
+    async fn take_one(&self, lock: Lock, take: &Take, db: &mut PooledDatabase) -> StepResult {
+        let body = &take.body;
+        let lease = match (take.form, take.wait.map(Duration::from_millis)) {
+            (Form::Db, wait) => {
+                let work = async |_: &Lease, db: &mut PooledDatabase| self.run(body, db).await;
+                return Box::pin(lock.run_in(wait.unwrap_or(WAIT), db, work)).await?;
+            }
+            (Form::Block, Some(Duration::ZERO)) => {
+                return result_of(lock.try_run(async |_: &Lease| self.run(body, db).await).await?);
+            }
+            (Form::Block, None) => return lock.run(async |_: &Lease| self.run(body, db).await).await?,
+            (Form::Block, Some(wait)) => {
+                return lock.run_within(wait, async |_: &Lease| self.run(body, db).await).await?;
+            }
+            (Form::Acquire, Some(Duration::ZERO)) => lock.attempt().await?,
+            (Form::Acquire, None) => lock.acquire().await?,
+            (Form::Acquire, Some(wait)) => lock.acquire_within(wait).await?,
+        };
+        let result = self.run(body, db).await;
+        lease.release().await?;
+        result
+    }
+
+    async fn take_all(&self, lock: LockAll, take: &Take, db: &mut PooledDatabase) -> StepResult {
+        let body = &take.body;
+        let leases = match (take.form, take.wait.map(Duration::from_millis)) {
+            (Form::Db, wait) => {
+                let work = async |_: &LeaseSet, db: &mut PooledDatabase| self.run(body, db).await;
+                return Box::pin(lock.run_in(wait.unwrap_or(WAIT), db, work)).await?;
+            }
+            (Form::Block, Some(Duration::ZERO)) => {
+                return result_of(lock.try_run(async |_: &LeaseSet| self.run(body, db).await).await?);
+            }
+            (Form::Block, None) => return lock.run(async |_: &LeaseSet| self.run(body, db).await).await?,
+            (Form::Block, Some(wait)) => {
+                return lock.run_within(wait, async |_: &LeaseSet| self.run(body, db).await).await?;
+            }
+            (Form::Acquire, Some(Duration::ZERO)) => lock.attempt().await?,
+            (Form::Acquire, None) => lock.acquire().await?,
+            (Form::Acquire, Some(wait)) => lock.acquire_within(wait).await?,
+        };
+        let result = self.run(body, db).await;
+        leases.release().await?;
+        result
     }
 
     async fn call(&self, name: &str, body: &[Step], db: &mut PooledDatabase) -> StepResult {
@@ -126,6 +234,13 @@ impl Caller {
             }
             Err(error) => Err(error),
         }
+    }
+}
+
+fn result_of(tried: leasehold::Outcome<StepResult>) -> StepResult {
+    match tried {
+        leasehold::Outcome::Ran(result) => result,
+        leasehold::Outcome::Skipped(busy) => Err(leasehold::Error::Busy(busy).into()),
     }
 }
 

@@ -52,6 +52,44 @@ pub(super) enum Step {
     SwallowError,
     Commit,
     Fail,
+    Take(Take),
+    Catch { body: Vec<Step> },
+    Elsewhere { body: Vec<Step> },
+    Together { branches: Vec<Vec<Step>> },
+    Probe { name: String },
+    Mark { name: String },
+    WaitFor { name: String },
+    Sleep { millis: u64 },
+}
+
+/// A lock with all its options. Times are in milliseconds.
+#[derive(Debug, Deserialize)]
+pub(super) struct Take {
+    pub(super) names: Vec<String>,
+    pub(super) kind: Kind,
+    pub(super) form: Form,
+    pub(super) reentrant: bool,
+    pub(super) ttl: u64,
+    pub(super) wait: Option<u64>,
+    pub(super) body: Vec<Step>,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Kind {
+    Mutex,
+    Read,
+    Write,
+    Semaphore,
+    All,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Form {
+    Block,
+    Db,
+    Acquire,
 }
 
 #[derive(Debug, Serialize)]
@@ -64,4 +102,5 @@ pub(super) struct Response {
 pub(super) struct Outcome {
     pub(super) response: Option<String>,
     pub(super) error: Option<String>,
+    pub(super) events: Vec<String>,
 }

@@ -1,10 +1,14 @@
 package applications;
 
+import io.leasehold.Lease;
+import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
 import java.time.Duration;
-import java.util.Collections;
-import java.util.Map;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import tools.jackson.databind.JsonNode;
 
 /** One request of an application, with the steps that all frameworks run alike. */
@@ -13,7 +17,14 @@ abstract class Caller {
     static final Duration WAIT = Duration.ofMinutes(5);
     static final String INSERT_NOTE = "INSERT INTO notes VALUES (?)";
 
+    final Leasehold client;
+    private final List<String> events = new ArrayList<>();
+    private Leasehold prober;
     private String response;
+
+    /** The caller's part of the reply. */
+    record Outcome(String response, String error, List<String> events) {
+    }
 
     static final class PlannedFailure extends RuntimeException {
         private static final long serialVersionUID = 1L;
@@ -21,6 +32,10 @@ abstract class Caller {
         PlannedFailure() {
             super("planned failure");
         }
+    }
+
+    Caller(Leasehold client) {
+        this.client = client;
     }
 
     /** Runs a statement on the caller's connection. */
@@ -34,6 +49,11 @@ abstract class Caller {
     abstract String job(String name, Callable<String> body) throws Exception;
 
     abstract String lock(String name, boolean hasDb, Callable<String> body) throws Exception;
+
+    abstract String takeWithDb(Take take, Callable<String> body) throws Exception;
+
+    /** Gives the body's first {@code take} with {@code db} a transaction on another connection. */
+    abstract void elsewhere(Callable<String> body) throws Exception;
 
     abstract String savepoint(Callable<String> body) throws Exception;
 
@@ -63,13 +83,14 @@ abstract class Caller {
         update(INSERT_NOTE, name);
     }
 
-    /** Returns the caller's part of the reply. */
-    final Map<String, String> serve(JsonNode steps) {
+    /** {@code otherClient} stands for another process. */
+    final Outcome serve(JsonNode steps, Leasehold otherClient) {
+        prober = otherClient;
         try {
             runAll(steps);
-            return Collections.singletonMap("response", response);
+            return new Outcome(response, null, events);
         } catch (Exception failure) {
-            return Map.of("error", describe(failure));
+            return new Outcome(null, describe(failure), events);
         }
     }
 
@@ -97,6 +118,10 @@ abstract class Caller {
             case "lock" -> {
                 return lock(name, step.get("db").asBoolean(), body);
             }
+            case "take" -> {
+                Take take = new Take(step);
+                return take.hasDb() ? takeWithDb(take, body) : take.runWithoutDb(client, body);
+            }
             case "savepoint" -> {
                 return savepoint(body);
             }
@@ -116,10 +141,29 @@ abstract class Caller {
             case "after_commit" -> afterCommit(body);
             case "swallow_error" -> swallowError();
             case "commit" -> update("COMMIT");
+            case "catch" -> recordFailure(body);
+            case "elsewhere" -> elsewhere(body);
+            // The other process is not inside this thread's work.
+            case "probe" -> events.add(CompletableFuture.supplyAsync(() -> probe(name)).get());
+            case "mark" -> events.add(name);
             case "fail" -> throw new PlannedFailure();
             default -> throw new IllegalArgumentException("unknown step: " + step);
         }
         return null;
+    }
+
+    private void recordFailure(Callable<String> body) {
+        try {
+            body.call();
+        } catch (Exception failure) {
+            events.add("error " + describe(failure));
+        }
+    }
+
+    private String probe(String name) {
+        Optional<Lease> lease = prober.lock(name).tryAcquire();
+        lease.ifPresent(Lease::close);
+        return lease.isPresent() ? "free" : "held";
     }
 
     private void swallowError() {

@@ -1,5 +1,6 @@
 package applications;
 
+import io.leasehold.DatabaseLock;
 import io.leasehold.JobResult;
 import io.leasehold.LeaseLock;
 import io.leasehold.Leasehold;
@@ -13,14 +14,13 @@ import javax.sql.DataSource;
 
 /** An application on plain JDBC, with a pool for each tenant. */
 final class JdbcCaller extends Caller {
-    private final Leasehold client;
     private final Pools pools;
     private DataSource pool;
     /** It is {@code null} outside work with {@code db}, where each statement borrows a connection. */
     private Connection workConnection;
 
     JdbcCaller(Leasehold client, Pools pools) {
-        this.client = client;
+        super(client);
         this.pools = pools;
         pool = pools.usual();
     }
@@ -58,6 +58,26 @@ final class JdbcCaller extends Caller {
             return lock.in(pool).run(WAIT, (lease, lent) -> runOn(lent, body));
         }
         return lock.run(WAIT, lease -> body.call());
+    }
+
+    @Override
+    String takeWithDb(Take take, Callable<String> body) throws Exception {
+        DatabaseLock lock = take.lockOf(client).in(pool);
+        if (take.waitLimit() == null) {
+            return lock.run((lease, lent) -> runOn(lent, body));
+        }
+        return lock.run(take.waitLimit(), (lease, lent) -> runOn(lent, body));
+    }
+
+    @Override
+    void elsewhere(Callable<String> body) throws Exception {
+        DataSource outer = pool;
+        pool = pools.elsewhere();
+        try {
+            runOn(null, body);
+        } finally {
+            pool = outer;
+        }
     }
 
     @Override

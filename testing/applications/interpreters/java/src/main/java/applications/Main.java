@@ -35,19 +35,22 @@ public final class Main {
         ExecutorService threads = Executors.newFixedThreadPool(2 * Pools.SIZE);
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         Function<Pools, Caller> callers = null;
+        Leasehold prober = null;
         for (String line = input.readLine(); line != null; line = input.readLine()) {
             JsonNode request = json.readTree(line);
             if (callers == null) {
                 callers = start(framework, request.get("store").asString());
+                prober = Leasehold.connect(request.get("store").asString());
             }
             Pools pools = new Pools(request.get("database"), request.get("isolation").asString());
-            List<Future<Map<String, String>>> running = new ArrayList<>();
+            List<Future<Caller.Outcome>> running = new ArrayList<>();
             for (JsonNode steps : request.get("callers")) {
                 Caller caller = callers.apply(pools);
-                running.add(threads.submit(() -> caller.serve(steps)));
+                Leasehold otherClient = prober;
+                running.add(threads.submit(() -> caller.serve(steps, otherClient)));
             }
-            List<Map<String, String>> outcomes = new ArrayList<>();
-            for (Future<Map<String, String>> outcome : running) {
+            List<Caller.Outcome> outcomes = new ArrayList<>();
+            for (Future<Caller.Outcome> outcome : running) {
                 outcomes.add(outcome.get());
             }
             System.out.println(json.writeValueAsString(Map.of("callers", outcomes, "log", log.take())));

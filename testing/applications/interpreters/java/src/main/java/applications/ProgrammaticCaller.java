@@ -2,7 +2,6 @@ package applications;
 
 import io.leasehold.JobResult;
 import io.leasehold.LeaseLock;
-import io.leasehold.Leasehold;
 import io.leasehold.spring.LeaseholdTemplate;
 import java.util.concurrent.Callable;
 import org.springframework.context.ApplicationContext;
@@ -10,12 +9,10 @@ import org.springframework.transaction.PlatformTransactionManager;
 
 /** A Spring application that uses a {@link LeaseholdTemplate} instead of Leasehold's annotations. */
 final class ProgrammaticCaller extends TemplateCaller {
-    private final Leasehold client;
     private final LeaseholdTemplate db;
 
     ProgrammaticCaller(ApplicationContext context) {
         super(context);
-        client = context.getBean(Leasehold.class);
         db = new LeaseholdTemplate(context.getBean(PlatformTransactionManager.class));
     }
 

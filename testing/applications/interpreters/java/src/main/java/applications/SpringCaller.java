@@ -3,9 +3,14 @@ package applications;
 import io.leasehold.Job;
 import io.leasehold.Leasehold;
 import io.leasehold.spring.CurrentJob;
+import io.leasehold.spring.LeaseholdTemplate;
+import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
 import org.springframework.context.ApplicationContext;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.DefaultTransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ReflectionUtils;
@@ -14,10 +19,14 @@ import org.springframework.util.ReflectionUtils;
 abstract class SpringCaller extends Caller {
     final Services services;
     private final Job job;
+    private final PlatformTransactionManager manager;
+    private int nextPropagation = TransactionDefinition.PROPAGATION_REQUIRED;
 
     SpringCaller(ApplicationContext context) {
+        super(context.getBean(Leasehold.class));
+        manager = context.getBean(PlatformTransactionManager.class);
         services = context.getBean(Services.class);
-        job = context.getBean(Leasehold.class).job(Application.JOB_NAME).ttl(TTL).waitFor(WAIT);
+        job = client.job(Application.JOB_NAME).ttl(TTL).waitFor(WAIT);
     }
 
     @Override
@@ -42,6 +51,20 @@ abstract class SpringCaller extends Caller {
     @Override
     String lock(String name, boolean hasDb, Callable<String> body) throws Exception {
         return hasDb ? services.lock(name, body) : services.plainLock(name, body);
+    }
+
+    /** An annotation has fixed options, so this uses a template. */
+    @Override
+    String takeWithDb(Take take, Callable<String> body) throws Exception {
+        LeaseholdTemplate db = new LeaseholdTemplate(manager, new DefaultTransactionDefinition(nextPropagation));
+        nextPropagation = TransactionDefinition.PROPAGATION_REQUIRED;
+        return db.run(take.lockOf(client), Objects.requireNonNullElse(take.waitLimit(), WAIT), lease -> body.call());
+    }
+
+    @Override
+    void elsewhere(Callable<String> body) throws Exception {
+        nextPropagation = TransactionDefinition.PROPAGATION_REQUIRES_NEW;
+        body.call();
     }
 
     @Override
