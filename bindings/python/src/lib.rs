@@ -4,8 +4,10 @@
 //! a Python object, so the engine's threads never need the GIL.
 
 // Layers, from top to bottom. A module imports only from those below it.
+mod kept;
 mod schedule;
 
+mod effects;
 mod election;
 mod idempotent;
 mod job;
@@ -23,6 +25,7 @@ mod call;
 
 mod convert;
 mod log;
+mod mistakes;
 
 mod notifier;
 mod process;
@@ -39,6 +42,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Client>()?;
     module.add_class::<client::Scope>()?;
     module.add_class::<db::Transaction>()?;
+    module.add_class::<effects::Effects>()?;
     module.add_class::<election::Election>()?;
     module.add_class::<election::Term>()?;
     module.add_class::<idempotent::Idempotent>()?;
@@ -46,8 +50,12 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<idempotent::Lookup>()?;
     module.add_class::<job::Job>()?;
     module.add_class::<job::JobRun>()?;
+    module.add_class::<kept::Block>()?;
+    module.add_class::<kept::KeptLocks>()?;
+    module.add_class::<kept::TakeTurns>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
+    module.add_class::<mistakes::RecentKeys>()?;
     module.add_class::<notifier::Caller>()?;
     module.add_class::<notifier::Notifier>()?;
     module.add_class::<schedule::Schedule>()?;
@@ -57,8 +65,11 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<timed::TimedLock>()?;
     module.add_function(wrap_pyfunction!(convert::seconds, module)?)?;
     module.add_function(wrap_pyfunction!(db::no_connection, module)?)?;
+    module.add_function(wrap_pyfunction!(idempotent::is_forever, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
+    module.add_function(wrap_pyfunction!(mistakes::forget_warnings, module)?)?;
+    module.add_function(wrap_pyfunction!(mistakes::warning, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
     module.add_function(wrap_pyfunction!(process::flush_before_exit, module)?)?;
     module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;
