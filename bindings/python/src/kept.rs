@@ -64,6 +64,14 @@ impl KeptLocks {
         names.iter().any(|name| machine.kept_lease(&around, address(&lock.client), name).is_some())
     }
 
+    /// Returns the seconds for which `acquire` may wait inside these transactions. The lock's client must have connected.
+    fn wait_limit(&self, py: Python<'_>, around: Vec<u64>, lock: &Lock) -> Option<f64> {
+        let around: Vec<_> = around.into_iter().map(TransactionId).collect();
+        let ttl = ttl_of(py, lock);
+        let limit = self.state(py).machine.wait_limit(&around, kept::Wait::of(lock.wait, false), ttl);
+        limit.map(|limit| limit.as_secs_f64())
+    }
+
     /// Ends a transaction, and returns the leases to release.
     fn end(&self, py: Python<'_>, transaction: u64) -> Leases {
         let mut state = self.state(py);
@@ -108,8 +116,6 @@ impl Block {
         let Lock { client, scope, description, wait } = lock.get();
         let is_try = manner == "try";
         let wait = if is_try { Some(Duration::ZERO) } else { *wait };
-        // An invalid option leaves no TTL, and the acquire reports it.
-        let ttl = client.get().connection(lock.py()).opened().and_then(|client| description.ttl(client).ok());
         let request = Request {
             block: BlockId(NEXT_BLOCK.fetch_add(1, Ordering::Relaxed)),
             around: around.into_iter().map(TransactionId).collect(),
@@ -120,7 +126,7 @@ impl Block {
             scope: scope.as_ref().map(address),
             connection,
             wait: kept::Wait::of(wait, is_joined),
-            ttl: ttl.unwrap_or_default(),
+            ttl: ttl_of(lock.py(), lock.get()),
         };
         Self { locks, lock: lock.unbind(), request, is_try, fails_open: manner == "fail_open" }
     }
@@ -195,6 +201,12 @@ impl Block {
     fn other_connection(&self, py: Python<'_>) -> PyErr {
         to_exception(py, &kept::other_connection(&self.request.names.join(", ")).into())
     }
+}
+
+/// Returns zero for a lock with an invalid option, which its acquire then reports.
+fn ttl_of(py: Python<'_>, lock: &Lock) -> Duration {
+    let connection = lock.client.get().connection(py);
+    connection.opened().and_then(|client| lock.description.ttl(client).ok()).unwrap_or_default()
 }
 
 /// Returns the number by which the machine knows a client or scope.

@@ -15,7 +15,6 @@ from test_db import Effect, refused
 from test_db_joining import FRAMEWORKS, Failed, Shop
 
 import leasehold
-from leasehold._process import warn_once
 
 SESSIONS = ["session", "async_session"]
 
@@ -67,7 +66,6 @@ async def test_work_and_its_retry_keep_the_connection_of_the_session_with_its_op
 @pytest.mark.parametrize(("key", "warnings"), [("pay:1", 1), ("pay:main:1", 0)])
 @on("session-sqlite", "async_session-sqlite")
 async def test_a_key_without_the_translated_schema_warns(way, key, warnings, caplog):
-    warn_once.cache_clear()
     shop = Shop(way)
     await way.result(way.db.connection(execution_options={"schema_translate_map": {None: "main"}}))
     await way.perform(shop.client.idempotent(key, db=way.db), shop.book)

@@ -281,11 +281,12 @@ async def test_a_transaction_that_keeps_a_lock_waits_only_two_ttls_for_the_next(
     assert client.list() == []
 
 
+@pytest.mark.parametrize("method", ["__enter__", "acquire"])
 @on("driver-sqlite")
-async def test_that_limit_also_applies_inside_the_block_of_the_kept_lock(way, client, other):
+async def test_that_limit_also_applies_inside_the_block_of_the_kept_lock(way, client, other, method):
     def work():
-        with client.lock("first"), client.lock("second", ttl="1s"):
-            pass
+        with client.lock("first"):
+            getattr(client.lock("second", ttl="1s"), method)()
 
     with other.lock("second"), pytest.raises(leasehold.TimedOut):
         client.idempotent("pay", db=way.db).run(work)

@@ -21,6 +21,9 @@ from test_db_joining import Failed, Shop
 
 import leasehold
 
+WITH_INSERT = "WITH one AS (SELECT 1) INSERT INTO effects SELECT * FROM one"
+AFTER_COMMENT = f"/* route='pay' */ {EFFECT}"
+
 
 @on(*each("driver"), "driver-postgres-psycopg2", "session-postgres", "core-postgres")
 async def test_another_thread_is_refused_and_the_owner_is_unharmed(way):
@@ -187,8 +190,26 @@ async def test_a_write_with_another_session_warns_once_with_its_place(way, caplo
     assert caplog.messages[0].startswith(__file__) and "another connection" in caplog.text
 
 
+@pytest.mark.parametrize(
+    ("statement", "warns"),
+    [(WITH_INSERT, True), (AFTER_COMMENT, True), ("WITH one AS (SELECT 'INSERT INTO') SELECT * FROM one", False)],
+)
+@on("driver-postgres")
+async def test_a_write_with_another_session_is_noticed_whatever_its_first_word(way, caplog, statement, warns):
+    other = Session(way.server, None)
+
+    async def work(lease):
+        other.db.execute(sqlalchemy.text(statement))
+
+    other.run(lambda: Shop(way).pay(work))
+    assert ("another connection" in caplog.text) == warns
+
+
+@pytest.mark.parametrize("statement", [EFFECT, WITH_INSERT, AFTER_COMMENT])
 @on("django-sqlite")
-async def test_a_write_with_another_alias_of_django_warns_unless_a_nested_call_covers_it(way, caplog, tmp_path):
+async def test_a_write_with_another_alias_of_django_warns_unless_a_nested_call_covers_it(
+    way, caplog, tmp_path, statement
+):
     shop = Shop(way)
     settings = way.db.settings_dict | {"NAME": str(tmp_path / "other.db")}
     other = django.db.connections["other"] = django.db.ConnectionHandler({"default": {}, "other": settings})["other"]
@@ -196,7 +217,7 @@ async def test_a_write_with_another_alias_of_django_warns_unless_a_nested_call_c
     way.cleanup.callback(other.close)
 
     def write():
-        other.cursor().execute(EFFECT)
+        other.cursor().execute(statement)
 
     async def covered(lease):
         other.cursor().execute("CREATE TABLE effects (id integer)")

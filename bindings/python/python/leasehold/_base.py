@@ -148,9 +148,7 @@ def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
 def _check_release(leases: list[_native.Lease]) -> None:
     frees = (lease.release_would_free for lease in leases)
     if _transactions.are_possible() and any(frees):
-        _transactions.check_committed(
-            "a lock is released before its transaction commits, so the next holder can read old data"
-        )
+        _transactions.check_committed("released-before-commit")
 
 
 def semaphore_size(permits: int) -> int:

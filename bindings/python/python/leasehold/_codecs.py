@@ -19,7 +19,7 @@ from typing import Any
 
 from leasehold._functions import once_per_function
 from leasehold._names import label
-from leasehold._process import logger, warn_once
+from leasehold._process import warn_of
 
 _PARSERS: dict[type, Callable[[str], object]] = {
     decimal.Decimal: decimal.Decimal,
@@ -108,13 +108,13 @@ class Codec:
             text = self._encode_typed(value)
         except Exception as error:
             advice = "return plain data, or give its type as a return annotation or as `codec=`"
-            logger.warning("a result of type %s is not JSON (%s); %s", kind, type(error).__name__, advice)
+            cause = f"it is not JSON ({type(error).__name__})"
+            warn_of("unencodable-result", None, name=label(self._work), type=kind, cause=cause, advice=advice)
             return value, None
         if not self._restores(text, value):
-            warn_once(
-                f"repeated calls of {label(self._work)} will not get a {kind} that equals the first result; correct "
-                "its return annotation, or pass `codec=`"
-            )
+            name = label(self._work)
+            advice = "correct its return annotation, or pass `codec=`"
+            warn_of("changed-result", f"{name} {kind}", name=name, type=kind, advice=advice)
         return value, text
 
     def _encode_plain(self, value: object) -> tuple[object, str] | None:
@@ -162,7 +162,8 @@ class Codec:
         except Exception:
             # An earlier version of the program, or another language, may have stored it.
             if isinstance(data, dict | list | str):
-                warn_once(f"a stored result does not fit the return annotation of {label(self._work)}, so it is plain")
+                name = label(self._work)
+                warn_of("result-of-other-type", name, function=name, declaration="the return annotation")
             return data
 
 

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import re
 import sys
 import weakref
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from leasehold import _grants
+from leasehold import _grants, _native
 
 _ATTRIBUTE = "_leasehold_fences"
-
-_CONTROL = re.compile(r"\s*(BEGIN|START|SET|SHOW|PRAGMA|ROLLBACK|RELEASE)\b", re.IGNORECASE)
-"""Statements before which a fence would fail, or would make them fail."""
-_READ = re.compile(r"\s*SELECT\b(?!.*\bFOR\s+(NO\s+KEY\s+)?UPDATE\b)", re.IGNORECASE | re.DOTALL)
 
 
 @dataclass(eq=False)
@@ -128,12 +123,13 @@ class _ConnectionFences:
         self.passed.clear()
 
     def _before_statement(self, connection: Any, cursor: object, statement: str, *_: object) -> None:
-        if self.is_recording or _CONTROL.match(statement):
+        effects = _native.Effects(statement, connection.dialect.name)
+        if self.is_recording or not effects.may_follow_fence:
             return
         due = self._due()
         # A committed token already stops older holders, and a fence before the first write shows that no newer one has
         # written. A read thus needs none, and it would keep the row locked until the session is closed.
-        if _READ.match(statement) and all(fence.is_committed and fence.grants[0].is_valid for fence in due):
+        if effects.only_reads and all(fence.is_committed and fence.grants[0].is_valid for fence in due):
             return
         self.run(connection, due)
 

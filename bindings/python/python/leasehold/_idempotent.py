@@ -22,7 +22,7 @@ from leasehold._names import (
     label,
     name_for,
 )
-from leasehold._process import warn_once
+from leasehold._process import warn_of
 from leasehold.errors import Busy
 
 
@@ -78,7 +78,7 @@ class Result:
 
 def check_committed() -> None:
     """Warns if a key is about to be marked as done while the caller's transaction is open."""
-    _transactions.check_committed("a key is done before its transaction commits, so a rollback leaves it done")
+    _transactions.check_committed("done-before-commit", event="a key is done")
 
 
 _working: ContextVar[frozenset[object]] = ContextVar("leasehold_working", default=frozenset())
@@ -154,7 +154,7 @@ class Request:
 
 def _refuse_forever(remember: object) -> None:
     """The native module would find this only at the first call, long after a decorator was applied."""
-    if isinstance(remember, str) and remember.strip().lower() == "forever":
+    if _native.is_forever(remember):
         raise refusal(
             '`remember="forever"` needs `db`, which keeps the result',
             'pass `db` too, or remember the call for a limited time, such as "30d"',
@@ -202,10 +202,8 @@ class BaseIdempotent:
         def request_for(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Request:
             content = self._fingerprint if compute is None else compute(args, kwargs)
             if content is None and compute is not None:
-                warn_once(
-                    f"a fingerprint of {label(work)} is None, which matches every request; to compare an absent "
-                    "value, put it in a list"
-                )
+                advice = "to compare an absent value, put it in a list"
+                warn_of("absent-fingerprint", label(work), function=label(work), absent="None", advice=advice)
             request = Request(self, key_for(args, kwargs), content, codec, db_for(args, kwargs))
             self._uses.check(request.name, work, arguments_of(args, kwargs))
             return request

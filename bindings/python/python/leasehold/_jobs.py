@@ -188,7 +188,7 @@ def ending(
     check_abandoned_thread(error)
     failure = _failure(method, error)
     if failure is None:
-        _transactions.check_committed("a job ends before its transaction commits, so a rollback leaves it done")
+        _transactions.check_committed("done-before-commit", event="a job ends")
     try:
         with _grants.ending(run):
             yield run.end(failure, is_cancelled or _is_stop(error))

@@ -1,76 +1,47 @@
-"""Warns of idempotency keys that make different requests count as one."""
+"""Warns of idempotency keys that make different requests count as one. The native module has the rules."""
 
 from __future__ import annotations
 
-import itertools
-import re
-from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable
 
+from leasehold import _native
 from leasehold._names import Name, label
-from leasehold._process import warn_once
-
-_REMEMBERED = 1024
-
-_NONE = re.compile(r"(?<![^\W_])None(?![^\W_])")
+from leasehold._process import logger
 
 
 class KeyUses:
     """Which function has used each of a client's latest keys."""
 
     def __init__(self) -> None:
-        self._users: OrderedDict[Hashable, tuple[object, str]] = OrderedDict()
+        self._recent = _native.RecentKeys()
 
     def declare(self, key: Name, work: Callable[..., object]) -> None:
-        """Checks the key of a decorator. Two lambdas with the same code compute the same keys."""
-        if isinstance(key, str):
-            self._record(key, work)
-        elif isinstance(template := getattr(key, "__self__", None), str):
-            self._record(("template", template), work)
-        elif (code := getattr(key, "__code__", None)) is not None and not code.co_freevars:
-            texts = [each for each in code.co_consts if isinstance(each, str)]
-            # Without any text, as in `lambda key: key`, the callers choose the prefix.
-            if texts and not getattr(key, "__defaults__", None):
-                self._record((code.co_code, repr(code.co_consts), code.co_names, code.co_varnames), work)
+        """Checks the key of a decorator."""
+        if (form := _form_of(key)) is not None:
+            for warning in self._recent.declare(form, *_names_of(work)):
+                logger.warning("%s", warning)
 
     def check(self, key: str, work: Callable[..., object], arguments: list[object]) -> None:
         """Checks the key of a call. `arguments` are those from which it was computed."""
-        self._record(key, work)
-        if key.endswith(":") or ("None" in key and _NONE.search(key)):
-            warn_once(
-                f"a key of {label(work)} has a part that is None or empty, so all such calls count as one; refuse a "
-                "request that lacks the value"
-            )
-        if arguments and _runs_together(key, arguments):
-            warn_once(
-                f"the key of {label(work)} adds or joins two arguments, so different ones can give the same key; put "
-                "a separator between them"
-            )
-
-    def _record(self, key: Hashable, work: Callable[..., object]) -> None:
-        name = label(work)
-        user = (getattr(work, "__module__", None), name)
-        if (earlier := self._users.setdefault(key, user)) != user:
-            first, second = sorted((earlier[1], name))
-            warn_once(
-                f"{first} and {second} use the same key, so only one of them runs, and the other gets its result; "
-                "start each key with the name of its operation"
-            )
-        if len(self._users) > _REMEMBERED:
-            self._users.popitem(last=False)
+        for warning in self._recent.check(key, *_names_of(work), arguments):
+            logger.warning("%s", warning)
 
 
-def _runs_together(key: str, arguments: Iterable[object]) -> bool:
-    values = [each for each in arguments if isinstance(each, int | str) and each != ""]
-    if len(values) < 2:
-        return False
+def _names_of(work: Callable[..., object]) -> tuple[str, str]:
+    """Returns what identifies a function, and what a message calls it."""
+    name = label(work)
+    return f"{getattr(work, '__module__', None)} {name}", name
 
-    def has(value: object) -> bool:
-        return re.search(rf"(?<![^\W_]){re.escape(str(value))}(?![^\W_])", key) is not None
 
-    for first, second in itertools.permutations(values, 2):
-        total = first + second if isinstance(first, int) and isinstance(second, int) else None
-        merged = [each for each in (f"{first}{second}", total) if each is not None and str(each) in key]
-        if any(map(has, merged)) and not (has(first) and has(second)):
-            return True
-    return False
+def _form_of(key: Name) -> str | None:
+    """Returns a text that is equal for two decorators that compute the same keys, such as lambdas with one code."""
+    if isinstance(key, str):
+        return key
+    if isinstance(template := getattr(key, "__self__", None), str):
+        return repr(("template", template))
+    if (code := getattr(key, "__code__", None)) is None or code.co_freevars or getattr(key, "__defaults__", None):
+        return None
+    # Without any text, as in `lambda key: key`, the callers choose the prefix.
+    if not any(isinstance(each, str) for each in code.co_consts):
+        return None
+    return repr((code.co_code, code.co_consts, code.co_names, code.co_varnames))

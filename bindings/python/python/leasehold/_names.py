@@ -144,7 +144,7 @@ def label(function: Callable[..., object]) -> str:
     """Returns what a message calls a function."""
     if isinstance(function, functools.partial):
         return label(function.func)
-    return getattr(function, "__qualname__", type(function).__name__)
+    return str(getattr(function, "__qualname__", type(function).__name__))
 
 
 def _warn_of_placeholder(name: str, function: Callable[..., object]) -> None:

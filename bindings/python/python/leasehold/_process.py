@@ -72,9 +72,21 @@ def caller_place(libraries: tuple[str, ...] = ()) -> str | None:
     return None
 
 
-def warn_at_caller(message: str, libraries: tuple[str, ...] = ()) -> None:
-    """Logs a mistake once for each place in the program, with that place. It is not in any of the `libraries`."""
-    if (place := caller_place(libraries)) is not None:
+def warn_of(mistake: str, place: str | None, **details: str) -> None:
+    """Logs a mistake from the native module's catalogue, once for each `place`, or every time without one."""
+    if text := _native.warning(mistake, place, details):
+        logger.warning("%s", text)
+
+
+def warn_of_caller(mistake: str, libraries: tuple[str, ...] = (), **details: str) -> None:
+    """Logs such a mistake once for each line of the program, with that line. It is not in any of the `libraries`."""
+    if (place := caller_place(libraries)) is not None and (text := _native.warning(mistake, place, details)):
+        logger.warning("%s: %s", place, text)
+
+
+def warn_at_caller(message: str) -> None:
+    """Logs a mistake that only Python has, once for each line of the program, with that line."""
+    if (place := caller_place()) is not None:
         warn_once(f"{place}: {message}")
 
 

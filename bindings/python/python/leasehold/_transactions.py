@@ -9,9 +9,10 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from leasehold import _native
 from leasehold._db import owners, writes
 from leasehold._event_loops import current_task
-from leasehold._process import warn_at_caller
+from leasehold._process import warn_of_caller
 
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and SQLAlchemy's transactions that it has begun or written in. A new task inherits both."""
@@ -57,8 +58,9 @@ def _on_attach(session: Any, instance: object) -> None:
 def _on_statement(
     connection: Any, cursor: object, statement: str, parameters: object, context: Any, *_: object
 ) -> None:
-    writes.on_statement(connection, statement)
-    if not getattr(context, "is_crud", False) and not writes.is_write(statement):
+    effects = _native.Effects(statement, connection.dialect.name)
+    writes.on_statement(connection, effects)
+    if not getattr(context, "is_crud", False) and not effects.writes:
         return
     writes.note_write(connection)
     owners.check_write(getattr(connection.connection, "dbapi_connection", None))
@@ -106,7 +108,7 @@ def _is_django_atomic() -> bool:
     return any(not getattr(block, "_from_testcase", False) for block in blocks)
 
 
-def check_committed(consequence: str) -> None:
+def check_committed(mistake: str, **details: str) -> None:
     """Warns, once for each place in the program, if the caller's transaction is still open."""
     if not are_possible():
         return
@@ -117,4 +119,4 @@ def check_committed(consequence: str) -> None:
         advice = "commit the session inside it"
     else:
         return
-    warn_at_caller(f"{consequence}; {advice}, or join the transaction with the option `db`")
+    warn_of_caller(mistake, (), advice=f"{advice}, or join the transaction with the option `db`", **details)

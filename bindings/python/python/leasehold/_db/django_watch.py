@@ -8,8 +8,8 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Any
 
-from leasehold import _django
-from leasehold._db import owners, writes
+from leasehold import _django, _native
+from leasehold._db import owners
 from leasehold._db.blocking import run_blocking
 from leasehold._db.link import Outer, is_silent_exit, silent_rollback
 
@@ -37,8 +37,9 @@ def _watch_connection(connection: Any, **_: object) -> None:
 
 
 def _check_write(execute: Callable[..., object], sql: object, parameters: object, many: bool, context: Any) -> object:
-    if isinstance(sql, str) and writes.is_write(sql):
-        owners.check_write(context["connection"].connection)
+    connection = context["connection"]
+    if isinstance(sql, str) and _native.Effects(sql, connection.vendor).writes:
+        owners.check_write(connection.connection)
     return execute(sql, parameters, many, context)
 
 
@@ -49,6 +50,7 @@ class Watch:
         self.outer: Outer | None = None
         """The record of the present transaction, if that has work with `db`."""
         self.is_joined = False
+        self._vendor: str = connection.vendor
         self._is_rollback_wanted = False
         self._commit: Callable[[], None] = connection.commit
         self._rollback: Callable[[], None] = connection.rollback
@@ -70,7 +72,7 @@ class Watch:
 
     def _execute(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
         if self.outer is not None:
-            self.outer.before_statement(sql)
+            self.outer.before_statement(sql, self._vendor)
         return execute(sql, *rest)
 
     def commit(self) -> None:

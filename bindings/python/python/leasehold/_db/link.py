@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import re
 import sys
 import traceback
 from abc import ABC, abstractmethod
@@ -26,12 +25,6 @@ EndStep: TypeAlias = Callable[[bool], Awaitable[None]]
 """A step after the end of a transaction."""
 
 _outer_ids = itertools.count(1)
-
-_CONTROL = re.compile(
-    r"\s*(?:(?P<commit>COMMIT|END)\b"
-    r"|(?:SAVEPOINT|(?P<rollback>ROLLBACK)(?:\s+WORK|\s+TRANSACTION)?\s+TO(?:\s+SAVEPOINT)?)\s+[\"`]?(?P<name>\w+))",
-    re.IGNORECASE,
-)
 
 
 def refusal(problem: str, fix: str) -> ConfigError:
@@ -112,17 +105,19 @@ class Outer:
         self._users -= 1
         await self._finish()
 
-    def before_statement(self, sql: object) -> None:
+    def before_statement(self, sql: object, vendor: str) -> None:
         """Follows the savepoints, and refuses a commit by the work. Only a framework shows the statements."""
-        if not isinstance(sql, str) or (control := _CONTROL.match(sql)) is None:
+        if not isinstance(sql, str):
             return
-        if control["commit"]:
+        effects = _native.Effects(sql, vendor)
+        if effects.commits:
             self.refuse_commit_in_work()
-        elif control["rollback"]:
-            # An unknown savepoint is older than all the work.
-            del self.finished[self._savepoints.get(control["name"].lower(), 0) :]
-        else:
-            self._savepoints[control["name"].lower()] = len(self.finished)
+        for name, is_rollback in effects.savepoints:
+            if is_rollback:
+                # An unknown savepoint is older than all the work.
+                del self.finished[self._savepoints.get(name, 0) :]
+            else:
+                self._savepoints[name] = len(self.finished)
 
     def refuse_commit_in_work(self) -> None:
         """Raises if work is running."""

@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Literal, TypeAlias
 
 from leasehold import _grants, _native
-from leasehold._db import owners
 from leasehold._db.link import Link, refusal
 from leasehold._db.owners import Owner
 from leasehold._db.pause import Pause
@@ -41,15 +40,23 @@ async def release(link: Link, lease: _native.Lease, is_committed: bool) -> None:
             raise
 
 
-def check_not_kept(named: Named[_native.Lock]) -> None:
-    """Refuses `acquire` for a lock that the caller's own transaction keeps, because it would wait for ever."""
-    for work in owners.around():
-        is_kept = work.locks.native.is_kept(work.outer.id, named.fixed)
-        if is_kept and named.fixed.wait is None and work.caller == _grants.caller():
+async def _connect(client: _native.Client, wait: _Wait) -> None:
+    """The limit of a wait depends on the lock's TTL, which the client's configuration may set."""
+    if client.store is None:
+        await wait(client.connect())
+
+
+async def limit_of_acquire(named: Named[_native.Lock], around: list[Owner], wait: _Wait) -> float | None:
+    """Returns how long `acquire()` waits inside work with `db`. It borrows nothing, because it has no block."""
+    lock = named.fixed
+    for work in around:
+        if lock.wait is None and work.caller == _grants.caller() and work.locks.native.is_kept(work.outer.id, lock):
             raise refusal(
                 f"this transaction keeps the lock {named} until it ends, so `acquire` would wait for itself",
                 "take the lock in a `with` statement",
             )
+    await _connect(lock.client, wait)
+    return around[-1].locks.native.wait_limit([work.outer.id for work in around], lock)
 
 
 class Block:
@@ -73,9 +80,7 @@ class Block:
 
     async def acquire(self, pause: _Pause, wait: _Wait) -> _native.Lease | None:
         """Returns the block's lease, or `None` if it has none."""
-        if self._lock.client.store is None:
-            # The limit of the wait depends on the TTL, which the client's configuration may set.
-            await wait(self._lock.client.connect())
+        await _connect(self._lock.client, wait)
         self._native = self._describe()
         lease = None
         try:

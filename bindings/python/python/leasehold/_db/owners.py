@@ -18,7 +18,7 @@ from leasehold import _grants, _native
 from leasehold._db.kept import KeptLocks
 from leasehold._db.link import Link, Outer, refusal
 from leasehold._db.pause import Pause
-from leasehold._process import warn_at_caller
+from leasehold._process import warn_of_caller
 from leasehold.errors import ConfigError
 
 _POOLS = ("anyio.", "starlette.", "fastapi.", "concurrent.futures.")
@@ -165,8 +165,5 @@ def check_write(driver_connection: object) -> None:
     """Warns if the caller is inside work with `db`, and writes with a connection that no work around it has."""
     works = [work for work in _inherited() if work.is_claimed]
     if any(work.is_running for work in works) and all(work.connection is not driver_connection for work in works):
-        warn_at_caller(
-            "work with `db` writes with another connection, so a failure does not undo that write and a retry repeats "
-            "it; write with the session or database alias that `db` names",
-            libraries=("django", "sqlalchemy"),
-        )
+        advice = "write with the session or database alias that `db` names"
+        warn_of_caller("other-connection", ("django", "sqlalchemy"), advice=advice)

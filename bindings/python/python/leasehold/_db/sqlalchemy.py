@@ -70,7 +70,7 @@ class Alchemy(BlockingLink):
         """Shows the connection's statements to `outer`, and checks its commit."""
 
         def before_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
-            outer.before_statement(statement)
+            outer.before_statement(statement, connection.dialect.name)
 
         def before_commit(connection: Any) -> None:
             try:

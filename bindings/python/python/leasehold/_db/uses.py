@@ -13,7 +13,7 @@ from leasehold._db.lock_block import Block, release
 from leasehold._db.option import Database
 from leasehold._db.work import Work
 from leasehold._names import Named
-from leasehold._process import warn_at_caller
+from leasehold._process import warn_of_caller
 from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped
 
@@ -183,11 +183,7 @@ def _warn_of_shared_keys(link: Link, key: str) -> None:
     """Tenants of `schema_translate_map` share one `leasehold_done`, so each needs keys of its own."""
     schemas = link.translated_schemas()
     if schemas and not any(schema in key for schema in schemas):
-        warn_at_caller(
-            "`schema_translate_map` does not apply to leasehold_done, so a tenant that repeats another's key gets "
-            "that one's result, and its work does not run; put the tenant's schema into the key",
-            ("sqlalchemy",),
-        )
+        warn_of_caller("key-without-tenant", ("sqlalchemy",), setting="`schema_translate_map`")
 
 
 async def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:

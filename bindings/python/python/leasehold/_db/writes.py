@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import weakref
 from dataclasses import dataclass
 from typing import Any
 
-_WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE)
-_READ = re.compile(r"[\s(]*(SELECT|WITH|SHOW|SET|USE)\b", re.IGNORECASE)
-_WRITE_OR_LOCK = re.compile(r"\b(INSERT\s+INTO|UPDATE|DELETE|FOR\s+SHARE|SHARE\s+MODE)\b", re.IGNORECASE)
-_SET_TRANSACTION = re.compile(r"\s*SET\s+TRANSACTION\b", re.IGNORECASE)
+from leasehold import _native
 
 
 @dataclass
@@ -24,11 +20,6 @@ _seen: weakref.WeakKeyDictionary[Any, _Seen] = weakref.WeakKeyDictionary()
 
 _written: weakref.WeakSet[Any] = weakref.WeakSet()
 """The connections that have written since a session last began or ended its transaction on them."""
-
-
-def is_write(statement: str) -> bool:
-    """Returns whether a statement certainly writes."""
-    return _WRITE.match(statement) is not None
 
 
 def on_begin(session: Any, transaction: Any, connection: Any) -> None:
@@ -67,13 +58,13 @@ def _seen_on(connection: Any) -> _Seen | None:
     return None if transaction is None else _seen.get(transaction)
 
 
-def on_statement(connection: Any, statement: str) -> None:
+def on_statement(connection: Any, effects: _native.Effects) -> None:
     """Notes a statement of any `Connection`."""
     if (seen := _seen_on(connection)) is None or seen.has_written:
         return
-    if not _READ.match(statement) or _WRITE_OR_LOCK.search(statement):
+    if not effects.leaves_nothing:
         seen.has_written = True
-    elif _SET_TRANSACTION.match(statement):
+    elif effects.sets_transaction:
         seen.has_own_settings = True
 
 

@@ -201,9 +201,9 @@ class Lock(_ContextManager[_L]):
         """
         _options.refuse(unknown)
         _milliseconds.check("wait", wait)
-        if wait is None:
-            lock_block.check_not_kept(self._named)
         check_blocking()
+        if wait is None and (around := owners.around()):
+            wait = run_blocking(lock_block.limit_of_acquire(self._named, around, wait_in_thread))
         return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
 
     def try_acquire(self) -> _L | None:

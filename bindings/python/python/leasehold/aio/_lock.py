@@ -195,8 +195,8 @@ class Lock(_ContextManager[_L]):
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
         _milliseconds.check("wait", wait)
-        if wait is None:
-            lock_block.check_not_kept(self._named)
+        if wait is None and (around := owners.around()):
+            wait = await lock_block.limit_of_acquire(self._named, around, wait_for)
         return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
 
     async def try_acquire(self) -> _L | None:
