@@ -181,7 +181,7 @@ impl Program {
         let (request, names) = self.asking.swap_remove(index);
         if names.iter().any(|name| self.store.contains_key(name)) {
             let due = self.kept.leave(request.block);
-            self.release(&due);
+            self.free_in_store(&due);
             return;
         }
         self.store.extend(names.into_iter().map(|name| (name, request.block)));
@@ -211,17 +211,17 @@ impl Program {
     fn leave(&mut self, index: usize) {
         let (request, _) = self.inside.swap_remove(index);
         let due = self.kept.leave(request.block);
-        self.release(&due);
+        self.free_in_store(&due);
     }
 
     fn end(&mut self, index: usize) {
         let transaction = self.open.remove(index);
         self.uncommitted.retain(|(_, keeper)| *keeper != transaction);
         let due = self.kept.end(transaction);
-        self.release(&due);
+        self.free_in_store(&due);
     }
 
-    fn release(&mut self, due: &[BlockId]) {
+    fn free_in_store(&mut self, due: &[BlockId]) {
         for lease in due {
             assert!(self.store.values().any(|held| held == lease), "a lease is released once");
             assert!(self.inside.iter().all(|(_, leases)| !leases.contains(lease)), "released under a block");
