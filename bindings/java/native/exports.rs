@@ -9,7 +9,7 @@ use jni::objects::{JByteArray, JClass};
 use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::{
-    call, client, db, election, idempotent, job, kept, lease, log, meter, parse, password, schedule,
+    call, client, db, election, idempotent, job, kept, lease, log, meter, mistakes, parse, password, schedule,
 };
 
 use crate::{fence, sys};
@@ -98,6 +98,8 @@ export! {
     Java_io_leasehold_Native_endIdempotent => idempotent::end,
     Java_io_leasehold_Native_refuseReplay => idempotent::refuse_replay,
     Java_io_leasehold_Native_forgetIdempotent => idempotent::forget,
+    Java_io_leasehold_Native_checkKey => mistakes::check_key,
+    Java_io_leasehold_Native_warning => mistakes::warning,
     Java_io_leasehold_Native_isForever => parse::is_forever,
     Java_io_leasehold_Native_newTransaction => db::new,
     Java_io_leasehold_Native_newSweep => db::new_sweep,

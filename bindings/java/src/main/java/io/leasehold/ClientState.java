@@ -13,13 +13,14 @@ final class ClientState extends Monitor.Watch {
     private final ThreadHolds holds = new ThreadHolds();
     private final Set<Grant> grants = ConcurrentHashMap.newKeySet();
     private final Set<String> checkedPeriods = ConcurrentHashMap.newKeySet();
-    private final KeyWarnings keyWarnings = new KeyWarnings();
+    private final KeyWarnings keyWarnings;
     private volatile boolean isClosed;
     private volatile long expireAt;
 
     ClientState(ClientHandle client, long handle, Runnable onStop) {
         super(client);
         this.handle = handle;
+        keyWarnings = new KeyWarnings(handle);
         BooleanSupplier check = this::check;
         Monitor.repeat(check);
         ExitHook.retain();

@@ -1,22 +1,21 @@
 package io.leasehold;
 
-import java.util.LinkedHashMap;
+import java.util.HashMap;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.regex.Pattern;
 
-/** Warns, once for each function, of an idempotent key that different requests seem to share. */
+/** Tells the engine which function uses an idempotent key, and logs the mistakes that it finds in the key. */
 final class KeyWarnings {
-    private static final int REMEMBERED_KEYS = 256;
-    private static final Pattern ABSENT_PART = Pattern.compile("(?<!\\p{Alnum})null(?!\\p{Alnum})|:$");
     private static final String OWN_CLASSES = "java\\..*|io\\.leasehold\\."
             + "(KeyWarnings|IdempotentCall|DatabaseCall|SpringWork|spring\\.LeaseholdTemplate)";
 
     /** By the name of the work's class, since the class itself would keep its loader alive. */
     private final Map<String, String> functions = new ConcurrentHashMap<>();
-    private final Map<String, String> recentUsers = new LinkedHashMap<>();
-    private final Set<String> warned = ConcurrentHashMap.newKeySet();
+    private final long client;
+
+    KeyWarnings(long client) {
+        this.client = client;
+    }
 
     /** Returns the method that has passed this work. The stack is read once for each lambda. */
     String functionOf(Object work) {
@@ -26,23 +25,21 @@ final class KeyWarnings {
     }
 
     void check(String key, String function) {
-        if (ABSENT_PART.matcher(key).find() && warned.add(function)) {
-            Logs.warn(function + " uses an idempotent key with a part that is null or empty, so different requests"
-                    + " get the first one's result: refuse a request that lacks this part");
-        }
-        String other = remember(key, function);
-        if (other != null && !other.equals(function) && warned.add(other + " " + function)) {
-            Logs.warn(function + " uses the same idempotent key as " + other + ", so only the first of them runs:"
-                    + " if they do different work, begin each key with its own word, such as charge: and refund:");
+        // The function's name is both its identity and its label. Java has no one text for an object.
+        Request request = new Request().text(Request.wellFormed(key)).text(function).text(function);
+        request.text("null").text(null);
+        Reply findings = Native.invoke(Native::checkKey, client, request);
+        for (long left = findings.number(); left > 0; left--) {
+            Mistakes.warn(findings.text(), findings.text(), readDetails(findings));
         }
     }
 
-    private synchronized String remember(String key, String function) {
-        String other = recentUsers.putIfAbsent(key, function);
-        if (recentUsers.size() > REMEMBERED_KEYS) {
-            recentUsers.remove(recentUsers.keySet().iterator().next());
+    private static Map<String, String> readDetails(Reply reply) {
+        Map<String, String> details = new HashMap<>();
+        for (long left = reply.number(); left > 0; left--) {
+            details.put(reply.text(), reply.text());
         }
-        return other;
+        return details;
     }
 
     private static String describe(StackWalker.StackFrame frame) {

@@ -498,9 +498,8 @@ public final class Lease implements AutoCloseable {
         WorkScope scope = WorkScope.working();
         // The starter warns of a release in any transaction of Spring.
         if (warnsInWork && scope != null && !scope.isSprings() && !isSettled && !isReleased()) {
-            CallSites.warnOnce("a release", place -> "the lock " + name() + " is released inside work with db, at "
-                    + place + ". The next holder can read old data before the commit. Use in(dataSource).run(..) on"
-                    + " the lock, which keeps it until then");
+            Mistakes.warnAtCaller("released-before-commit", Map.of("name", name(), "transaction", "work with db",
+                    "advice", "use in(dataSource).run(..) on the lock, which keeps it until the commit"));
         }
         ReleaseObservers.tell(this, false);
         return handOff(Native::release, new Request().duration(cooldown));

@@ -2,6 +2,7 @@ package io.leasehold;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -65,6 +66,8 @@ public final class LeaseLock {
     enum Mode {
         WAIT,
         TRY,
+        /** Like {@link #WAIT}, for a lock that begins a transaction. */
+        BEGINS,
         /** Like {@link #WAIT}, for a lock that joins an open transaction. */
         JOINED
     }
@@ -526,9 +529,8 @@ public final class LeaseLock {
 
     void warnIfInWork() {
         if (isExclusive() && WorkScope.working() != null) {
-            CallSites.warnOnce("runAsync", place -> "runAsync of " + String.join(", ", target.names()) + " is called"
-                    + " inside work with db, at " + place + ". Its lock does not last until the commit, so it protects"
-                    + " nothing that the transaction writes. For that, use in(dataSource).run(..) on the lock");
+            Mistakes.warnAtCaller("detached-lock-in-work", Map.of("method", "runAsync",
+                    "name", String.join(", ", target.names()), "advice", "use in(dataSource).run(..) on the lock"));
         }
     }
 

@@ -117,6 +117,10 @@ final class Native {
 
     static native byte[] forgetIdempotent(long handle, byte[] request);
 
+    static native byte[] checkKey(long handle, byte[] request);
+
+    static native byte[] warning(long handle, byte[] request);
+
     static native byte[] isForever(long handle, byte[] request);
 
     static native byte[] campaign(long handle, byte[] request);

@@ -1,5 +1,7 @@
 package io.leasehold;
 
+import java.util.Map;
+
 /**
  * How the result of an idempotent call is stored: as text, or as the JSON of a codec.
  *
@@ -57,7 +59,7 @@ final class ResultFormat<T> {
             Request.requireUnicode((String) value);
             return new Encoded<>(Encoding.TEXT, (String) value, value);
         } catch (IllegalArgumentException notUnicode) {
-            Logs.warn("the result of " + lease.name() + " cannot be stored: " + notUnicode.getMessage());
+            warnOfUnencodable(lease, notUnicode.getMessage());
             return new Encoded<>(Encoding.UNENCODABLE, null, value);
         }
     }
@@ -70,8 +72,12 @@ final class ResultFormat<T> {
             return new Encoded<>(Encoding.JSON, json, RoundTrip.choose(lease.name(), codec, value, json, decoded));
         } catch (Exception | StackOverflowError failure) {
             // Its message may quote the result.
-            Logs.warn("the codec of " + lease.name() + " has thrown " + failure.getClass().getName());
+            warnOfUnencodable(lease, "its codec has thrown " + failure.getClass().getName());
             return new Encoded<>(Encoding.UNENCODABLE, null, value);
         }
+    }
+
+    private static void warnOfUnencodable(Lease lease, String cause) {
+        Mistakes.warn("unencodable-result", null, Map.of("name", lease.name(), "cause", cause));
     }
 }

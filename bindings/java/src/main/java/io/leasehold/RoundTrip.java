@@ -39,8 +39,8 @@ final class RoundTrip {
         } else {
             return decoded;
         }
-        Logs.warn("the result of " + name + ", a " + value.getClass().getName() + ", " + change + ". Its first caller"
-                + " gets the original, and later ones the copy: return a type that its codec keeps, like a record");
+        Mistakes.warn("changed-result", null, Map.of("name", name, "type", value.getClass().getName(),
+                "change", change, "advice", "return a type that its codec keeps, like a record"));
         return value;
     }
 

@@ -4,6 +4,7 @@ import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
@@ -42,10 +43,9 @@ final class SpringJdbc implements TransactionSynchronization {
                 return binding;
             }
         }
-        CallSites.warnOnce("a caller's transaction", place -> "the work of " + name + " does not join the transaction"
-                + " of Spring that is open at " + place + ". What it writes with a JdbcTemplate or JPA does not commit"
-                + " together with its own connection, so it can be lost or repeated. Set db = true in an annotation"
-                + " or use a LeaseholdTemplate, instead of calling in(dataSource)");
+        Mistakes.warnAtCaller("unjoined-transaction", Map.of("name", name, "framework", "Spring",
+                "tools", "a JdbcTemplate or JPA",
+                "advice", "set db = true in an annotation or use a LeaseholdTemplate, instead of in(dataSource)"));
         return null;
     }
 
@@ -73,9 +73,7 @@ final class SpringJdbc implements TransactionSynchronization {
         TransactionSynchronizationManager.clearSynchronization();
         TransactionSynchronizationManager.unbindResourceIfPossible(source);
         if (hasUsedAnother) {
-            CallSites.warnOnce("another data source", place -> "the work of " + name + " has used another DataSource"
-                    + " than that of in(..), at " + place + ". What it writes there is not rolled back with the work,"
-                    + " and can be repeated");
+            Mistakes.warnAtCaller("other-data-source", Map.of("name", name));
         }
     }
 

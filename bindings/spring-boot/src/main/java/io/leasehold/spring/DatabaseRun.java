@@ -131,10 +131,9 @@ final class DatabaseRun {
             return LockedCall.finished(body.proceed());
         } finally {
             if (isBesideAnother || !earlier.containsAll(BoundConnection.boundSources())) {
-                Transactions.warnOnce(title + " with another connection", () -> title + " has db, and also has a"
-                        + " connection of another DataSource. What it writes there does not commit together with its"
-                        + " work, so it can be lost or repeated. Name the transaction manager of the DataSource that"
-                        + " it writes to in @Transactional, or give it to the LeaseholdTemplate.");
+                Transactions.warnOnce("other-data-source", title, Map.of("function", title,
+                        "advice", "name the transaction manager of the DataSource that it writes to in @Transactional,"
+                                + " or give it to the LeaseholdTemplate"));
             }
         }
     }

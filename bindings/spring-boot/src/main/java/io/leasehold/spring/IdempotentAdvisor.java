@@ -3,6 +3,7 @@ package io.leasehold.spring;
 import io.leasehold.IdempotentCall;
 import io.leasehold.JsonCodec;
 import io.leasehold.Lease;
+import io.leasehold.Mistakes;
 import io.leasehold.SpringWork;
 import java.lang.reflect.Method;
 import java.util.Map;
@@ -50,9 +51,8 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         IdempotentMethod read = IdempotentMethod.of(method, beanClass, placeholders);
         String other = titles.putIfAbsent(read.key().shape(), read.title());
         if (other != null && !other.equals(read.title())) {
-            LOG.warn(read.title() + " has keys of the same form as " + other + ", so for one key only the first of"
-                    + " them runs. If they do different work, begin each key with its own word, as in"
-                    + " \"'refund:' + #id\".");
+            Mistakes.warning("shared-key-form", null, Map.of("function", read.title(), "other", other,
+                    "example", "\"'refund:' + #id\"")).ifPresent(LOG::warn);
         }
         return read;
     }

@@ -1,5 +1,6 @@
 package io.leasehold.spring;
 
+import java.util.Map;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
@@ -17,10 +18,8 @@ final class LoadedEntities {
     /** Warns once for each place. */
     static void warn(String place) {
         if (areBound()) {
-            Transactions.warnOnce(place + " with entities", () -> place + " begins with entities that its"
-                    + " EntityManager has loaded earlier. JPA returns those instead of the current rows, so saving one"
-                    + " can overwrite newer data. Load them only under the lock, and set"
-                    + " spring.jpa.open-in-view=false.");
+            Transactions.warnOnce("loaded-before-lock", place, Map.of("function", place, "session", "EntityManager",
+                    "advice", "set spring.jpa.open-in-view=false"));
         }
     }
 

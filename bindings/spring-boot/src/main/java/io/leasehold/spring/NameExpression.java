@@ -1,5 +1,6 @@
 package io.leasehold.spring;
 
+import io.leasehold.Mistakes;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -43,7 +44,6 @@ final class NameExpression {
     private final Method method;
     /** The position of the argument for each variable that the expression uses. */
     private final Map<String, Integer> used = new HashMap<>();
-    private volatile boolean hasWarnedOfSum;
 
     /** Throws {@link IllegalArgumentException} for an expression that no call could evaluate as it was meant. */
     NameExpression(String text, Method method) {
@@ -179,12 +179,9 @@ final class NameExpression {
     }
 
     private void warnOfSum(SpelNode sum) {
-        if (!hasWarnedOfSum) {
-            hasWarnedOfSum = true;
-            LogFactory.getLog(Locked.class).warn(ClassUtils.getQualifiedMethodName(method) + ": " + sum.toStringAST()
-                    + " adds numbers, so 1 and 2 give the same text as 2 and 1. Put text between them, as in"
-                    + " \"#user + ':' + #order\".");
-        }
+        String function = ClassUtils.getQualifiedMethodName(method);
+        Mistakes.warning("joined-arguments", function, Map.of("function", function, "sum", sum.toStringAST(),
+                "example", "\"#user + ':' + #order\"")).ifPresent(LogFactory.getLog(Locked.class)::warn);
     }
 
     private static boolean isTemplate(String text, String variable) {

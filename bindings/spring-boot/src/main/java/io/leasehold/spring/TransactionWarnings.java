@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import io.leasehold.Lease;
 import io.leasehold.ReleaseObserver;
+import java.util.Map;
 
 /** Warns, once for each line of code, of a lock or job that ends before the transaction that did its work. */
 public final class TransactionWarnings implements ReleaseObserver {
@@ -15,14 +16,15 @@ public final class TransactionWarnings implements ReleaseObserver {
             return;
         }
         String place = place();
-        Transactions.warnOnce(place, () -> isJob
-                ? "The job " + lease.name() + " ends inside an open transaction, at " + place + ". If that rolls back,"
-                        + " the job still counts as done. To commit both together, set db = true in @Idempotent or"
-                        + " @LockedJob. Or begin the transaction inside the job:"
-                        + " job.run(run -> transactionTemplate.execute(...))."
-                : "The lock " + lease.name() + " is released inside an open transaction, at " + place + ". The next"
-                        + " holder can read old data before the commit. Begin the transaction inside the lock, as"
-                        + " @Locked on a @Transactional method does.");
+        if (isJob) {
+            Transactions.warnOnce("done-before-commit", place, Map.of("name", lease.name(), "at", place,
+                    "advice", "to commit both together, set db = true in @Idempotent or @LockedJob, or begin the"
+                            + " transaction inside the job: job.run(run -> transactionTemplate.execute(...))"));
+        } else {
+            Transactions.warnOnce("released-before-commit", place, Map.of("name", lease.name(), "at", place,
+                    "transaction", "an open transaction",
+                    "advice", "begin the transaction inside the lock, as @Locked on a @Transactional method does"));
+        }
     }
 
     /** Returns the application's line of code that this thread is running. */

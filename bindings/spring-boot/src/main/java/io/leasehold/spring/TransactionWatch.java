@@ -3,6 +3,7 @@ package io.leasehold.spring;
 import io.leasehold.SpringScope;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
@@ -58,9 +59,8 @@ final class TransactionWatch implements BeanPostProcessor {
 
         private static void warnOfSeparateCommit() {
             String place = TransactionWarnings.place();
-            Transactions.warnOnce(place + " with a separate commit", () -> "Work with db commits a separate"
-                    + " transaction, at " + place + ". That is not rolled back with the work, and a retry repeats it."
-                    + " Write in the work's own transaction, or mark the other as readOnly if it only reads.");
+            Transactions.warnOnce("separate-commit", place,
+                    Map.of("at", place, "advice", "mark the other as readOnly if it only reads"));
         }
     }
 

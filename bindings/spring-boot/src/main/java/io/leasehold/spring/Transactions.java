@@ -2,12 +2,12 @@ package io.leasehold.spring;
 
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
+import io.leasehold.Mistakes;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.transaction.NoTransactionException;
@@ -23,7 +23,6 @@ final class Transactions {
     private static final boolean IS_PRESENT = ClassUtils.isPresent(
             "org.springframework.transaction.support.TransactionSynchronizationManager",
             Transactions.class.getClassLoader());
-    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
     /** JTA may end a transaction on another thread, so each map is concurrent. */
     private static final ThreadLocal<Map<String, Holding>> KEPT = ThreadLocal.withInitial(ConcurrentHashMap::new);
 
@@ -44,9 +43,8 @@ final class Transactions {
     /** Leaves the release to the end of this thread's open transaction. */
     static void holdUntilEnd(LockUse use, Lease lease, Runnable release) {
         if (use.db().isEmpty()) {
-            warnOnce(use.title(), () -> use.title() + " was called inside a transaction. It keeps its lock until"
-                    + " that ends, but the transaction may see data from before the lock. Put @Locked on the method"
-                    + " that begins the transaction, or set db = true.");
+            warnOnce("kept-without-db", use.title(), Map.of("function", use.title(),
+                    "advice", "put @Locked on the method that begins the transaction, or set db = true"));
         }
         Hold.register(lease, false, release);
     }
@@ -96,10 +94,8 @@ final class Transactions {
         return isOpen() && Savepoints.isRollingBack();
     }
 
-    static void warnOnce(String place, Supplier<String> message) {
-        if (WARNED.add(place)) {
-            LOG.warn(message.get());
-        }
+    static void warnOnce(String mistake, String place, Map<String, String> details) {
+        Mistakes.warning(mistake, place, details).ifPresent(LOG::warn);
     }
 
     private static final class Savepoints {
