@@ -108,10 +108,19 @@ impl Acquired {
 pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request);
-    let wait = match (request.text().as_str(), request.duration()) {
+    let mode = request.text();
+    let wait = match (mode.as_str(), request.duration()) {
         ("TRY", _) => Wait::Try,
         ("JOINED", None) => Wait::Within(description.joined_wait(&client)?),
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
+    };
+    // A block that has taken turns with others adds how long that took, so that a timeout names the whole wait.
+    let earlier = if mode == "CONTINUED" { request.duration() } else { None };
+    let with_whole_wait = move |error| match error {
+        Error::TimedOut { waited, busy } => {
+            Error::TimedOut { waited: earlier.unwrap_or_default() + waited, busy }
+        }
+        other => other,
     };
     let fails_open = request.flag();
     let scope = scope::get(request.number());
@@ -123,10 +132,10 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
                     return Ok(convert::describe_error(Acquired::Unprotected.reply(), run.why(), ""));
                 }
                 Err(Error::Busy(_)) if matches!(wait, Wait::Try) => None,
-                Err(error) => return Err(error),
+                Err(error) => return Err(with_whole_wait(error)),
             }
         } else {
-            description.acquire(&client, scope.as_ref(), wait).await?
+            description.acquire(&client, scope.as_ref(), wait).await.map_err(with_whole_wait)?
         };
         Ok(match leases {
             Some(leases) => hold(Acquired::Lease.reply(), description.names(), leases, None).await,

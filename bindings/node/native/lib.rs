@@ -11,7 +11,8 @@ use leasehold_native::message::Status;
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::worker::Worker;
 use leasehold_native::{
-    call, client, db, election, idempotent, job, lease, log, parse, password, schedule, scope, teardown,
+    call, client, db, election, idempotent, job, kept, lease, log, mistakes, parse, password, schedule,
+    scope, sql, teardown,
 };
 use napi::bindgen_prelude::{BufferSlice, Either, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
@@ -84,6 +85,26 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("keepLease", db::keep),
     ("connectionWait", db::connection_wait),
     ("refuseConnection", db::refuse_connection),
+    ("newKeptLocks", kept::new),
+    ("freeKeptLocks", kept::free),
+    ("enterBlock", kept::enter),
+    ("waitLimit", kept::wait_limit),
+    ("blockAcquired", kept::acquired),
+    ("adoptLease", kept::adopt),
+    ("leasesOfBlock", kept::leases_of),
+    ("keepBlock", kept::keep),
+    ("leaveBlock", kept::leave),
+    ("endKeeping", kept::end),
+    ("isBehindOwnFence", kept::is_behind_own_fence),
+    ("refuseOtherConnection", kept::refuse_other_connection),
+    ("sqlEffects", sql::effects),
+    ("savepointSql", sql::savepoint),
+    ("isForever", parse::is_forever),
+    ("connectionWaitWithoutLease", db::connection_wait_without_lease),
+    ("warning", mistakes::warning),
+    ("checkKey", mistakes::check_key),
+    ("checkFingerprint", mistakes::check_fingerprint),
+    ("forgetKey", mistakes::forget_key),
 ];
 
 /// Returns the version, which must be that of the TypeScript.

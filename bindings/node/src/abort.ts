@@ -5,6 +5,9 @@ interface Listening {
   readonly listener: () => void;
 }
 
+/** A longer timer would fire at once. */
+export const MAX_TIMER_MILLIS = 2 ** 31 - 1;
+
 const listening = new WeakMap<AbortSignal, Listening>();
 
 function listen(signal: AbortSignal): Listening {

@@ -7,7 +7,6 @@ import { BusyError, nameLock } from "./errors";
 import { text } from "./input";
 import { listenToLog } from "./log";
 import { type Reply, Request } from "./message";
-import { RecentKeys } from "./mistakes";
 import { call, invoke, listen, NO_HANDLE, type Operation, watch } from "./native";
 
 export type PasswordCallback = () => string | PromiseLike<string>;
@@ -91,9 +90,11 @@ interface Stoppable {
   stop(): Promise<void>;
 }
 
+let lastId = 0;
+
 export class Connection {
-  /** @internal */
-  readonly recentKeys = new RecentKeys();
+  /** Tells clients apart, also before they are open. */
+  readonly id = ++lastId;
   readonly #settings: Settings;
   readonly #inContext: Context;
   readonly #schedules = new Set<Stoppable>();
@@ -105,6 +106,11 @@ export class Connection {
   constructor(settings: Settings) {
     this.#settings = settings;
     this.#inContext = typeof settings.password === "function" ? currentContext() : inModuleContext;
+  }
+
+  /** The client's handle, or `NO_HANDLE` until it has been opened. */
+  get currentHandle(): number {
+    return this.#opened?.handle ?? NO_HANDLE;
   }
 
   /** Returns the client's handle. If opening fails, the next call tries again. */

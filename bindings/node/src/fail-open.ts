@@ -1,6 +1,7 @@
 // Locks whose work goes on without a lease if the store is unreachable. The engine decides when that is the case.
 
 import { follow } from "./abort";
+import { FailedOpen } from "./acquire";
 import { openScopes } from "./db/scope";
 import type { StoreError } from "./errors";
 import { workFailed } from "./grant";
@@ -8,19 +9,6 @@ import * as input from "./input";
 import type { Work } from "./input";
 import type { AcquiredLease, Lease } from "./lease";
 import type { AcquireOptions, LockOutcome } from "./lock-options";
-
-/**
- * Ends a lock's call, before its work, when the engine has failed open. The call's `FailOpenLock` always catches it.
- * @internal
- */
-export class FailedOpen extends Error {
-  readonly outage: StoreError;
-
-  constructor(outage: StoreError) {
-    super(outage.message);
-    this.outage = outage;
-  }
-}
 
 /**
  * What a fail-open lock gives instead of a lease if the store is unreachable. It excludes nobody, and is never lost, so

@@ -12,8 +12,8 @@ import type { AnyWork, Duration, Work } from "./input";
 import { RUN_OPTIONS, type RunOptions } from "./job";
 import { Lease } from "./lease";
 import { type Reply, Request } from "./message";
-import { CallSite, checkFingerprint, checkKey } from "./mistakes";
-import { invoke } from "./native";
+import { CallSite, checkFingerprint, checkKey, forgetKey } from "./mistakes";
+import { invoke, NO_HANDLE } from "./native";
 import { EncodedResult } from "./result";
 
 export interface IdempotentOptions {
@@ -40,7 +40,7 @@ export interface DatabaseCall<Tx> extends Pick<IdempotentCall, "forget"> {
 }
 
 function durationOrForever(value: unknown, label: string): number | "forever" {
-  const isForever = typeof value === "string" && value.trim().toLowerCase() === "forever";
+  const isForever = typeof value === "string" && invoke("isForever", NO_HANDLE, new Request().text(value)).flag();
   return isForever ? "forever" : input.duration(value, label);
 }
 
@@ -142,7 +142,7 @@ export class IdempotentCall {
 
   /** Removes the result, so that the next caller does the work again. Returns whether the key was done. */
   async forget(): Promise<boolean> {
-    this.#connection.recentKeys.forget(this.#key);
+    forgetKey(this.#key, this.#connection.id);
     if (this.#target) {
       return await this.#forgetIn(this.#target);
     }
@@ -150,8 +150,7 @@ export class IdempotentCall {
   }
 
   #warnOfMistakes(work: AnyWork<Lease, unknown>): void {
-    checkKey(this.#key, work);
-    this.#connection.recentKeys.check(this.#key, work);
+    checkKey(this.#key, work, this.#connection.id);
     if (this.#fingerprint) {
       checkFingerprint(this.#fingerprint.value, work);
     }

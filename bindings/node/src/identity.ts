@@ -9,11 +9,15 @@ import { invoke } from "./native";
 /** Gives up the scopes that the program can no longer reach. Their leases stay valid. */
 const unreachable = new FinalizationRegistry<number>((handle) => invoke("forgetScope", handle));
 
+let lastId = 0;
+
 /**
  * A scope's place in the engine, which counts its leases.
  * @internal
  */
 export class Identity {
+  /** Tells scopes apart, also before the engine knows them. */
+  readonly id = ++lastId;
   readonly #connection: Connection;
   readonly #label: string;
   #handle: number | undefined;

@@ -194,7 +194,9 @@ export class Job {
   async run<T>(...args: unknown[]): Promise<JobOutcome<T>> {
     const [options, work] = input.optionsAndWork<JobRun, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
-    checkKey(this.#settings.key ?? "", work);
+    if (this.#settings.key !== undefined) {
+      checkKey(this.#settings.key, work);
+    }
     const use = this.#use(work);
     const parent = use?.owner?.sender();
     if (!parent) {

@@ -1,11 +1,12 @@
 // Makes the locks of a client or a scope from the arguments of its methods.
 
+import { LOCK_OPTIONS } from "./acquire";
 import type { Connection } from "./connection";
 import { DATABASE_OPTIONS, refuseDatabase, targetOf } from "./db/database";
 import type { Identity } from "./identity";
 import * as input from "./input";
-import { Lock, type ReadWriteLock } from "./lock";
-import { LOCK_OPTIONS, type LockDescription, type LockOptions } from "./lock-options";
+import { Lock, type LockDescription, type ReadWriteLock } from "./lock";
+import type { LockOptions } from "./lock-options";
 
 const EXCLUSIVE_OPTIONS = { ...LOCK_OPTIONS, ...DATABASE_OPTIONS };
 

@@ -1,9 +1,6 @@
 // What a lock is given, and what a try gives back.
 
-import type { Target } from "./db/database";
-import type { Identity } from "./identity";
 import type { Holder } from "./info";
-import * as input from "./input";
 import type { Duration } from "./input";
 import type { Ran } from "./job";
 
@@ -40,25 +37,3 @@ export interface LockBusy {
 }
 
 export type LockOutcome<T> = Ran<T> | LockBusy;
-
-/** @internal */
-export interface LockDescription {
-  readonly kind: "mutex" | "read" | "write" | "semaphore" | "all";
-  readonly names: readonly string[];
-  readonly permits?: number;
-  readonly options: input.Parsed<typeof LOCK_OPTIONS>;
-  readonly target?: Target | undefined;
-  /** The scope within which the lock is reentrant. */
-  readonly identity?: Identity | undefined;
-  /** If set, a call that finds the store unreachable throws a `FailedOpen`. */
-  readonly failsOpen?: boolean;
-}
-
-/** @internal */
-export const LOCK_OPTIONS = {
-  ttl: input.ttl,
-  maxHold: input.duration,
-  atLeast: input.duration,
-  note: input.text,
-  fair: input.flag,
-};

@@ -1,24 +1,25 @@
 // Locks of every kind: exclusive, read, write, a semaphore's permit, and several at once.
 
 import { onAbort } from "./abort";
+import { acquire, type Waiting, type WantedLock } from "./acquire";
 import type { Connection } from "./connection";
-import type { Block } from "./db/block";
+import { Block } from "./db/block";
 import type { DatabaseWork, Target, Use } from "./db/database";
-import type { Acquire, UserKind } from "./db/kept";
+import { type Claim, waitLimit } from "./db/kept";
 import type { Outer } from "./db/outer";
 import { isLeftOver, openScopes, type Scope, scopeOn } from "./db/scope";
 import { join, type Outcome, type Plan, transact } from "./db/transaction";
-import { BusyError, ConfigError, databaseError, readError, StoreError } from "./errors";
-import { FailedOpen, FailOpenLock } from "./fail-open";
-import { Grant } from "./grant";
+import { BusyError, ConfigError, databaseError } from "./errors";
+import { FailOpenLock } from "./fail-open";
+import { Grant, type GrantOptions } from "./grant";
 import * as input from "./input";
 import type { AnyWork, Work } from "./input";
 import { AcquiredLease, Lease, withoutCooldown } from "./lease";
-import type { AcquireOptions, LockDescription, LockOutcome } from "./lock-options";
+import type { AcquireOptions, LockOutcome } from "./lock-options";
 import { log } from "./log";
-import { type Reply, Request } from "./message";
+import { Request } from "./message";
 import { CallSite } from "./mistakes";
-import { NO_HANDLE } from "./native";
+import { invoke, NO_HANDLE } from "./native";
 
 /** The two sides of a read-write lock. */
 export interface ReadWriteLock {
@@ -38,19 +39,12 @@ export interface DatabaseLock<Tx> {
   tryRun<T>(options: AcquireOptions, work: DatabaseWork<Lease, Tx, T>): Promise<LockOutcome<T>>;
 }
 
+/** @internal */
+export interface LockDescription extends WantedLock {
+  readonly target?: Target | undefined;
+}
+
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
-/** Starts the reply to an acquire that has failed open. See `Acquired` in `bindings/native`. */
-const UNPROTECTED = 2;
-
-interface Waiting {
-  readonly wait: number | undefined;
-  readonly signal: AbortSignal | undefined;
-}
-
-/** Two transactions that keep leases can wait for each other, and neither the store nor the database sees that. */
-function keepsLeases(scopes = openScopes()): boolean {
-  return scopes.some(({ outer }) => outer.keepsLeases);
-}
 
 function valueOf<T>(outcome: Outcome<T>): T {
   if (!outcome.ran) {
@@ -64,6 +58,43 @@ async function joinAll<T>(parent: Scope, block: Block, grants: Grant[], use: Use
   const [grant, ...others] = grants as [Grant, ...Grant[]];
   const rest: Plan<T>["work"] = (_, scope) => joinAll(scope, block, others, use, work);
   return valueOf(await join(parent, grant, use, { work: others.length === 0 ? work : rest, held: block }));
+}
+
+/** Runs work without `db` under a grant that no transaction keeps. */
+async function runUnder<T>(grant: Grant, work: AnyWork<Lease, T>): Promise<T> {
+  let value: T;
+  try {
+    value = await work(new Lease(grant));
+  } catch (error) {
+    throw await grant.fail(error, "release", withoutCooldown());
+  }
+  await grant.end("releaseAfterWork");
+  return value;
+}
+
+/** Runs a block without `db` inside a transaction. The next holder must not read before that has committed. */
+async function runKept<T>(outer: Outer, block: Block, work: AnyWork<Lease, T>): Promise<T> {
+  const stopListening = onAbort(outer.session.lost, () => {
+    block.interrupt(outer.session.lost.reason);
+  });
+  return await block.run(async () => {
+    try {
+      return await work(new Lease(block));
+    } finally {
+      stopListening?.();
+      outer.keep(block.grants);
+    }
+  });
+}
+
+/** Throws the error for a lock whose fence its own scope holds on another connection. */
+function refuseOtherConnection(cause: BusyError): never {
+  try {
+    // This operation always fails.
+    return invoke("refuseOtherConnection", NO_HANDLE, new Request().text(cause.lockName)) as never;
+  } catch (refusal) {
+    throw Object.assign(refusal as Error, { cause });
+  }
 }
 
 /** A lock and its options. It holds no state, so it can be kept and shared. Only the lock of a scope is reentrant. */
@@ -150,7 +181,7 @@ export class Lock {
 
   /** `given` is the application's own function, which warnings name. */
   async #run<T>(waiting: Waiting, work: AnyWork<Lease, T>, given: AnyWork<Lease, T>): Promise<T> {
-    const { kind, names, target } = this.#description;
+    const { kind, target } = this.#description;
     if (target) {
       const use = { ...target, site: new CallSite(given), wait: waiting.wait };
       if (this.#isFencedElsewhere(target)) {
@@ -159,22 +190,16 @@ export class Lock {
       return await this.#runInDatabase(use, waiting, work);
     }
     const outer = openScopes()[0]?.outer;
-    if (outer && kind !== "semaphore") {
-      const kept = outer.locksOf(this.#connection);
-      // A reader would wait for a write lock that the transaction keeps.
-      if (kind !== "read" || kept.concerns(names)) {
-        return await this.#runKept(outer, waiting, work);
-      }
+    // A semaphore has no name that a transaction could keep.
+    if (!outer || kind === "semaphore") {
+      return await runUnder(await this.#take(waiting, true), work);
     }
-    const grant = await this.#take(waiting, true);
-    let value: T;
-    try {
-      value = await work(new Lease(grant));
-    } catch (error) {
-      throw await grant.fail(error, "release", withoutCooldown());
+    const held = await outer.locks.enter(this.#claim(waiting), this.#grantOptions(waiting, true));
+    if (held instanceof Block) {
+      return await runKept(outer, held, work);
     }
-    await grant.end("releaseAfterWork");
-    return value;
+    held.deliver();
+    return await runUnder(held, work);
   }
 
   async #runInDatabase<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
@@ -195,7 +220,7 @@ export class Lock {
     let hasStarted = false as boolean;
     try {
       return await parent.inTurn(waiting.signal, async (signal) => {
-        const block = await this.#enter(parent.outer, "joined", { wait: waiting.wait, signal }, waiting.signal);
+        const block = await parent.outer.locks.join(this.#claim({ wait: waiting.wait, signal }), waiting.signal);
         const start = (tx: unknown): T | PromiseLike<T> => {
           hasStarted = true;
           return work(new Lease(block), tx);
@@ -213,12 +238,12 @@ export class Lock {
 
   /** Returns whether the lock is reentrant, and its caller has passed its fence in a transaction that it will not join. */
   #isFencedElsewhere({ owner, pool }: Target): boolean {
-    const { names, identity } = this.#description;
-    if (!identity) {
+    const lock = this.#description;
+    if (!lock.identity) {
       return false;
     }
     const joined = (owner ?? scopeOn(pool))?.outer;
-    return openScopes().some(({ outer }) => outer !== joined && outer.locksOf(this.#connection).hasFenced(names));
+    return openScopes().some(({ outer }) => outer !== joined && outer.locks.hasOwnFence(this.#connection, lock));
   }
 
   /**
@@ -237,18 +262,14 @@ export class Lock {
       if (hasStarted || !(error instanceof BusyError)) {
         throw error;
       }
-      const refusal = databaseError(
-        `the caller holds the lock ${error.lockName} in a transaction on another connection, and would wait for itself`,
-        "give both locks the same db, or take the inner one after that transaction has ended",
-      );
-      throw Object.assign(refusal, { cause: error });
+      return refuseOtherConnection(error);
     }
   }
 
   async #commit<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
     const grant = await this.#take(waiting, true);
     const start = (tx: unknown, { outer }: Scope): T | PromiseLike<T> => {
-      outer.locksOf(this.#connection).addOwn(grant, this.#description.identity);
+      outer.locks.addOutermost(this.#connection, this.#description, grant);
       return work(new Lease(grant), tx);
     };
     let value: T;
@@ -266,70 +287,25 @@ export class Lock {
     return value;
   }
 
-  /** Runs a block without `db` inside a transaction. The next holder must not read before that has committed. */
-  async #runKept<T>(outer: Outer, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
-    const user = this.#description.kind === "read" ? "reader" : "plain";
-    const block = await this.#enter(outer, user, waiting, waiting.signal);
-    const stopListening = onAbort(outer.session.lost, () => {
-      block.interrupt(outer.session.lost.reason);
-    });
-    return await block.run(async () => {
-      try {
-        return await work(new Lease(block));
-      } finally {
-        stopListening?.();
-        outer.keep(block.grants);
-      }
-    });
+  #claim({ wait, signal }: Waiting): Claim {
+    const around = openScopes().map(({ outer }) => outer.locks);
+    return { client: this.#connection, lock: this.#description, around, wait, signal };
   }
 
-  /** Takes the locks for a transaction, unless it has them. `signal` is the one that the block's own follows. */
-  async #enter(outer: Outer, userKind: UserKind, waiting: Waiting, signal: AbortSignal | undefined): Promise<Block> {
-    const { kind, names, identity } = this.#description;
-    const acquire: Acquire = async (need, waitSignal) => {
-      // Whatever the transaction keeps must be exclusive.
-      const locks = { kind: kind === "read" ? "write" : kind, names: need.names, identity: need.identity } as const;
-      const reply = await this.#request(locks, need.isLimited, { wait: waiting.wait, signal: waitSignal });
-      return Grant.read(reply, { signal: undefined, keepsAlive: true });
-    };
-    const scopes = openScopes();
-    const isLimited = (): boolean => waiting.wait !== undefined || userKind === "joined" || keepsLeases(scopes);
-    const user = { kind: userKind, identity };
-    return await outer.locksOf(this.#connection).enter({ names, user, acquire, isLimited, signal }, waiting.signal);
+  #grantOptions({ signal }: Waiting, keepsAlive: boolean): GrantOptions {
+    return { signal, keepsAlive, isReentrant: this.#description.identity !== undefined };
   }
 
-  async #take(waiting: Waiting, keepsAlive: boolean): Promise<Grant> {
-    const reply = await this.#request(this.#description, keepsLeases(), waiting);
-    const isReentrant = this.#description.identity !== undefined;
-    const grant = Grant.read(reply, { signal: waiting.signal, keepsAlive, isReentrant });
+  /** Takes the lock in the store, even if a transaction of the caller keeps it. */
+  async #take({ wait, signal }: Waiting, keepsAlive: boolean): Promise<Grant> {
+    const claim = this.#claim({ wait, signal });
+    if (claim.around.length > 0) {
+      signal?.throwIfAborted();
+      await this.#connection.handle();
+    }
+    const reply = await acquire(this.#connection, this.#description, { wait: waitLimit(claim), signal });
+    const grant = Grant.read(reply, this.#grantOptions(claim, keepsAlive));
     grant.deliver();
     return grant;
-  }
-
-  /** With `isLimited`, a call without a wait waits for two TTLs. Returns the reply that has the lease. */
-  async #request(
-    { kind, names, identity }: Pick<LockDescription, "kind" | "names" | "identity">,
-    isLimited: boolean,
-    { wait, signal }: Waiting,
-  ): Promise<Reply> {
-    const { permits = 0, options, failsOpen = false } = this.#description;
-    const request = new Request().number(names.length);
-    for (const name of names) {
-      request.text(name);
-    }
-    request.text(kind).number(permits);
-    request.duration(options.ttl).duration(options.maxHold).duration(options.atLeast).text(options.note);
-    // Every release is awaited.
-    request.flag(options.fair ?? false).flag(false);
-    request.text(isLimited ? "JOINED" : "WAIT").duration(wait);
-    signal?.throwIfAborted();
-    request.flag(failsOpen).number(identity ? await identity.handle() : NO_HANDLE);
-    const reply = await this.#connection.call("acquire", request, signal);
-    // A busy lock is an error, because this is never a plain try.
-    if (reply.number() === UNPROTECTED) {
-      const error = readError(reply);
-      throw error instanceof StoreError ? new FailedOpen(error) : error;
-    }
-    return reply;
   }
 }

@@ -1,22 +1,30 @@
-// Warns of calls that are valid, but probably make different requests count as one, or repeat a write.
+// Warns of calls that are valid, but probably make different requests count as one, or repeat a write. The engine has the
+// checks and the texts, and gives each warning once for each place.
 
 import { log } from "./log";
+import { type Reply, Request } from "./message";
+import { invoke, NO_HANDLE } from "./native";
 
 type AnyFunction = (...args: never[]) => unknown;
+/** What the text of a warning mentions, by name. */
+type Details = Readonly<Record<string, string>>;
 
-/** What a template makes of a value that is absent, and of an object. */
-const ACCIDENTAL_PART = /(?<![\p{L}\p{N}])(?:undefined|null|NaN)(?![\p{L}\p{N}])|\[object \w+\]/u;
-const ACCIDENTAL_FINGERPRINT = /^undefined$|\[object \w+\]/;
-const MAX_WARNINGS = 1000;
-const MAX_RECENT_KEYS = 1000;
+/** What a template makes of an object. */
+const OBJECT_AS_TEXT = "[object *]";
 
-const warned = new Set<string>();
-
-/** @internal */
-export function warnOnce(topic: string, message: () => string): void {
-  if (warned.size < MAX_WARNINGS && !warned.has(topic)) {
-    warned.add(topic);
-    log("warn", message());
+/**
+ * `mistake` is a name in the engine's catalogue, and `place` is never shown.
+ * @internal
+ */
+export function warnOnce(mistake: string, place: string, details: Details): void {
+  const entries = Object.entries(details);
+  const request = new Request().text(mistake).text(place).number(entries.length);
+  for (const [name, value] of entries) {
+    request.text(name).text(value);
+  }
+  const text = invoke("warning", NO_HANDLE, request).text();
+  if (text !== "") {
+    log("warn", text);
   }
 }
 
@@ -25,11 +33,15 @@ function identify(work: AnyFunction): string {
   return `${work.name} ${Function.prototype.toString.call(work)}`;
 }
 
-/** Names the work, and the place of the call that is being made. */
-function locate(work: AnyFunction, call = new Error()): string {
+function nameOf(work: AnyFunction): string {
+  return work.name || "the work";
+}
+
+/** Returns the place in the application at which a call was made, if the stack shows it. */
+function locate(call: Error): Details {
   const frames = (call.stack ?? "").split("\n").slice(1);
-  const caller = frames.find((frame) => !frame.includes(__dirname))?.trim() ?? "";
-  return `${work.name || "the work"} ${caller}`.trim();
+  const caller = frames.find((frame) => !frame.includes(__dirname));
+  return caller === undefined ? {} : { at: caller.trim().replace(/^at /, "") };
 }
 
 /**
@@ -45,29 +57,46 @@ export class CallSite {
   }
 
   warnOfOtherConnection(): void {
-    const effect = "so that write is not part of its transaction: a rollback leaves it, and a retry repeats it";
-    this.#warn(`writes on another connection of db, ${effect}; send it on tx, the work's second argument`);
+    this.#warn("other-connection", "send it on tx, the work's second argument");
   }
 
   warnOfLeftover(): void {
-    const effect = "so it is not rolled back with that, and a retry repeats it";
-    this.#warn(`has started after the work around it had failed, ${effect}; give its lock that work's tx as db`);
+    this.#warn("leftover-work", "give its lock that work's tx as db");
   }
 
-  #warn(problem: string): void {
-    const message = `${locate(this.#work, this.#call)} ${problem}`;
-    warnOnce(`${message} ${identify(this.#work)}`, () => message);
+  #warn(mistake: string, advice: string): void {
+    const caller = locate(this.#call);
+    warnOnce(mistake, `${caller.at ?? ""} ${identify(this.#work)}`, { function: nameOf(this.#work), advice, ...caller });
   }
 }
 
-/** @internal */
-export function checkKey(key: string, work: AnyFunction): void {
-  const part = ACCIDENTAL_PART.exec(key)?.[0];
-  if (part !== undefined || key.endsWith(":")) {
-    const problem = part === undefined ? "ends with an empty part" : `contains "${part}"`;
-    const effect = "so different requests may share it, and only the first would run; check the key's parts";
-    warnOnce(`key ${identify(work)}`, () => `the key of ${locate(work)} ${problem}, ${effect}`);
+/** Writes what `mistakes::check` reads. `absent` has the words that a template makes of an absent value. */
+function describeCheck(text: string, work: AnyFunction, absent: string): Request {
+  return new Request().text(text).text(identify(work)).text(nameOf(work)).text(absent).text(OBJECT_AS_TEXT);
+}
+
+function warnOfFindings(findings: Reply): void {
+  for (let left = findings.number(); left > 0; left--) {
+    const [mistake, place] = [findings.text(), findings.text()];
+    const details = Object.fromEntries(findings.list(() => [findings.text(), findings.text()] as const));
+    warnOnce(mistake, place, { ...details, ...locate(new Error()) });
   }
+}
+
+/**
+ * With the id of a client, this also warns if that has lately used the key for another function.
+ * @internal
+ */
+export function checkKey(key: string, work: AnyFunction, client = NO_HANDLE): void {
+  warnOfFindings(invoke("checkKey", client, describeCheck(key, work, "undefined null NaN")));
+}
+
+/**
+ * Lets any function of this client use the key.
+ * @internal
+ */
+export function forgetKey(key: string, client: number): void {
+  invoke("forgetKey", client, new Request().text(key));
 }
 
 /**
@@ -75,35 +104,5 @@ export function checkKey(key: string, work: AnyFunction): void {
  * @internal
  */
 export function checkFingerprint(fingerprint: string | undefined, work: AnyFunction): void {
-  const part = ACCIDENTAL_FINGERPRINT.exec(fingerprint ?? "undefined")?.[0];
-  if (part !== undefined) {
-    const effect = "so a different request with the same key is not refused; build it from the request's fields";
-    warnOnce(`fingerprint ${identify(work)}`, () => `the fingerprint of ${locate(work)} has "${part}", ${effect}`);
-  }
-}
-
-/**
- * The functions that one client's latest keys were used for.
- * @internal
- */
-export class RecentKeys {
-  readonly #users = new Map<string, { readonly name: string; readonly identity: string }>();
-
-  check(key: string, work: AnyFunction): void {
-    const identity = identify(work);
-    const first = this.#users.get(key);
-    if (first === undefined) {
-      this.#users.set(key, { name: work.name || "another function", identity });
-      if (this.#users.size > MAX_RECENT_KEYS) {
-        this.#users.delete(this.#users.keys().next().value ?? key);
-      }
-    } else if (first.identity !== identity) {
-      const effect = 'so only one of them runs; give each its own prefix, such as "charge:" and "refund:"';
-      warnOnce(`shared ${identity}`, () => `${locate(work)} has the same key as ${first.name}, ${effect}`);
-    }
-  }
-
-  forget(key: string): void {
-    this.#users.delete(key);
-  }
+  warnOfFindings(invoke("checkFingerprint", NO_HANDLE, describeCheck(fingerprint ?? "undefined", work, "undefined")));
 }

@@ -71,7 +71,27 @@ export type Operation =
   | "resumePhase"
   | "awaitPhase"
   | "endTransaction"
-  | "databaseSql";
+  | "databaseSql"
+  | "newKeptLocks"
+  | "freeKeptLocks"
+  | "enterBlock"
+  | "waitLimit"
+  | "blockAcquired"
+  | "adoptLease"
+  | "leasesOfBlock"
+  | "keepBlock"
+  | "leaveBlock"
+  | "endKeeping"
+  | "isBehindOwnFence"
+  | "refuseOtherConnection"
+  | "sqlEffects"
+  | "savepointSql"
+  | "isForever"
+  | "connectionWaitWithoutLease"
+  | "warning"
+  | "checkKey"
+  | "checkFingerprint"
+  | "forgetKey";
 
 export const NO_HANDLE = 0;
 const NO_BYTES = new Uint8Array();

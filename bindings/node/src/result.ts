@@ -62,7 +62,7 @@ export class EncodedResult<T> {
   /** Returns what later callers will get too, unless that has lost data. */
   forFirstCaller(name: string): T {
     if (this.#hasBigint) {
-      warnOnce("a bigint", () => `the result of ${name} has a bigint, which JSON cannot store; return String(id) instead`);
+      warnOnce("unencodable-result", "a bigint", { name, cause: "it has a bigint", advice: "return String(id) instead" });
     }
     if (this.#json === undefined) {
       return this.#value;
@@ -70,9 +70,9 @@ export class EncodedResult<T> {
     if (this.#lossy === undefined) {
       return JSON.parse(this.#json) as T;
     }
-    const problem = `the result of ${name} has ${this.#lossy}, which JSON does not keep`;
+    const change = `has ${this.#lossy}, which JSON does not keep`;
     const advice = "return plain objects and arrays, or add a toJSON method";
-    warnOnce(this.#lossy, () => `${problem}, so later callers get a different result than the first; ${advice}`);
+    warnOnce("changed-result", this.#lossy, { name, change, advice });
     return this.#value;
   }
 }

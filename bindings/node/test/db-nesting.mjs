@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 
 import { BusyError, FingerprintMismatchError, LeaseLostError } from "leasehold";
 
@@ -312,6 +313,91 @@ export function testNestingOnce() {
     await assert.rejects(transfer, BusyError);
     await held.release();
     assert.ok(await isFree(client, "a"));
+  });
+
+  test("blocks get their turns in order of arrival, and an abort ends only its own wait", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const lock = client.lock("stock");
+    const controller = new AbortController();
+    const order = [];
+    await client.idempotent("pay", { db }).run(async () => {
+      const [entered, leave] = [gate(), gate()];
+      const first = lock.run(() => (entered.open(), leave.passed));
+      await entered.passed;
+      const aborted = lock.run({ signal: controller.signal }, unexpected);
+      const later = times(5, (index) => lock.run(() => order.push(index)));
+      await setImmediate();
+      controller.abort(new RangeError());
+      await assert.rejects(aborted, RangeError);
+      leave.open();
+      await Promise.all([first, later]);
+    });
+    assert.deepEqual(order, [0, 1, 2, 3, 4]);
+  });
+
+  test("a wait for a turn ends with an error that names the holder and the whole wait", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const lock = client.lock("stock", { note: "the first block" });
+    const nested = client.idempotent("pay", { db }).run(() => lock.run(() => lock.run({ wait: "1s" }, unexpected)));
+    await assert.rejects(nested, (error) => {
+      assert.deepEqual([error.code, error.lockName, error.holder.note], ["LH0012", "stock", "the first block"]);
+      assert.ok(Number(/after ([\d.]+)s/.exec(error.message)?.[1]) >= 1, error.message);
+      return true;
+    });
+  });
+
+  test("after a joined call, a wait without a limit ends after two TTLs", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const held = await client.lock("busy").acquire();
+    const busy = client.lock("busy", { ttl: "500ms" });
+    await client.lock("batch", { db }).run(async (_, tx) => {
+      await client.idempotent("pay", { db: tx }).run(() => {});
+      await assert.rejects(busy.run(unexpected), BusyError);
+      await assert.rejects(busy.acquire(), BusyError);
+    });
+    await held.release();
+  });
+
+  test("a call that the work does not await gets a kept lock only after the commit", async (t) => {
+    const database = await postgres(t);
+    const { db } = database;
+    const client = clientOf(t);
+    const lock = client.lock("stock");
+    const asked = gate();
+    let inner;
+    await client.idempotent("pay", { db }).run(async (_, tx) => {
+      await lock.run(() => addEffect(tx));
+      inner = client.idempotent("count", { db }).run(async () => {
+        asked.open(await lock.tryRun(() => {}));
+        return await lock.run(() => countEffects(database));
+      });
+      assert.equal((await asked.passed).ran, false);
+    });
+    assert.equal(await inner, 1);
+  });
+
+  test("joined work that outlives the connection still releases a later lock", async (t) => {
+    const { db, sessionOf, terminate } = await postgres(t);
+    const client = clientOf(t);
+    const [started, ended, locked] = [gate(), gate(), gate()];
+    const paying = client.idempotent("pay", { db }).run(async (_, tx) => {
+      const session = await sessionOf(tx);
+      const joined = client.idempotent("inner", { db: tx }).run(async () => {
+        started.open();
+        await ended.passed;
+        locked.open(client.lock("stock").run(() => "ran"));
+      });
+      joined.catch(() => {});
+      await started.passed;
+      await terminate(session);
+    });
+    await assert.rejects(paying);
+    ended.open();
+    assert.equal(await locked.passed, "ran");
+    assert.ok(await isFree(client, "stock"));
   });
 
   test("a task that outlives the work joins nothing", async (t) => {

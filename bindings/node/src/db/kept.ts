@@ -1,231 +1,76 @@
-// The locks of one client that a transaction keeps until it has ended, and the blocks that use them meanwhile.
+// The locks that a transaction keeps. The engine's `KeptLocks` decides what is lent, how long a block waits, and when a
+// lease is released. This file holds the leases, and does the waiting.
 
-import { follow } from "../abort";
+import { follow, MAX_TIMER_MILLIS, unlessAborted } from "../abort";
+import { acquire, describeLock, type Waiting, type WantedLock } from "../acquire";
+import type { Connection } from "../connection";
 import { LeaseLostError } from "../errors";
-import type { Grant, Held } from "../grant";
-import type { Identity } from "../identity";
+import { Grant, type GrantOptions, type Held } from "../grant";
 import { log } from "../log";
+import { type Reply, Request } from "../message";
+import { invoke, NO_HANDLE, type Operation } from "../native";
 import { Block } from "./block";
 
 /**
- * The kind of a block. A `"plain"` one excludes all others. Readers may share a lock, and so may blocks with `db`: they
- * take turns, so one that still has the lock is the caller of the next.
- * @internal
+ * Each transaction has a machine to itself, and so lends nothing to another. A call that the work starts without awaiting
+ * it must not get the lock before the work has committed.
  */
-export type UserKind = "plain" | "reader" | "joined";
+const TRANSACTION = 1;
+const NONE = 0;
+const OWN_CONNECTION = 1;
+const OTHER_CONNECTION = 2;
 
-/** A block. Those of one scope may share a lock, whatever their kinds. */
-interface User {
-  readonly kind: UserKind;
-  readonly identity: Identity | undefined;
-}
-
-function mayOverlap(first: User, second: User): boolean {
-  if (first.identity !== undefined && first.identity === second.identity) {
-    return true;
-  }
-  return first.kind === second.kind && first.kind !== "plain";
-}
-
-/** What a block must ask the store for. */
-interface Need {
-  readonly names: readonly string[];
-  readonly isLimited: boolean;
-  /** The scope to ask in. */
-  readonly identity: Identity | undefined;
-}
-
-function isSameNeed(first: Need, second: Need): boolean {
-  return (
-    first.names.join("\n") === second.names.join("\n") &&
-    first.isLimited === second.isLimited &&
-    first.identity === second.identity
-  );
-}
+let lastBlock = 0;
 
 /**
- * Takes locks in the store.
+ * What a block asks for.
  * @internal
  */
-export type Acquire = (need: Need, signal: AbortSignal) => Promise<Grant>;
-
-/** What a block needs. */
-interface Claim {
-  readonly names: readonly string[];
-  readonly user: User;
-  readonly acquire: Acquire;
-  /** Returns whether its wait must have a limit. That may become true while it waits. */
-  readonly isLimited: () => boolean;
-  /** The caller's signal, which the block's own follows. */
-  readonly signal: AbortSignal | undefined;
+export interface Claim extends Waiting {
+  readonly client: Connection;
+  readonly lock: WantedLock;
+  /** The locks of each transaction that the caller is in. */
+  readonly around: readonly KeptLocks[];
 }
 
-interface KeptLock {
-  readonly name: string;
-  readonly token: number;
-  readonly grant: Grant;
-  /** The blocks that are inside. */
-  readonly users: User[];
+/** What the machine is told of a block. */
+interface BlockRequest {
+  readonly block: number;
+  readonly client?: Connection;
+  readonly lock: WantedLock;
+  readonly wait?: number | undefined;
+  /** Set for a lock with `db`. */
+  readonly connection?: number;
+  /** Set for the lock that has begun the transaction, and so is not inside it. */
+  readonly isOutermost?: boolean;
 }
 
-/** A claim that waits in the store. */
-interface Waiter {
-  readonly claim: Claim;
-  readonly need: Need;
-  /** Ends that wait, because the claim has been served or must ask for something else. */
-  readonly wait: AbortController;
-  block?: Block;
+type Entry = Claim & BlockRequest;
+
+/** What a block must ask the store for. */
+interface Missing {
+  readonly lock: WantedLock;
+  readonly wait: number | undefined;
 }
 
-/** @internal */
-export class KeptLocks {
-  readonly #locks = new Map<string, KeptLock>();
-  /** The grants to release, each with its locks. */
-  readonly #grants = new Map<Grant, KeptLock[]>();
-  readonly #waiters = new Set<Waiter>();
-  /** The locks whose fence the transaction has passed, or is about to. */
-  readonly #fenced = new Set<string>();
-  #hasEnded = false;
+/** Writes what `kept::read_request` reads. */
+function describe({ block, client, lock, wait, connection = NONE, isOutermost = false }: BlockRequest): Request {
+  const isJoined = connection !== NONE;
+  const around = isOutermost ? [] : [TRANSACTION];
+  const scope = lock.identity?.id ?? NONE;
+  // Nothing tells the tasks of Node.js apart, but a scope counts as one holder.
+  const caller = scope;
+  const request = describeLock(new Request().number(client?.currentHandle ?? NO_HANDLE), lock);
+  request.duration(wait).flag(isJoined).number(around.length);
+  around.forEach((transaction) => request.number(transaction));
+  return request.number(block).number(caller).number(scope).number(connection);
+}
 
-  get isEmpty(): boolean {
-    return this.#grants.size === 0;
-  }
-
-  /** Returns whether the transaction has one of these locks, or is waiting for one. */
-  concerns(names: readonly string[]): boolean {
-    const awaited = Array.from(this.#waiters, ({ claim }) => claim.names).flat();
-    return names.some((name) => this.#locks.has(name) || awaited.includes(name));
-  }
-
-  hasFenced(names: readonly string[]): boolean {
-    return names.some((name) => this.#fenced.has(name));
-  }
-
-  /** Adds the grant of the lock that has begun the transaction. That lock releases it. */
-  addOwn(grant: Grant, identity: Identity | undefined): void {
-    for (const { name, token } of grant.locks) {
-      this.#locks.set(name, { name, token, grant, users: [{ kind: "joined", identity }] });
-      this.#fenced.add(name);
-    }
-  }
-
-  /**
-   * Waits until the claim has all its locks. It waits in the store even for a lock that another block is using, so its
-   * wait and its errors are the usual ones. That block hands the lock over when it ends.
-   */
-  async enter(claim: Claim, signal: AbortSignal | undefined): Promise<Block> {
-    for (;;) {
-      signal?.throwIfAborted();
-      const need = this.#needOf(claim);
-      if (need.names.length === 0) {
-        return this.#admit(claim);
-      }
-      const waiter: Waiter = { claim, need, wait: new AbortController() };
-      const stopFollowing = follow(waiter.wait, [signal]);
-      this.#waiters.add(waiter);
-      try {
-        this.#add(await claim.acquire(need, waiter.wait.signal), need.identity !== undefined);
-        if (!waiter.block && this.#needOf(claim).names.length === 0) {
-          waiter.block = this.#admit(claim);
-        }
-      } catch (error) {
-        if (!waiter.wait.signal.aborted) {
-          throw error;
-        }
-      } finally {
-        stopFollowing();
-        this.#waiters.delete(waiter);
-        this.#serveWaiters();
-      }
-      if (waiter.block) {
-        return waiter.block;
-      }
-    }
-  }
-
-  /** Releases the locks, now that the transaction has ended. A block that has outlived it releases its own. */
-  async end(): Promise<void> {
-    this.#hasEnded = true;
-    for (const { name, grant } of this.#locks.values()) {
-      if (!this.#grants.has(grant)) {
-        this.#locks.delete(name);
-      }
-    }
-    await this.#releaseUnused();
-  }
-
-  /** Asks for the locks that other blocks are using, or else for those that the transaction does not have. */
-  #needOf({ names, user, isLimited }: Claim): Need {
-    const used = names.filter((name) => this.#locks.get(name)?.users.some((other) => !mayOverlap(user, other)));
-    if (used.length > 0) {
-      // The other block may be using a lease that this scope has taken, which the engine would grant again at once.
-      return { names: used, isLimited: isLimited(), identity: undefined };
-    }
-    return { names: names.filter((name) => !this.#locks.has(name)), isLimited: isLimited(), identity: user.identity };
-  }
-
-  #add(grant: Grant, isReentrant: boolean): void {
-    const locks = grant.locks.map(({ name, token }) => {
-      // Two blocks of a scope that ask at the same time get the same lease, which must have one list of users.
-      const known = this.#locks.get(name);
-      return { name, token, grant, users: isReentrant && known?.token === token ? known.users : [] };
-    });
-    this.#grants.set(grant, locks);
-    for (const lock of locks) {
-      this.#locks.set(lock.name, lock);
-    }
-  }
-
-  #admit({ names, user, signal }: Claim): Block {
-    const locks = [...new Set(names)].sort().flatMap((name) => this.#locks.get(name) ?? []);
-    for (const { name, users } of locks) {
-      users.push(user);
-      if (user.kind === "joined") {
-        this.#fenced.add(name);
-      }
-    }
-    const leave = async (): Promise<void> => {
-      for (const { users } of locks) {
-        users.splice(users.indexOf(user), 1);
-      }
-      if (this.#hasEnded) {
-        await this.#releaseUnused();
-      }
-      this.#serveWaiters();
-    };
-    const grants = new Set(locks.map(({ grant }) => grant));
-    return new Block(locks as unknown as Held["locks"], [...grants], signal, leave);
-  }
-
-  #serveWaiters(): void {
-    for (const waiter of this.#waiters) {
-      const { claim, wait } = waiter;
-      if (wait.signal.aborted) {
-        continue;
-      }
-      const need = this.#needOf(claim);
-      if (need.names.length === 0) {
-        waiter.block = this.#admit(claim);
-      }
-      if (!isSameNeed(need, waiter.need)) {
-        wait.abort();
-      }
-    }
-  }
-
-  async #releaseUnused(): Promise<void> {
-    const releases = [];
-    for (const [grant, locks] of this.#grants) {
-      if (locks.every(({ users }) => users.length === 0)) {
-        this.#grants.delete(grant);
-        for (const lock of locks.filter((it) => this.#locks.get(it.name) === it)) {
-          this.#locks.delete(lock.name);
-        }
-        releases.push(release(grant));
-      }
-    }
-    await Promise.all(releases);
-  }
+function readMissing(reply: Reply, lock: WantedLock): Missing {
+  const names = reply.list(() => reply.text());
+  const wait = reply.duration();
+  const identity = reply.flag() ? lock.identity : undefined;
+  return { lock: { ...lock, names, identity }, wait };
 }
 
 /** Only logs a failure, which the caller would take for a rollback. The engine has logged a loss. */
@@ -235,6 +80,244 @@ async function release(grant: Grant): Promise<void> {
   } catch (error) {
     if (!(error instanceof LeaseLostError)) {
       log("warn", `${grant.locks[0].name} was not released cleanly after its transaction`, error);
+    }
+  }
+}
+
+/**
+ * Returns the program's wait, or else the limit that one of the caller's transactions sets. The client must be open,
+ * because its configuration may set the TTL.
+ * @internal
+ */
+export function waitLimit({ client, lock, wait, around }: Claim): number | undefined {
+  let limit = wait;
+  for (const kept of around) {
+    limit ??= kept.waitLimit(client, lock);
+  }
+  return limit;
+}
+
+/** @internal */
+export class KeptLocks {
+  /** The engine's machine, which the first inner lock creates. */
+  #machine: number | undefined;
+  /** The blocks that have got their leases without the machine, and that it has yet to learn of. */
+  readonly #unannounced: BlockRequest[] = [];
+  /** The leases, by the block that has acquired each. */
+  readonly #grants = new Map<number, Grant>();
+  /** The block of the lock that has begun the transaction. That lock releases its own lease. */
+  #outermost: number | undefined;
+  /** The inner blocks that have not ended. They may outlive the transaction, and need the machine until then. */
+  #openBlocks = 0;
+  /** What the waiting blocks do after a change, in their order of arrival. */
+  readonly #waiters = new Set<() => void>();
+  #hasEnded = false;
+
+  addOutermost(client: Connection, lock: WantedLock, grant: Grant): void {
+    const block = (this.#outermost = ++lastBlock);
+    this.#grants.set(block, grant);
+    this.#unannounced.push({ block, client, lock, connection: OWN_CONNECTION, isOutermost: true });
+  }
+
+  /** Adds a block without names for the lease of a joined call or job, which lends nothing, but limits later waits. */
+  addJoinedLease(): void {
+    this.#unannounced.push({ block: ++lastBlock, lock: { kind: "all", names: [], options: {} } });
+  }
+
+  /** Returns the limit that this transaction sets for a wait without one. */
+  waitLimit(client: Connection, lock: WantedLock): number | undefined {
+    if (this.#hasEnded) {
+      return undefined;
+    }
+    return this.#ask("waitLimit", describe({ block: NONE, client, lock })).duration();
+  }
+
+  /** Returns whether a lock with `db` on another connection would find that its own scope has passed the fence here. */
+  hasOwnFence(client: Connection, lock: WantedLock): boolean {
+    if (this.#hasEnded) {
+      return false;
+    }
+    const block = ++lastBlock;
+    this.#ask("enterBlock", describe({ block, client, lock, connection: OTHER_CONNECTION }).duration(0));
+    const isBehind = this.#ask("isBehindOwnFence", new Request().number(block)).flag();
+    this.#ask("leaveBlock", new Request().number(block));
+    return isBehind;
+  }
+
+  /** Waits for the locks of a block with `db`. `signal` is the one that the block's own follows. */
+  async join(claim: Claim, signal: AbortSignal | undefined): Promise<Block> {
+    const entry = { ...claim, block: ++lastBlock, connection: OWN_CONNECTION };
+    const reply = await this.#obtain(entry);
+    this.#keep(entry.block, reply);
+    return this.#admit(entry, reply, signal);
+  }
+
+  /** Waits for the locks of a block without `db`. If they are neither kept nor borrowed, it gets a grant of its own. */
+  async enter(claim: Claim, options: GrantOptions): Promise<Block | Grant> {
+    const entry = { ...claim, block: ++lastBlock };
+    const reply = await this.#obtain(entry);
+    const isKept = this.#keep(entry.block, reply);
+    if (isKept || !reply || this.#leasesOf(entry.block).length > 1) {
+      return this.#admit(entry, reply, claim.signal);
+    }
+    await this.#leave(entry.block);
+    return Grant.read(reply, options);
+  }
+
+  /** Releases the locks, now that the transaction has ended. A block that has outlived it releases its own. */
+  async end(): Promise<void> {
+    this.#hasEnded = true;
+    if (this.#machine === undefined) {
+      this.#unannounced.length = 0;
+      return;
+    }
+    if (this.#outermost !== undefined) {
+      this.#ask("leaveBlock", new Request().number(this.#outermost));
+    }
+    await this.#releaseDue(this.#ask("endKeeping", new Request().number(TRANSACTION)));
+  }
+
+  /** Calls the machine, once that exists and knows all the leases. */
+  #ask(operation: Operation, request: Request): Reply {
+    if (this.#machine === undefined) {
+      this.#machine = invoke("newKeptLocks").number();
+      // Joined work goes on after its transaction if the connection dies.
+      if (this.#hasEnded) {
+        invoke("endKeeping", this.#machine, new Request().number(TRANSACTION));
+      }
+    }
+    for (const adopted of this.#unannounced.splice(0)) {
+      invoke("adoptLease", this.#machine, describe(adopted));
+      this.#keep(adopted.block, undefined);
+    }
+    return invoke(operation, this.#machine, request);
+  }
+
+  /** Returns the reply that has the block's own lease, or `undefined` if it has borrowed all its locks. */
+  async #obtain(entry: Entry): Promise<Reply | undefined> {
+    entry.signal?.throwIfAborted();
+    this.#openBlocks++;
+    try {
+      await entry.client.handle();
+      const started = performance.now();
+      const missing = await this.#awaitTurn(entry, started);
+      return missing && (await this.#acquire(entry, missing, started));
+    } catch (error) {
+      await this.#leave(entry.block);
+      throw error;
+    }
+  }
+
+  /** Returns what the block still needs once it is its turn, or once its wait has run out. */
+  async #awaitTurn(entry: Entry, started: number): Promise<Missing | undefined> {
+    let wait = entry.wait;
+    let timer: NodeJS.Timeout | undefined;
+    let onTurn: (missing: Missing | undefined) => void;
+    const turn = new Promise<Missing | undefined>((resolve) => (onTurn = resolve));
+    const stopWaiting = (): void => {
+      clearTimeout(timer);
+      this.#waiters.delete(tryEntering);
+    };
+    const tryEntering = (): void => {
+      wait ??= waitLimit(entry);
+      const reply = this.#ask("enterBlock", describe({ ...entry, wait }).duration(performance.now() - started));
+      const answer = reply.text();
+      if (answer !== "take_turns") {
+        stopWaiting();
+        onTurn(answer === "acquire" ? readMissing(reply, entry.lock) : undefined);
+        return;
+      }
+      const timeLeft = reply.duration();
+      if (timeLeft !== undefined) {
+        clearTimeout(timer);
+        timer = setTimeout(tryEntering, Math.min(timeLeft, MAX_TIMER_MILLIS));
+      }
+    };
+    try {
+      this.#waiters.add(tryEntering);
+      tryEntering();
+      return await unlessAborted(turn, entry.signal);
+    } finally {
+      stopWaiting();
+    }
+  }
+
+  /** Waits in the store. If the lock of another branch of the work is kept meanwhile, the wait starts again with a limit. */
+  async #acquire(entry: Entry, { lock, wait }: Missing, started: number): Promise<Reply> {
+    const { client, signal } = entry;
+    const waited = performance.now() - started;
+    // A reader keeps the limit with which its wait began, as do the locks that never enter the machine.
+    if (wait !== undefined || lock.kind === "read") {
+      return await acquire(client, lock, { wait, signal, waited });
+    }
+    const unlimited = new AbortController();
+    const stopFollowing = follow(unlimited, [signal]);
+    let limit: number | undefined;
+    const askForLimit = (): void => {
+      limit ??= waitLimit(entry);
+      if (limit !== undefined) {
+        unlimited.abort();
+      }
+    };
+    try {
+      this.#waiters.add(askForLimit);
+      askForLimit();
+      return await acquire(client, lock, { wait, signal: unlimited.signal, waited });
+    } catch (error) {
+      if (limit === undefined || error !== unlimited.signal.reason) {
+        throw error;
+      }
+    } finally {
+      stopFollowing();
+      this.#waiters.delete(askForLimit);
+    }
+    return await this.#acquire(entry, { lock, wait: limit }, started);
+  }
+
+  /** Reports the lease that a block has acquired, if any. Returns whether the transaction keeps the block's leases. */
+  #keep(block: number, acquired: Reply | undefined): boolean {
+    if (acquired) {
+      this.#ask("blockAcquired", new Request().number(block));
+    }
+    return this.#ask("keepBlock", new Request().number(block).number(TRANSACTION)).flag();
+  }
+
+  #leasesOf(block: number): number[] {
+    return this.#ask("leasesOfBlock", new Request().number(block)).list((reply) => reply.number());
+  }
+
+  #admit({ block, lock }: Entry, acquired: Reply | undefined, signal: AbortSignal | undefined): Block {
+    if (acquired) {
+      this.#grants.set(block, Grant.read(acquired, { signal: undefined, keepsAlive: true }));
+    }
+    const grants = this.#leasesOf(block).flatMap((lease) => this.#grants.get(lease) ?? []);
+    // A borrowed grant may have further locks.
+    const granted = grants.flatMap((grant) => grant.locks);
+    const locks = [...new Set(lock.names)].sort().flatMap((name) => granted.find((it) => it.name === name) ?? []);
+    this.#wakeWaiters();
+    return new Block(locks as unknown as Held["locks"], grants, signal, () => this.#leave(block));
+  }
+
+  async #leave(block: number): Promise<void> {
+    this.#openBlocks--;
+    await this.#releaseDue(this.#ask("leaveBlock", new Request().number(block)));
+  }
+
+  /** Follows the end of a block or of the transaction. `due` has the leases to release. */
+  async #releaseDue(due: Reply): Promise<void> {
+    const leases = due.list((reply) => reply.number()).filter((lease) => lease !== this.#outermost);
+    const grants = leases.flatMap((lease) => this.#grants.get(lease) ?? []);
+    this.#wakeWaiters();
+    if (this.#hasEnded && this.#openBlocks === 0) {
+      invoke("freeKeptLocks", this.#machine);
+      this.#machine = undefined;
+    }
+    await Promise.all(grants.map(release));
+  }
+
+  #wakeWaiters(): void {
+    for (const wake of this.#waiters) {
+      wake();
     }
   }
 }

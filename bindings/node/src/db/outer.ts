@@ -29,10 +29,10 @@ async function onlyLogged(step: () => Promise<unknown>): Promise<void> {
 export class Outer {
   readonly session: Session;
   readonly pool: Pool;
+  readonly locks = new KeptLocks();
   /** That of the outermost work. */
   readonly #transaction: Transaction;
   readonly #joined: Joined[] = [];
-  readonly #locks = new Map<Connection, KeptLocks>();
   readonly #calls = new Map<Connection, Map<string, Grant>>();
   readonly #leaseEnds: (() => Promise<void>)[] = [];
   #spoiled: { readonly reason: unknown } | undefined;
@@ -42,17 +42,6 @@ export class Outer {
     this.#transaction = transaction;
     this.session = transaction.session;
     this.pool = transaction.session.pool;
-  }
-
-  /** Whether it has a lease besides that of its outermost work. */
-  get keepsLeases(): boolean {
-    return this.#leaseEnds.length > 0 || Array.from(this.#locks.values()).some((locks) => !locks.isEmpty);
-  }
-
-  locksOf(client: Connection): KeptLocks {
-    const locks = this.#locks.get(client) ?? new KeptLocks();
-    this.#locks.set(client, locks);
-    return locks;
   }
 
   /** Returns the leases of the idempotent calls that have joined, by key. */
@@ -90,12 +79,13 @@ export class Outer {
     };
   }
 
-  /** Ends a lease after the transaction. */
+  /** Ends the lease of a joined call or job after the transaction. */
   async afterEnd(endLease: () => Promise<void>): Promise<void> {
     if (this.#hasEnded) {
       await onlyLogged(endLease);
     } else {
       this.#leaseEnds.push(endLease);
+      this.locks.addJoinedLease();
     }
   }
 
@@ -129,7 +119,6 @@ export class Outer {
       isClean = transaction.free() && isClean;
     }
     await this.session.end(isClean);
-    const releases = Array.from(this.#locks.values(), (locks) => locks.end());
-    await Promise.all([...releases, ...this.#leaseEnds.splice(0).map(onlyLogged)]);
+    await Promise.all([this.locks.end(), ...this.#leaseEnds.splice(0).map(onlyLogged)]);
   }
 }

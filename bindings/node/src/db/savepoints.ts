@@ -1,11 +1,15 @@
 // Turns the transactions that the work begins on `tx`, as an ORM does, into savepoints.
 
 import { databaseError } from "../errors";
+import { Request } from "../message";
+import { invoke, NO_HANDLE } from "../native";
 import type { Outer } from "./outer";
 import type { Control } from "./statement";
 
 interface Savepoint {
-  readonly name: string;
+  /** The statements that stand in for the work's `COMMIT` and `ROLLBACK`. */
+  readonly commit: string;
+  readonly rollback: string;
   /** Notes that the work that has joined since is undone. */
   readonly undoJoined: () => void;
 }
@@ -59,15 +63,16 @@ export class Savepoints {
   }
 
   async #begin(): Promise<unknown> {
-    const name = `leasehold_inner_${++count}`;
+    const reply = invoke("savepointSql", NO_HANDLE, new Request().number(++count));
+    const [begin, commit, rollback] = [reply.text(), reply.text(), reply.text()];
     this.#haveOverlapped = this.#open.length > 0;
-    this.#open.push({ name, undoJoined: this.#outer.mark() });
-    return await this.#outer.session.query(`SAVEPOINT ${name}`);
+    this.#open.push({ commit, rollback, undoJoined: this.#outer.mark() });
+    return await this.#outer.session.query(begin);
   }
 
   async #commit(savepoint: Savepoint): Promise<unknown> {
     try {
-      return await this.#outer.session.query(`RELEASE SAVEPOINT ${savepoint.name}`);
+      return await this.#outer.session.query(savepoint.commit);
     } catch (error) {
       // An ORM rolls back next.
       this.#open.push(savepoint);
@@ -75,13 +80,13 @@ export class Savepoints {
     }
   }
 
-  async #rollBack({ name, undoJoined }: Savepoint): Promise<unknown> {
+  async #rollBack({ rollback, undoJoined }: Savepoint): Promise<unknown> {
     if (this.#haveOverlapped) {
       throw this.#refuse("the work has rolled back one of several transactions that were open on tx", ONE_AT_A_TIME);
     }
     undoJoined();
     try {
-      return await this.#outer.session.query(`ROLLBACK TO SAVEPOINT ${name}`);
+      return await this.#outer.session.query(rollback);
     } catch (error) {
       this.#outer.spoil(error);
       throw error;

@@ -1,6 +1,6 @@
 // A connection, from the time that it is borrowed until it is given back.
 
-import { unlessAborted } from "../abort";
+import { MAX_TIMER_MILLIS, unlessAborted } from "../abort";
 import { Request } from "../message";
 import { invoke, NO_HANDLE } from "../native";
 import type { Borrowed, Pool, Result } from "./pool";
@@ -17,12 +17,6 @@ export interface PoolWait {
   /** The call's own wait. If it is shorter, it applies to a pool that is full. Zero only declines to wait for a holder. */
   readonly own?: number | undefined;
 }
-
-/**
- * A longer timer would fire at once.
- * @internal
- */
-export const MAX_TIMER_MILLIS = 2 ** 31 - 1;
 
 /** Rejects once the wait has run out. `timers` gets the timers for that. */
 async function refuse(pool: Pool, { name, millis, own }: PoolWait, timers: NodeJS.Timeout[]): Promise<never> {

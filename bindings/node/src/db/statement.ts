@@ -1,5 +1,7 @@
-// Tells what the application's own SQL does: whether it begins or ends a transaction, and whether it writes.
+// Asks the engine what the application's own SQL does: whether it begins or ends a transaction, and whether it writes.
 
+import { Request } from "../message";
+import { invoke, NO_HANDLE } from "../native";
 import type { Dialect } from "./pool";
 
 /**
@@ -9,25 +11,10 @@ import type { Dialect } from "./pool";
  */
 export type Control = "begin" | "commit" | "rollback" | "other";
 
-/** Comments, strings and quoted names. */
-const NOT_CODE = {
-  postgres: /--.*|\/\*[^]*?\*\/|\bE'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(?<![\w$])(\$(?:[a-z_]\w*)?\$)[^]*?\1/gi,
-  mysql: /(?:--(?=\s)|#).*|\/\*[^]*?\*\/|'[^'\\]*(?:\\[^][^'\\]*)*'|"[^"\\]*(?:\\[^][^"\\]*)*"|`[^`]*`/g,
-};
-
-const MAY_CONTROL = /\b(?:begin|start|commit|end|rollback|abort|prepare)\b/i;
-const CONTROL = /^(?:begin|start transaction|commit|end|abort|prepare transaction|rollback(?!( \w+)? to\b))\b/;
-const PLAIN_CONTROL = /^(begin|start|commit|end|rollback|abort)(?: work| transaction)?$/;
-/** The body of a routine has semicolons, and its own `BEGIN` and `END`. */
-const ROUTINE = /^(?:create\b.*\b(?:function|procedure|trigger|event)|begin not atomic)\b/;
-const WRITE = /^(?:insert|update|delete|merge|replace|truncate|load|copy \S+ ?(?:\(.*\) ?)?from)\b/;
-const WRITE_IN_WITH = /^with\b.*[()] ?(?:insert|update|delete|merge)\b/;
-
-/** Returns the statements in lower case, with single spaces, and without comments and strings. */
-function split(sql: string, dialect: Dialect): string[] {
-  const code = sql.replace(NOT_CODE[dialect], (text) => (/^[-#/]/.test(text) ? " " : " ? "));
-  const statements = code.toLowerCase().replace(/\s+/g, " ").split(";");
-  return statements.map((statement) => statement.trim()).filter((statement) => statement !== "");
+function effectsOf(sql: string, dialect: Dialect): { control: Control | undefined; writes: boolean } {
+  const reply = invoke("sqlEffects", NO_HANDLE, new Request().text(dialect.toUpperCase()).text(sql));
+  const control = reply.text() as Control | "";
+  return { control: control === "" ? undefined : control, writes: reply.flag() };
 }
 
 /**
@@ -47,32 +34,7 @@ export function sqlOf(query: unknown): string {
 
 /** @internal */
 export function controlOf(sql: string, dialect: Dialect): Control | undefined {
-  if (!MAY_CONTROL.test(sql)) {
-    return undefined;
-  }
-  const statements = split(sql, dialect);
-  const routine = statements.findIndex((statement) => ROUTINE.test(statement));
-  const plain = routine === -1 ? statements : statements.slice(0, routine);
-  const control = plain.find((statement) => CONTROL.test(statement));
-  if (control === undefined) {
-    return undefined;
-  }
-  if (statements.length > 1) {
-    return "other";
-  }
-  switch (PLAIN_CONTROL.exec(control)?.[1]) {
-    case "begin":
-    case "start":
-      return "begin";
-    case "commit":
-    case "end":
-      return "commit";
-    case "rollback":
-    case "abort":
-      return "rollback";
-    default:
-      return "other";
-  }
+  return effectsOf(sql, dialect).control;
 }
 
 /**
@@ -80,5 +42,5 @@ export function controlOf(sql: string, dialect: Dialect): Control | undefined {
  * @internal
  */
 export function isWrite(sql: string, dialect: Dialect): boolean {
-  return split(sql, dialect).some((statement) => WRITE.test(statement) || WRITE_IN_WITH.test(statement));
+  return effectsOf(sql, dialect).writes;
 }

@@ -16,8 +16,6 @@ import { recognize } from "./recognize";
 import { Scope, scopeOn } from "./scope";
 import type { PoolWait } from "./session";
 
-/** How long a sweep or a `forget` inside work waits for a connection. They have no `wait` of their own. */
-const NESTED_WAIT_MILLIS = 10_000;
 /** The engine only ever lowers the idle limit of a connection, so this leaves it as it is. */
 const NO_IDLE_LIMIT_MILLIS = 24 * 86_400_000;
 
@@ -48,9 +46,12 @@ export function isPoolWaitLimited({ pool, wait }: Use): boolean {
   return wait !== undefined || scopeOn(pool) !== undefined;
 }
 
-/** @internal */
+/**
+ * Returns how long a sweep or a `forget` waits for a connection. They have no `wait` of their own.
+ * @internal
+ */
 export function waitInsideWork(pool: Pool, name: string): PoolWait | undefined {
-  return scopeOn(pool) && { name, millis: NESTED_WAIT_MILLIS };
+  return scopeOn(pool) && { name, millis: invoke("connectionWaitWithoutLease").duration() ?? 0 };
 }
 
 function poolWait(grant: Grant, use: Use): PoolWait | undefined {

@@ -1,5 +1,6 @@
 // The adapter for Prisma.
 
+import { MAX_TIMER_MILLIS } from "../../abort";
 import { databaseError } from "../../errors";
 import {
   type Adapter,
@@ -17,7 +18,6 @@ import {
 import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { serverCode } from "../server-error";
-import { MAX_TIMER_MILLIS } from "../session";
 import { sqlOf } from "../statement";
 import { wrap } from "../wrap";
 
