@@ -78,7 +78,7 @@ public final class DatabaseLock {
                 (lease, connection) -> Runner.finished(work.run(lease, connection), lease);
         WorkScope enclosing = WorkScope.working();
         boolean isJoined = enclosing != null && enclosing.isOf(source);
-        Lease granted = lock.take(isJoined ? LeaseLock.Mode.JOINED : LeaseLock.Mode.WAIT, wait, Call::await);
+        Lease granted = lock.take(isJoined ? LeaseLock.Mode.JOINED : LeaseLock.Mode.BEGINS, wait, Call::await);
         return lock.<T, E>runUnder(granted, lease -> {
             try {
                 if (isJoined) {

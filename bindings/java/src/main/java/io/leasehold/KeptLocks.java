@@ -144,10 +144,10 @@ final class KeptLocks {
 
     /** {@code read_request} in {@code kept.rs} reads this. */
     private static Request describe(long block, LeaseLock lock, Mode mode, Duration wait, List<WorkScope> around) {
-        boolean isJoined = mode == Mode.JOINED;
+        long connection = mode == Mode.BEGINS || mode == Mode.JOINED ? ANY_CONNECTION : NONE;
         Request request = lock.describe(new Request().number(lock.client().id()));
-        request.duration(wait).flag(isJoined).number(around.size());
+        request.duration(wait).flag(mode == Mode.JOINED).number(around.size());
         around.forEach(transaction -> request.number(transaction.id()));
-        return request.number(block).number(THIS_THREAD).number(NONE).number(isJoined ? ANY_CONNECTION : NONE);
+        return request.number(block).number(THIS_THREAD).number(NONE).number(connection);
     }
 }

@@ -69,7 +69,8 @@ final class WorkScope {
 
     /** Returns Spring's current transaction, or {@code null} if that has had no work with {@code db}. */
     static WorkScope ofSpring() {
-        return open().stream().filter(scope -> scope.isSprings && !scope.isSuspended).findFirst().orElse(null);
+        return open().stream().filter(scope -> scope.isSprings && !scope.isSuspended).reduce((outer, inner) -> inner)
+                .orElse(null);
     }
 
     /** Returns whether this thread is inside any work, even that of a suspended transaction. */
@@ -209,7 +210,7 @@ final class WorkScope {
         kept = shared;
         shared.begin();
         if (ownLease != null && !ownLease.isReleased()) {
-            shared.adopt(ownLock, LeaseLock.Mode.JOINED, ownLease, around);
+            shared.adopt(ownLock, LeaseLock.Mode.BEGINS, ownLease, around);
             shared.keep(ownLock, ownLease, this);
         }
     }

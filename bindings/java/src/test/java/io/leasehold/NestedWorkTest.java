@@ -205,6 +205,17 @@ class NestedWorkTest extends WithClients {
     }
 
     @Test
+    void theLockThatHasBegunATransactionCannotBeginAnotherInTheSameDatabase() throws Exception {
+        try (Ledger ledger = new Ledger("postgres")) {
+            LeaseLock lock = client.lock("a");
+            DatabaseLock inner = lock.in(Pools.limited(ledger.source(), new Semaphore(1)));
+            assertThatThrownBy(() -> lock.in(ledger.source()).run((lease, connection) -> inner.run(BOOK)))
+                    .isInstanceOf(ConfigException.class).hasMessageContaining("enclosing transaction");
+            assertThat(isFree("a")).isTrue();
+        }
+    }
+
+    @Test
     void aKeptLockCanFenceAnotherDatabase() throws Exception {
         try (Ledger first = new Ledger("sqlite"); Ledger second = new Ledger("sqlite")) {
             client.idempotent("pay").in(first.source()).run((lease, connection) -> {
