@@ -111,7 +111,6 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let mode = request.text();
     let wait = match (mode.as_str(), request.duration()) {
         ("TRY", _) => Wait::Try,
-        ("JOINED", None) => Wait::Within(description.joined_wait(&client)?),
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
     };
     // A block that has taken turns with others adds how long that took, so that a timeout names the whole wait.

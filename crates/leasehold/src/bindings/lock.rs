@@ -9,7 +9,6 @@ use crate::engine::ops::acquire;
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
 use crate::primitives::fallback::Held;
-use crate::primitives::kept::machine::default_limit;
 use crate::primitives::multi::LockAll;
 use crate::primitives::mutex::Lock;
 use crate::primitives::reentrant::Scope;
@@ -126,12 +125,6 @@ impl Description {
             Kind::Semaphore(permits) => client.semaphore(name, permits),
         };
         scope.into_iter().fold(configure(lock, &self.settings), Lock::within)
-    }
-
-    /// Returns how long a lock with `db` waits by default inside its caller's transaction. The database cannot see a deadlock
-    /// that passes through a lease.
-    pub fn joined_wait(&self, client: &Leasehold) -> Result<Duration> {
-        self.ttl(client).map(default_limit)
     }
 
     /// Returns the lock's TTL, which the client's configuration may have set.

@@ -62,7 +62,7 @@ public final class LeaseLock {
         }
     }
 
-    /** What an acquire does if the lock is not free. {@code lease.rs} reads the names. */
+    /** What an acquire does if the lock is not free. {@code lease.rs} reads the name {@code TRY}. */
     enum Mode {
         WAIT,
         TRY,
