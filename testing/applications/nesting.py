@@ -509,29 +509,3 @@ ROWS = [
         "got, free",
     ),
 ]
-
-# The results of version 0.1.5 that contradict the manual, or in which a caller waits for itself.
-UNCORRECTED = {
-    "a plain lock after a kept joined lock": {"spring-jdbc": "timed out, held"},
-    "a read lock inside a read lock, after a kept lock": {"spring-jdbc": "timed out", "jdbc": "timed out"},
-    "a joined lock inside the outermost lock": {"jdbc": "timed out, held, free"},
-    "several joined names inside the outermost lock": {
-        "jdbc": "timed out, held, free",
-    },
-    "a joined lock twice inside the outermost lock": {"jdbc": "timed out"},
-    "a plain lock has a limit inside a plain lock": {"spring-jdbc": "got", "jdbc": "got", "python": "got"},
-    "a read lock has a limit inside a plain lock": {"spring-jdbc": "got", "jdbc": "got", "python": "got"},
-    "a semaphore has a limit inside a plain lock": {"spring-jdbc": "got", "jdbc": "got", "python": "got"},
-    "acquire has a limit after a kept lock": {"python": "got"},
-    "acquire has a limit inside a plain lock": {"spring-jdbc": "got", "jdbc": "got", "python": "got"},
-    "several names have a limit after a kept lock": {"python": "got"},
-    "a plain lock has a limit after a joined lock": {"spring-jdbc": "got"},
-    "a plain lock has a limit inside a joined lock": {"spring-jdbc": "got", "python": "got"},
-    "a lock on another connection inside the outermost lock": {"jdbc": "timed out, held"},
-    "a plain lock after a joined lock in the caller's transaction": {"spring-jdbc": "timed out, held, free"},
-    "acquire after a joined lock in the caller's transaction": {"spring-jdbc": "timed out, held"},
-    "a plain lock has a limit after a joined lock in the caller's transaction": {"spring-jdbc": "got"},
-    "a callback after the commit takes the same lock": {"spring-jdbc": "timed out, free"},
-}
-for row in ROWS:
-    row.differences.update(UNCORRECTED.get(row.name, {}))

@@ -1,4 +1,4 @@
-//! The part that runs generated applications with `db`, on the frameworks of every language.
+//! The part that runs generated applications with `db` and the table of nesting cases, on the frameworks of every language.
 
 use std::time::Duration;
 
