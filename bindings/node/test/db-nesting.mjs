@@ -348,6 +348,19 @@ export function testNestingOnce() {
     });
   });
 
+  test("a lock of several names borrows one that a try has got during its wait", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    const held = await client.lock("a").acquire();
+    await client.idempotent("pay", { db }).run(async () => {
+      const both = client.lock(["a", "b"]).run({ wait: "20s" }, (lease) => lease.tokens.get("b"));
+      const { value: token } = await client.lock("b").tryRun((lease) => lease.token);
+      await held.release();
+      assert.equal(await both, token);
+    });
+    assert.ok((await isFree(client, "a")) && (await isFree(client, "b")));
+  });
+
   test("after a joined call, a wait without a limit ends after two TTLs", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);

@@ -20,6 +20,11 @@ const NONE = 0;
 const OWN_CONNECTION = 1;
 const OTHER_CONNECTION = 2;
 
+/** Ends a wait in the store, because it now has a limit. */
+const LIMITED = Symbol("limited");
+/** Ends a wait in the store, because another block has got one of its names, which the transaction now keeps. */
+const OVERTAKEN = Symbol("overtaken");
+
 let lastBlock = 0;
 
 /**
@@ -51,6 +56,14 @@ type Entry = Claim & BlockRequest;
 interface Missing {
   readonly lock: WantedLock;
   readonly wait: number | undefined;
+}
+
+/** What the waiting blocks are told when a block has begun or ended, or the transaction has. */
+interface Change {
+  /** The lease that a block has just acquired. */
+  readonly granted: Grant | undefined;
+  /** The kinds of request that the machine has told to take turns since. Of 500 equal blocks, only the first need ask. */
+  readonly stillWaiting: Set<string>;
 }
 
 /** Writes what `kept::read_request` reads. */
@@ -110,7 +123,7 @@ export class KeptLocks {
   /** The inner blocks that have not ended. They may outlive the transaction, and need the machine until then. */
   #openBlocks = 0;
   /** What the waiting blocks do after a change, in their order of arrival. */
-  readonly #waiters = new Set<() => void>();
+  readonly #waiters = new Set<(change: Change) => void>();
   #hasEnded = false;
 
   addOutermost(client: Connection, lock: WantedLock, grant: Grant): void {
@@ -204,12 +217,17 @@ export class KeptLocks {
       return missing && (await this.#acquire(entry, missing, started));
     } catch (error) {
       await this.#leave(entry.block);
+      if (error === OVERTAKEN) {
+        return await this.#obtain(entry);
+      }
       throw error;
     }
   }
 
   /** Returns what the block still needs once it is its turn, or once its wait has run out. */
   async #awaitTurn(entry: Entry, started: number): Promise<Missing | undefined> {
+    const { client, lock, connection } = entry;
+    const sameRequests = JSON.stringify([client.id, lock.kind, lock.names, lock.identity?.id, connection]);
     let wait = entry.wait;
     let timer: NodeJS.Timeout | undefined;
     let onTurn: (missing: Missing | undefined) => void;
@@ -218,15 +236,19 @@ export class KeptLocks {
       clearTimeout(timer);
       this.#waiters.delete(tryEntering);
     };
-    const tryEntering = (): void => {
+    const tryEntering = (change?: Change): void => {
+      if (timer !== undefined && change?.stillWaiting.has(sameRequests)) {
+        return;
+      }
       wait ??= waitLimit(entry);
       const reply = this.#ask("enterBlock", describe({ ...entry, wait }).duration(performance.now() - started));
       const answer = reply.text();
       if (answer !== "take_turns") {
         stopWaiting();
-        onTurn(answer === "acquire" ? readMissing(reply, entry.lock) : undefined);
+        onTurn(answer === "acquire" ? readMissing(reply, lock) : undefined);
         return;
       }
+      change?.stillWaiting.add(sameRequests);
       const timeLeft = reply.duration();
       if (timeLeft !== undefined) {
         clearTimeout(timer);
@@ -244,34 +266,30 @@ export class KeptLocks {
 
   /** Waits in the store. If the lock of another branch of the work is kept meanwhile, the wait starts again with a limit. */
   async #acquire(entry: Entry, { lock, wait }: Missing, started: number): Promise<Reply> {
-    const { client, signal } = entry;
-    const waited = performance.now() - started;
+    const waiting = new AbortController();
+    const stopFollowing = follow(waiting, [entry.signal]);
     // A reader keeps the limit with which its wait began, as do the locks that never enter the machine.
-    if (wait !== undefined || lock.kind === "read") {
-      return await acquire(client, lock, { wait, signal, waited });
-    }
-    const unlimited = new AbortController();
-    const stopFollowing = follow(unlimited, [signal]);
-    let limit: number | undefined;
-    const askForLimit = (): void => {
-      limit ??= waitLimit(entry);
-      if (limit !== undefined) {
-        unlimited.abort();
+    const mayGetLimit = wait === undefined && lock.kind !== "read";
+    const noticeChange = (change?: Change): void => {
+      if (change?.granted?.locks.some(({ name }) => lock.names.includes(name))) {
+        waiting.abort(OVERTAKEN);
+      } else if (mayGetLimit && waitLimit(entry) !== undefined) {
+        waiting.abort(LIMITED);
       }
     };
     try {
-      this.#waiters.add(askForLimit);
-      askForLimit();
-      return await acquire(client, lock, { wait, signal: unlimited.signal, waited });
+      this.#waiters.add(noticeChange);
+      noticeChange();
+      return await acquire(entry.client, lock, { wait, signal: waiting.signal, waited: performance.now() - started });
     } catch (error) {
-      if (limit === undefined || error !== unlimited.signal.reason) {
+      if (error !== LIMITED) {
         throw error;
       }
     } finally {
       stopFollowing();
-      this.#waiters.delete(askForLimit);
+      this.#waiters.delete(noticeChange);
     }
-    return await this.#acquire(entry, { lock, wait: limit }, started);
+    return await this.#acquire(entry, { lock, wait: waitLimit(entry) }, started);
   }
 
   /** Reports the lease that a block has acquired, if any. Returns whether the transaction keeps the block's leases. */
@@ -294,7 +312,7 @@ export class KeptLocks {
     // A borrowed grant may have further locks.
     const granted = grants.flatMap((grant) => grant.locks);
     const locks = [...new Set(lock.names)].sort().flatMap((name) => granted.find((it) => it.name === name) ?? []);
-    this.#wakeWaiters();
+    this.#wakeWaiters(this.#grants.get(block));
     return new Block(locks as unknown as Held["locks"], grants, signal, () => this.#leave(block));
   }
 
@@ -315,9 +333,10 @@ export class KeptLocks {
     await Promise.all(grants.map(release));
   }
 
-  #wakeWaiters(): void {
+  #wakeWaiters(granted?: Grant): void {
+    const change = { granted, stillWaiting: new Set<string>() };
     for (const wake of this.#waiters) {
-      wake();
+      wake(change);
     }
   }
 }

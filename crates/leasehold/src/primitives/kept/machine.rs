@@ -189,9 +189,13 @@ impl KeptLocks {
             return;
         };
         lease.is_acquired = true;
-        if entered.request.is_exclusive {
-            for key in &lease.keys {
-                self.by_key.entry(key.clone()).or_insert(block);
+        if !entered.request.is_exclusive {
+            return;
+        }
+        for key in lease.keys.clone() {
+            // A try can get a name that a block has only reserved, while that block waits for another of its names.
+            if !self.by_key.get(&key).is_some_and(|other| self.leases[other].is_acquired) {
+                self.by_key.insert(key, block);
             }
         }
     }

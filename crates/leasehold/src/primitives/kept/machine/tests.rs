@@ -107,6 +107,18 @@ fn turns_count_toward_the_wait() {
 }
 
 #[test]
+fn a_try_takes_over_a_name_that_was_only_reserved() {
+    let first = plain(FIRST, &["a", "b"]);
+    let mut kept = after(&first, Stage::Asking);
+    let second = Request { caller: Some(2), wait: Wait::Within(Duration::ZERO), ..plain(SECOND, &["b"]) };
+    assert_eq!(kept.enter(&second, Duration::ZERO), acquire(&["b"], Some(Duration::ZERO), false));
+    kept.acquired(SECOND);
+    kept.keep(SECOND, OUTER);
+    assert_eq!([kept.leave(SECOND), kept.leave(FIRST)], [[], []]);
+    assert_eq!(kept.enter(&first, Duration::ZERO), acquire(&["a"], TWO_TTLS, true));
+}
+
+#[test]
 fn an_adopted_lease_is_released_even_if_a_lost_one_has_its_name() {
     let mut kept = after(&plain(FIRST, &["a"]), Stage::Left);
     kept.adopt(&plain(SECOND, &["a"]));
