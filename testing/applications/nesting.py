@@ -105,7 +105,12 @@ ROWS = [
     Row("a joined lock after a kept lock", [call(lock("a"), ask("a", form="db"), probe("a"))], "got, held"),
     Row("a try after a kept lock", [call(lock("a"), ask("a", wait=0), probe("a"))], "got, held"),
     Row("a read lock after a kept lock", [call(lock("a"), ask("a", kind="read"), probe("a"))], "got, held"),
-    Row("a semaphore after a kept lock", [call(lock("a"), ask("a", kind="semaphore"), probe("a"))], "timed out, held"),
+    Row(
+        "a semaphore after a kept lock",
+        [call(lock("a"), ask("a", kind="semaphore"), probe("a"))],
+        "timed out, held",
+        {"rust": "got, held"},
+    ),
     Row("several names after a kept lock", [call(lock("a"), ask("a b"), probe("a"), probe("b"))], "got, held, held"),
     Row(
         "several joined names after a kept lock",

@@ -67,15 +67,14 @@ impl Borrower {
     ) -> Option<Box<Self>> {
         let kept = current()?;
         let first = locks.first().filter(|lock| !lock.is_job)?;
-        let is_semaphore = first.mode.of() != LockMode::EXCLUSIVE.of();
-        let names = locks.iter().map(|lock| lock.name.to_string());
         let wait = if first.policy == QueuePolicy::Now { Some(Duration::ZERO) } else { wait };
         let request = Request {
             block: BlockId(next_id()),
             around: kept.around(),
             caller: None,
             client: client.id() as u64,
-            names: if is_semaphore { Vec::new() } else { names.collect() },
+            // Rust also lends a kept lease to a semaphore of its name.
+            names: locks.iter().map(|lock| lock.name.to_string()).collect(),
             is_exclusive: first.mode == LockMode::EXCLUSIVE,
             scope: scope.map(|id| id as u64),
             connection: (purpose == Purpose::Joined).then_some(ANY_CONNECTION),
@@ -116,10 +115,7 @@ impl Borrower {
                 Answer::Borrow => return Ok(None),
                 Answer::Acquire { names, wait, in_scope } => {
                     let mut locks = self.locks.clone();
-                    // A semaphore has passed no names.
-                    if !names.is_empty() {
-                        locks.retain(|lock| names.iter().any(|name| name == lock.name.as_str()));
-                    }
+                    locks.retain(|lock| names.iter().any(|name| name == lock.name.as_str()));
                     // A try makes one attempt in any case, and must fail as busy and not as a timeout.
                     let wait = if self.locks[0].policy == QueuePolicy::Now { None } else { wait };
                     return Ok(Some(Missing { locks, wait, in_scope }));

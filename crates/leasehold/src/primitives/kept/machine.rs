@@ -66,7 +66,7 @@ pub struct Request {
     pub caller: Option<u64>,
     /// The client. Two clients may have different locks of one name.
     pub client: u64,
-    /// The lock's names. A semaphore passes none, because it has nothing in common with a lock.
+    /// The names by which the block may borrow. The bindings pass none for a semaphore.
     pub names: Vec<String>,
     /// False for a read lock or a semaphore.
     pub is_exclusive: bool,
