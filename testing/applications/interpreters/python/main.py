@@ -3,6 +3,7 @@
 import json
 import logging
 import sys
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +13,8 @@ import on_dbapi
 import on_django
 import on_sqlalchemy
 from steps import Request
+
+from leasehold import _process
 
 FRAMEWORKS: dict[str, Callable[[Request], list[dict[str, Any]]]] = {
     "asyncpg": on_async_drivers.run_asyncpg,
@@ -32,10 +35,20 @@ class Log(logging.Handler):
         self.lines.append(f"{'ERROR' if record.levelno >= logging.ERROR else 'WARN'} {record.getMessage()}")
 
 
+def deliver_log() -> None:
+    """Logs the engine's waiting records. A background thread calls this too, and may be late on a busy machine."""
+    with delivering:
+        deliver_unlocked()
+
+
+delivering = threading.Lock()
+deliver_unlocked = _process._deliver
+_process._deliver = deliver_log
 log = Log()
 logging.getLogger("leasehold").addHandler(log)
 for line in sys.stdin:
     fields = json.loads(line)
     callers = FRAMEWORKS[sys.argv[1]](Request(**fields))
+    deliver_log()
     lines, log.lines = log.lines, []
     print(json.dumps({"callers": callers, "log": lines}), flush=True)
