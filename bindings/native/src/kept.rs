@@ -44,6 +44,7 @@ fn read_request(request: &mut Request<'_>) -> kept::Request {
     kept::Request {
         block: read_block(request),
         around,
+        own: Vec::new(),
         caller: read_id(request),
         client: client.cast_unsigned(),
         names: lock.kept_names(),

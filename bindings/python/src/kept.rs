@@ -102,13 +102,14 @@ pub(crate) struct Block {
 #[pymethods]
 impl Block {
     /// `manner` is `wait`, `try` or `fail_open`. The lock's client must have connected, because it may set the TTL.
+    /// `around` has each transaction, and whether the caller itself does its work.
     #[new]
     #[pyo3(signature = (locks, lock, manner, *, around, caller, connection, is_joined))]
     fn new(
         locks: Py<KeptLocks>,
         lock: Bound<'_, Lock>,
         manner: &str,
-        around: Vec<u64>,
+        around: Vec<(u64, bool)>,
         caller: i64,
         connection: Option<u64>,
         is_joined: bool,
@@ -118,7 +119,8 @@ impl Block {
         let wait = if is_try { Some(Duration::ZERO) } else { *wait };
         let request = Request {
             block: BlockId(NEXT_BLOCK.fetch_add(1, Ordering::Relaxed)),
-            around: around.into_iter().map(TransactionId).collect(),
+            around: around.iter().map(|(id, _)| TransactionId(*id)).collect(),
+            own: around.iter().filter(|(_, is_own)| *is_own).map(|(id, _)| TransactionId(*id)).collect(),
             caller: Some(caller.cast_unsigned()),
             client: address(client),
             names: description.kept_names(),

@@ -176,9 +176,14 @@ impl Lease {
     }
 
     /// Makes the commit of a transaction depend on the leases. Python still releases them.
-    fn keep_in(&self, py: Python<'_>, transaction: &Bound<'_, Transaction>) -> PyResult<()> {
+    fn keep_in(&self, py: Python<'_>, transaction: &Bound<'_, Transaction>, has_db: bool) -> PyResult<()> {
         let views = self.views(py).map_err(|lost| to_exception(py, &lost.into()))?;
-        transaction.get().get(py).map_err(|error| to_exception(py, &error))?.keep(&views);
+        let transaction = transaction.get().get(py).map_err(|error| to_exception(py, &error))?;
+        if has_db {
+            transaction.watch(&views);
+        } else {
+            transaction.keep(&views);
+        }
         Ok(())
     }
 

@@ -108,6 +108,21 @@ async def test_the_loss_of_a_kept_lock_rolls_back(way, is_joined):
 
 
 @both
+async def test_the_loss_of_a_joined_lock_after_its_block_rolls_back(way):
+    shop = Shop(way)
+
+    async def work(lease):
+        async with shop.lock("nested", "work") as joined:
+            await shop.book()
+        shop.sim.break_lease(joined)
+        shop.sim.advance("30s")
+
+    with pytest.raises(leasehold.LeaseLost):
+        await shop.pay(work)
+    assert (holders(shop), way.server.effects, shop.take_markers()) == ([], 0, (False, False))
+
+
+@both
 async def test_a_loss_inside_the_block_is_raised_there_and_cannot_be_ignored(way):
     shop = Shop(way)
 
@@ -337,6 +352,19 @@ async def test_the_same_lock_on_a_second_connection_is_refused_instead_of_waitin
             pass
         lease.check()
     assert client.list() == []
+
+
+@on("driver-postgres")
+async def test_a_second_connection_is_also_refused_after_a_child_thread_has_joined_the_lock(way, client):
+    def join():
+        with client.lock("stock", db=way.db):
+            pass
+
+    with contextlib.closing(way.server.connect()) as second, client.lock("stock", db=way.db):
+        with ThreadPoolExecutor() as pool:
+            pool.submit(contextvars.copy_context().run, join).result()
+        with refused("the same db"), client.lock("stock", db=second, wait="5s"):
+            pass
 
 
 @on("driver-sqlite")

@@ -311,10 +311,13 @@ impl Transaction {
     /// Makes the commit depend on the leases of a lock without `db`, whose block has ended inside the work. The binding releases
     /// them once the outermost transaction has ended.
     pub fn keep(&self, leases: &[Lease]) {
-        for lease in leases {
-            kept::warn_of_kept(lease);
-            self.0.kept.watch(lease);
-        }
+        leases.iter().for_each(kept::warn_of_kept);
+        self.watch(leases);
+    }
+
+    /// Makes the commit depend on the leases of a lock that has joined the work.
+    pub fn watch(&self, leases: &[Lease]) {
+        leases.iter().for_each(|lease| self.0.kept.watch(lease));
     }
 
     /// Starts a phase, and gives up one that has not ended.

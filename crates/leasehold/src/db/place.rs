@@ -91,8 +91,8 @@ impl Place {
     }
 
     /// Lets the work borrow the leases of the lock that has begun the transaction, until the result is dropped.
-    pub(super) fn offer_own(&self, leases: &[&Lease]) -> Option<impl Sized + use<>> {
-        if self.is_joined { None } else { self.open.kept.offer_own(leases) }
+    pub(super) fn offer_own(&self, leases: &[&Lease], scope: Option<usize>) -> Option<impl Sized + use<>> {
+        if self.is_joined { None } else { self.open.kept.offer_own(leases, scope) }
     }
 
     /// Takes the run that an earlier call with the same key has left in the transaction. It still has the key's lease.

@@ -338,7 +338,7 @@ impl Lock {
         } else {
             self.acquire_within(wait).await?
         };
-        run_fenced(lease, wait, place, db, work).await
+        run_fenced(lease, self.scope_id(), wait, place, db, work).await
     }
 }
 
@@ -364,12 +364,13 @@ impl LockAll {
         } else {
             self.acquire_within(wait).await?
         };
-        run_fenced(leases, wait, place, db, work).await
+        run_fenced(leases, None, wait, place, db, work).await
     }
 }
 
 async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
     group: G,
+    scope: Option<usize>,
     wait: Duration,
     place: &Place,
     database: &mut D,
@@ -382,7 +383,7 @@ async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
         if let Err(stop) = borrowed.open().await {
             return stopped(stop);
         }
-        let _offered = place.offer_own(&leases);
+        let _offered = place.offer_own(&leases, scope);
         let work = place.enclose(work(&group, borrowed.database));
         let worked = work_under(&leases, work).await.map_err(Error::from);
         borrowed.end(worked, |value| (None, value)).await

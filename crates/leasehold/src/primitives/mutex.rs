@@ -284,6 +284,11 @@ impl Lock {
         Self { options: Default::default(), ..self }
     }
 
+    /// Returns the id of a reentrant lock's scope.
+    pub(crate) fn scope_id(&self) -> Option<usize> {
+        self.scope.as_ref().map(|scope| scope.id().id)
+    }
+
     pub(crate) async fn acquire_with(
         &self,
         purpose: Purpose,
@@ -294,7 +299,7 @@ impl Lock {
         let options = self.cached_options(no_wait)?;
         let scope = self.scope.as_ref();
         let locks = std::slice::from_ref(&options);
-        match Borrower::of(&self.client, locks, purpose, wait, scope.map(|scope| scope.id().id)) {
+        match Borrower::of(&self.client, locks, purpose, wait, self.scope_id()) {
             Some(borrower) => Box::pin(self.borrow(borrower, identify_holder)).await,
             None => self.acquire_from_store(options, wait, scope, identify_holder).await,
         }

@@ -95,15 +95,16 @@ class Block:
 
     def _describe(self) -> _native.Block:
         link = self._link
-        transactions = [work.outer.id for work in self._around]
+        caller = _grants.caller()
+        transactions = [(work.outer.id, work.caller == caller) for work in self._around]
         if link is not None and link.outer is not None:
-            transactions.append(link.outer.id)
+            transactions.append((link.outer.id, False))
         return _native.Block(
             self._locks.native,
             self._lock,
             self._manner,
             around=transactions,
-            caller=hash(_grants.caller()),
+            caller=hash(caller),
             connection=None if link is None else link.id,
             is_joined=link is not None and link.is_joined,
         )
@@ -160,6 +161,6 @@ class Block:
             self._locks.wake()
             if self._keeper is not None and self._keeper.outer.id in self._locks.transactions:
                 for lease in kept:
-                    self._keeper.keep(lease)
+                    self._keeper.keep(lease, has_db=False)
         self.is_kept = bool(kept)
         return due

@@ -50,8 +50,8 @@ class Owner(ABC):
         """Whether it has ended, inside a transaction that has not."""
 
     @abstractmethod
-    def keep(self, lease: _native.Lease) -> None:
-        """Makes the commit fail if the lease of a lock without `db` is lost by then."""
+    def keep(self, lease: _native.Lease, *, has_db: bool) -> None:
+        """Makes the commit fail if the lease of a lock inside the work is lost by then."""
 
 
 _entered: ContextVar[tuple[weakref.ref[Owner], ...]] = ContextVar("leasehold_work", default=())

@@ -58,6 +58,8 @@ class LockUse:
             if (lease := await block.acquire(link.pause, link.wait)) is None:
                 return None
             try:
+                if work.parent is not None:
+                    work.parent.keep(lease, has_db=True)
                 await self._begin(work, block, lease)
             except BaseException:
                 for unused in block.leave():

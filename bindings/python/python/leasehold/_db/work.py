@@ -218,11 +218,11 @@ class Work(owners.Owner):
             lease.release().cancel()
         owners.release(self)
 
-    def keep(self, lease: _native.Lease) -> None:
+    def keep(self, lease: _native.Lease, *, has_db: bool) -> None:
         if self.parent is not None:
-            self.parent.keep(lease)
+            self.parent.keep(lease, has_db=has_db)
         else:
-            lease.keep_in(self._phases.transaction)
+            lease.keep_in(self._phases.transaction, has_db)
 
     async def verify(self) -> None:
         """Raises unless the joined transaction, which is about to commit, still has this work."""

@@ -176,7 +176,7 @@ class Lock(_ContextManager[_L]):
     the release until the object's other blocks have ended. To avoid that, call `client.lock(...)` anew for each block.
     """
 
-    __slots__ = ("_named", "_traits", "_wrap")
+    __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
         super().__init__()

@@ -177,7 +177,7 @@ class _ContextManager(Generic[_E]):
 class Lock(_ContextManager[_L]):
     """The description of a lock, as `leasehold.Lock` is. Use it with `async with`, or to decorate an `async def`."""
 
-    __slots__ = ("_named", "_traits", "_wrap")
+    __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
         super().__init__(on_lost)

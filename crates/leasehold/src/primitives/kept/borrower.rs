@@ -71,6 +71,7 @@ impl Borrower {
         let request = Request {
             block: BlockId(next_id()),
             around: kept.around(),
+            own: Vec::new(),
             caller: None,
             client: client.id() as u64,
             // Rust also lends a kept lease to a semaphore of its name.
@@ -97,15 +98,7 @@ impl Borrower {
 
     /// Waits for the block's turn, and returns what it must ask the store for.
     pub(crate) async fn enter(&mut self) -> Result<Option<Missing>> {
-        if self.is_inside_own_block().await {
-            if self.request.scope.is_none() {
-                // The turn would never come. The engine explains that a lock is not reentrant.
-                self.request.wait = Wait::Within(Duration::ZERO);
-            } else if let Some(id) = self.kept_lease() {
-                self.reentered = Some(id);
-                return Ok(None);
-            }
-        }
+        let is_inside_own_block = self.is_inside_own_block().await;
         let shared = &self.kept.shared;
         let started = self.client.clock().now();
         loop {
@@ -119,6 +112,14 @@ impl Borrower {
                     // A try makes one attempt in any case, and must fail as busy and not as a timeout.
                     let wait = if self.locks[0].policy == QueuePolicy::Now { None } else { wait };
                     return Ok(Some(Missing { locks, wait, in_scope }));
+                }
+                Answer::TakeTurns(_) if is_inside_own_block => {
+                    self.reentered = self.lease_to_reenter();
+                    if self.reentered.is_some() {
+                        return Ok(None);
+                    }
+                    // The turn would never come. The engine explains that a lock is not reentrant.
+                    self.request.wait = Wait::Within(Duration::ZERO);
                 }
                 Answer::TakeTurns(None) => changed.await,
                 Answer::TakeTurns(Some(limit)) => {
@@ -135,20 +136,28 @@ impl Borrower {
         }
     }
 
-    /// Returns whether the future that is being polled is the work of an open block of the same lock.
+    /// Returns whether the future that is being polled is the work of an open block of one of the locks.
     async fn is_inside_own_block(&self) -> bool {
-        let [lock] = &self.locks[..] else { return false };
         poll_fn(|context| {
-            let (_, waits_for_itself) =
-                Caller::now(context.waker(), self.client.id(), &lock.name, lock.mode, None);
-            Poll::Ready(waits_for_itself)
+            Poll::Ready(self.locks.iter().any(|lock| {
+                let (_, waits_for_itself) =
+                    Caller::now(context.waker(), self.client.id(), &lock.name, lock.mode, None);
+                waits_for_itself
+            }))
         })
         .await
     }
 
-    fn kept_lease(&self) -> Option<BlockId> {
-        let Request { around, client, names, .. } = &self.request;
-        self.kept.shared.state.lock().ignore_poison().machine.kept_lease(around, *client, names.first()?)
+    /// Returns the lease that a scope's lock shares with the block around it. The outermost lock's lease is not shared.
+    fn lease_to_reenter(&self) -> Option<BlockId> {
+        let Request { around, client, names, scope, .. } = &self.request;
+        if scope.is_none() {
+            return None;
+        }
+        let state = self.kept.shared.state.lock().ignore_poison();
+        let id = state.machine.kept_lease(around, *client, names.first()?)?;
+        let is_outermost = state.leases.get(&id)?.iter().any(Lease::is_lent);
+        if is_outermost { None } else { Some(id) }
     }
 
     /// Adds the time that the block has taken turns to the store's timeout.
@@ -192,29 +201,28 @@ impl Borrower {
 impl Kept {
     /// Lets the work borrow the leases of the lock that has begun this transaction, until the result is dropped. That lock
     /// releases them.
-    pub(crate) fn offer_own(&self, leases: &[&Lease]) -> Option<impl Sized + use<>> {
+    pub(crate) fn offer_own(&self, leases: &[&Lease], scope: Option<usize>) -> Option<impl Sized + use<>> {
         // The machine has a lease already that an outer transaction has lent.
         let own: Vec<_> = leases.iter().filter(|lease| !lease.is_lent()).collect();
         let first = own.first()?;
         let request = Request {
             block: BlockId(next_id()),
             around: self.outer.clone(),
+            own: Vec::new(),
             caller: None,
             client: first.client().id() as u64,
             names: own.iter().map(|lease| lease.name().to_string()).collect(),
             is_exclusive: true,
-            scope: None,
+            scope: scope.map(|id| id as u64),
             connection: Some(ANY_CONNECTION),
             wait: Wait::Within(Duration::ZERO),
             ttl: first.shared().ttl(),
         };
         let block = Block { id: request.block, shared: self.shared.clone() };
         let mut state = self.shared.state.lock().ignore_poison();
-        if let Answer::Acquire { .. } = state.machine.enter(&request, Duration::ZERO) {
-            state.machine.acquired(block.id);
-            state.machine.keep(block.id, self.id);
-            state.leases.insert(block.id, own.iter().map(|lease| lease.lend(Arc::new(()))).collect());
-        }
+        state.machine.adopt(&request);
+        state.machine.keep(block.id, self.id);
+        state.leases.insert(block.id, own.iter().map(|lease| lease.lend(Arc::new(()))).collect());
         drop(state);
         Some(block)
     }

@@ -62,6 +62,8 @@ pub struct Request {
     pub block: BlockId,
     /// The open transactions that the caller is in.
     pub around: Vec<TransactionId>,
+    /// Those of them whose work is this very caller, and not one that it has started. They cannot end before it goes on.
+    pub own: Vec<TransactionId>,
     /// The thread or task, or `None` if the language cannot tell its callers apart.
     pub caller: Option<u64>,
     /// The client. Two clients may have different locks of one name.
@@ -361,7 +363,7 @@ impl KeptLocks {
 }
 
 /// Returns the limit of a wait inside a transaction, if the program has set none.
-pub fn default_limit(ttl: Duration) -> Duration {
+pub(crate) fn default_limit(ttl: Duration) -> Duration {
     ttl.saturating_mul(2)
 }
 
@@ -411,7 +413,7 @@ fn other_fence(lease: &Lease, request: &Request) -> Option<Fence> {
 
 /// Returns whether the transaction that has passed the fence cannot end before this caller goes on.
 fn is_behind_own_fence(lease: &Lease, request: &Request) -> bool {
-    other_fence(lease, request).is_some_and(|fence| {
-        is_same(fence.caller, request.caller) && request.around.contains(&fence.transaction)
-    })
+    let Some(fence) = other_fence(lease, request) else { return false };
+    let has_passed_it = is_same(fence.caller, request.caller) && request.around.contains(&fence.transaction);
+    has_passed_it || request.own.contains(&fence.transaction)
 }

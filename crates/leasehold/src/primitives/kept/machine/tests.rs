@@ -12,6 +12,7 @@ fn plain(block: BlockId, names: &[&str]) -> Request {
     Request {
         block,
         around: vec![OUTER],
+        own: Vec::new(),
         caller: Some(1),
         client: 1,
         names: names.iter().map(|name| (*name).to_owned()).collect(),
@@ -89,6 +90,7 @@ fn a_second_block_gets_the_answer_of_its_row() {
         ("an inner transaction", first(), Left, inside(&[OUTER, INNER], second()), Borrow),
         ("a transaction beside it", first(), Left, inside(&[INNER], other_caller()), TakeTurns(None)),
         ("another connection of its caller", with_db(1, first()), Left, with_db(2, second()), Refuse),
+        ("that after its child task", with_db(1, first()), Left, with_db(2, Request { own: vec![OUTER], ..other_caller() }), Refuse),
         ("that in a scope", with_db(1, scoped(first())), Inside, with_db(2, scoped(second())), acquire(&["a"], TWO_TTLS, true)),
         ("another caller's connection", with_db(1, first()), Left, with_db(2, other_caller()), TakeTurns(TWO_TTLS)),
     ];

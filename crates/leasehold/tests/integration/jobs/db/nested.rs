@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use leasehold::sim::Sim;
 use leasehold::{Code, Error, Lease, Leasehold, Outcome, db};
 
@@ -200,6 +201,35 @@ async fn reentrant_lock_enters_the_open_block_around_it() {
     };
     assert!(in_call(client, &mut Shop::new(), true, work).await.unwrap().unwrap().unwrap());
     assert!(is_free(client, "a").await);
+}
+
+#[tokio::test]
+async fn outermost_lock_refuses_a_set_and_another_scope_at_once() {
+    let sim = Sim::new();
+    let client = &sim.client();
+    let work = async |_: &Lease, _: &mut Shop| {
+        let set = client.lock_all(["a", "b"]).run(async |_| ()).await;
+        let scoped = client.lock("a").within(&client.scope("other")).run(async |_| ()).await;
+        Ok::<_, rusqlite::Error>([set, scoped])
+    };
+    let (results, took) = timed(&sim, client.lock("a").run_in(DAY, &mut Shop::new(), work)).await;
+    let results = results.unwrap().unwrap();
+    assert!(results.iter().all(|result| matches!(result, Err(Error::Busy(_)))), "{results:?}");
+    assert!(took < secs(1), "{took:?}");
+}
+
+#[tokio::test]
+async fn scope_enters_its_outermost_lock_from_a_branch() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let lock = client.lock("a").within(&client.scope("one"));
+    let work = async |_: &Lease, _: &mut Shop| {
+        let branch = || lock.run_within(secs(1), async |_| ());
+        let results: Vec<_> = FuturesUnordered::from_iter([branch(), branch()]).collect().await;
+        Ok::<_, rusqlite::Error>(results)
+    };
+    let results = sim.until(lock.run_in(DAY, &mut Shop::new(), work)).await.unwrap().unwrap();
+    assert!(matches!(results[..], [Ok(()), Ok(())]), "{results:?}");
 }
 
 #[tokio::test]
