@@ -268,7 +268,7 @@ ROWS = [
         "a reentrant lock inside the outermost lock",
         [with_db("a", ask("a", reentrant=True), probe("a")), probe("a")],
         "timed out, held, free",
-        {"spring-jdbc": "got, held, free", "rust": "got, held, free"},
+        {"spring-jdbc": "got, held, free", "rust": "busy, held, free"},
     ),
     Row(
         "acquire inside the outermost lock",

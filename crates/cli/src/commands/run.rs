@@ -32,8 +32,6 @@ Examples:
   leasehold run report --once daily -- ./report.sh          once a day, on the first server to try
   leasehold run sync -- ./sync.sh                           skip if another server holds the lock
   leasehold run deploy --required -w 5m -- ./deploy.sh      wait up to 5 minutes, and never skip
-  leasehold run stock --busy fail -- ./stock.sh             exit 75 if another server holds the lock
-  leasehold run smtp --slots 5 -w 10m -- ./send.sh          five at once, the others wait
 
 If the lease cannot be renewed, the command gets TERM, then KILL, before it expires (exit 79).
 Otherwise leasehold exits with the command's code. More: leasehold explain exit-codes";
