@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::bindings::{self, idempotent, job, leases};
+use leasehold::bindings::{self, idempotent, job, kept, leases};
 use leasehold::jobs::Ending;
 use leasehold::{Error, Lease, Lost, LostReason, Result};
 
@@ -115,12 +115,7 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     };
     // A block that has taken turns with others adds how long that took, so that a timeout names the whole wait.
     let earlier = if mode == "CONTINUED" { request.duration() } else { None };
-    let with_whole_wait = move |error| match error {
-        Error::TimedOut { waited, busy } => {
-            Error::TimedOut { waited: earlier.unwrap_or_default() + waited, busy }
-        }
-        other => other,
-    };
+    let with_whole_wait = move |error| kept::with_whole_wait(error, earlier.unwrap_or_default());
     let fails_open = request.flag();
     let scope = scope::get(request.number());
     call::start(async move {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::Held;
+use leasehold::bindings::kept;
 use leasehold::bindings::lock::{Description, Kind, Setting, Wait};
-use leasehold::{Error, Held};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -46,10 +47,7 @@ impl Lock {
             Some(scope) if in_scope => Some((scope.get().label.clone(), scope.get().identity(py))),
             Some(_) | None => None,
         };
-        let with_whole_wait = move |error| match error {
-            Error::TimedOut { waited, busy } => Error::TimedOut { waited: earlier + waited, busy },
-            other => other,
-        };
+        let with_whole_wait = move |error| kept::with_whole_wait(error, earlier);
         Ok(Call::new(async move {
             let client = connection.client().await?;
             let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));

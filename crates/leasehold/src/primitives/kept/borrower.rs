@@ -161,11 +161,8 @@ impl Borrower {
     }
 
     /// Adds the time that the block has taken turns to the store's timeout.
-    pub(crate) fn with_whole_wait(&self, mut error: Error) -> Error {
-        if let Error::TimedOut { waited, .. } = &mut error {
-            *waited += self.waited;
-        }
-        error
+    pub(crate) fn with_whole_wait(&self, error: Error) -> Error {
+        machine::with_whole_wait(error, self.waited)
     }
 
     /// Leaves the `acquired` leases of a block to the transaction, and returns one lease for each lock, in the order of their

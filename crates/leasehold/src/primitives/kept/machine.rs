@@ -20,7 +20,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use leasehold_core::{Code, ConfigError};
+use leasehold_core::{Code, ConfigError, Error};
 
 /// The wait with which the store reports a timeout at once, and names the holder.
 const LAST_ATTEMPT: Duration = Duration::from_millis(1);
@@ -374,6 +374,14 @@ pub fn other_connection(name: &str) -> ConfigError {
     ))
     .code(Code::DATABASE)
     .help("give both locks the same db, or take the inner one after that transaction has ended")
+}
+
+/// Adds the time for which a block has taken turns to the store's timeout, so that the error names the whole wait.
+pub fn with_whole_wait(mut error: Error, turns: Duration) -> Error {
+    if let Error::TimedOut { waited, .. } = &mut error {
+        *waited += turns;
+    }
+    error
 }
 
 /// A wait of zero stays a single attempt, and any other ends in a timeout.
