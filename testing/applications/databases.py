@@ -2,8 +2,9 @@
 
 import contextlib
 import sqlite3
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 import psycopg
@@ -15,10 +16,21 @@ import leasehold
 
 _TABLES = (
     "CREATE TABLE IF NOT EXISTS bookings (receipt varchar(80) PRIMARY KEY, payment varchar(80) NOT NULL)",
-    "CREATE TABLE IF NOT EXISTS accounts (name varchar(80) PRIMARY KEY, balance integer NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS accounts (name varchar(80) PRIMARY KEY, balance integer NOT NULL,"
+    " version integer NOT NULL DEFAULT 0)",
+    "CREATE TABLE IF NOT EXISTS invoices (name varchar(80) PRIMARY KEY, account varchar(80) NOT NULL,"
+    " cents integer NOT NULL, paid integer NOT NULL)",
     "CREATE TABLE IF NOT EXISTS notes (name varchar(80) PRIMARY KEY)",
     "CREATE TABLE IF NOT EXISTS settings (name varchar(80) PRIMARY KEY)",
 )
+_KEYS = {"bookings": "receipt", "accounts": "name", "invoices": "name", "notes": "name"}
+"""The tables that programs write, and the primary key of each."""
+
+
+class Row(NamedTuple):
+    tenant: str
+    table: str
+    values: tuple[Any, ...]
 
 
 class Database:
@@ -63,7 +75,27 @@ class Database:
             for script in scripts:
                 self.sql(script)
 
-    def sql(self, statement: str, *parameters: str) -> list[tuple[Any, ...]]:
+    def rows(self, prefix: str) -> set[Row]:
+        """Returns a program's rows in all tenants."""
+        tenants = ("", *TENANTS) if self.dialect == "postgres" else ("",)
+        found = set()
+        for name, key in _KEYS.items():
+            selects = [f"SELECT '{each}', t.* FROM {table(each, name)} t WHERE {key} LIKE %s" for each in tenants]
+            rows = self.sql(" UNION ALL ".join(selects), *[f"{prefix}%"] * len(tenants))
+            found |= {Row(row[0], name, row[1:]) for row in rows}
+        return found
+
+    def insert(self, rows: Iterable[Row]) -> None:
+        for row in rows:
+            places = ", ".join(["%s"] * len(row.values))
+            self.sql(f"INSERT INTO {table(row.tenant, row.table)} VALUES ({places})", *row.values)
+
+    def delete(self, rows: Iterable[Row]) -> None:
+        """Deletes each row by its key, because MySQL would lock the gaps of a range."""
+        for row in rows:
+            self.sql(f"DELETE FROM {table(row.tenant, row.table)} WHERE {_KEYS[row.table]} = %s", row.values[0])
+
+    def sql(self, statement: str, *parameters: object) -> list[tuple[Any, ...]]:
         if self.dialect == "sqlite":
             statement = statement.replace("%s", "?")
         with contextlib.closing(self._connection.cursor()) as cursor:

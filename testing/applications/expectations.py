@@ -48,6 +48,9 @@ def may_conflict(shape: Shape, framework: Framework) -> bool:
     if shape.database == "postgres" and shape.isolation == "serializable" and shape.debits:
         # The application's own read of a balance locks the page that has the other accounts too.
         return True
+    if shape.isolation == "serializable" and shape.habits:
+        # A habit may read a whole table.
+        return True
     if shape.keys == "unrelated" and not shape.has_tenants:
         return False
     has_snapshot = shape.isolation in ("repeatable read", "serializable")
@@ -66,4 +69,5 @@ def reads_old_balance(shape: Shape, framework: Framework) -> bool:
 
 
 def _begins_before_call(shape: Shape, framework: Framework) -> bool:
-    return shape.has_transaction or (framework.has("begins_by_itself") and shape.before != "nothing")
+    has_statement = shape.before != "nothing" or any(habit.before or habit.around for habit in shape.habits)
+    return shape.has_transaction or (framework.has("begins_by_itself") and has_statement)

@@ -1,6 +1,7 @@
 """A framework's interpreter, as a child process. README.md describes its protocol."""
 
 import json
+import re
 import select
 import subprocess
 from collections.abc import Sequence
@@ -15,9 +16,21 @@ HANG_SECONDS = 100
 @dataclass(frozen=True)
 class Outcome:
     response: str | None
-    """The receipt that the caller got. A job that is skipped has none."""
+    """A description of the value that the caller got. A job that is skipped has none."""
     error: str | None
     events: list[str]
+
+    @property
+    def receipt(self) -> str | None:
+        found = re.search(r"[0-9a-f]+-r\d+-c\d+", self.response or "")
+        return found[0] if found else None
+
+
+def kind_of(error: str | None) -> str | None:
+    """Returns the part of an error that two runs must share: its class, and whether the program has planned it."""
+    if error is None:
+        return None
+    return error.split()[0] + (" (planned)" if "planned failure" in error else "")
 
 
 class Interpreter:
@@ -32,7 +45,8 @@ class Interpreter:
         """Runs the callers of a request at once."""
         process = self._process or self._start()
         assert process.stdin and process.stdout
-        print(json.dumps(request), file=process.stdin, flush=True)
+        defaults = {"plain": False, "strict": False, "options": {}}
+        print(json.dumps(defaults | request), file=process.stdin, flush=True)
         is_ready, _, _ = select.select([process.stdout], [], [], hang_seconds)
         line = process.stdout.readline() if is_ready else ""
         if not line:

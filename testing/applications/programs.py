@@ -4,9 +4,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from frameworks import Framework
-from shapes import POOL_SIZE, Shape
+from shapes import POOL_SIZE, Shape, Step, step
 
-Step = dict[str, Any]
 TENANTS = ("tenant_a", "tenant_b")
 
 
@@ -54,7 +53,11 @@ def callers_of(shape: Shape, framework: Framework, prefix: str) -> list[Caller]:
 def tidy(shape: Shape) -> Shape:
     """Returns the shape of a retry: the same calls in the same tenant, without anything that goes wrong."""
     before = shape.before if shape.has_tenants else "nothing"
-    return replace(shape, before=before, work="flushed", after="commit")
+    retry = replace(shape, before=before, work="flushed", after="commit", habits=())
+    for habit in shape.habits:
+        if habit.fits(retry):
+            retry = replace(retry, habits=(*retry.habits, habit))
+    return retry
 
 
 def lock_names(shape: Shape, caller: Caller) -> list[str]:
@@ -70,33 +73,49 @@ def attempt_of(shape: Shape, framework: Framework, caller: Caller, receipt: str)
     attempt = Attempt(caller, receipt)
     steps = _work(shape, attempt)
     for kind, name in reversed(list(zip(shape.calls, lock_names(shape, caller), strict=True))):
-        steps = [_step(kind.removeprefix("plain "), name=name, db=not kind.startswith("plain"), body=steps)]
-    steps = [_step("respond", body=steps)]
+        steps = [step(kind.removeprefix("plain "), name=name, db=not kind.startswith("plain"), body=steps)]
+    steps = [*_habits(shape, "before"), step("respond", body=steps), *_habits(shape, "after")]
     if shape.before == "finished transaction":
-        attempt.steps = [_step("transaction", read_only=False, body=[_step("read"), _step("after_commit", body=steps)])]
-        return attempt
-    steps = [*_before(shape, attempt), *steps, *_after(shape, framework, attempt)]
+        steps = [step("transaction", read_only=False, body=[step("read"), step("after_commit", body=steps)])]
+    else:
+        steps = [*_before(shape, attempt), *steps, *_after(shape, framework, attempt)]
     if shape.has_transaction:
-        steps = [_step("transaction", read_only=shape.before == "read-only transaction", body=steps)]
-    attempt.steps = steps
+        steps = [step("transaction", read_only=shape.before == "read-only transaction", body=steps)]
+    for habit in shape.habits:
+        if habit.around:
+            steps = [habit.around | {"body": steps}]
+    names = {"account": caller.account, "payment": caller.payment, "receipt": receipt, "tenant": caller.tenant}
+    attempt.steps = _fill(steps, names)
     return attempt
 
 
-def _step(do: str, **fields: object) -> Step:
-    return {"do": do, **fields}
+def _habits(shape: Shape, place: str) -> list[Step]:
+    return [each for habit in shape.habits for each in getattr(habit, place)]
+
+
+def _fill(value: Any, names: dict[str, str]) -> Any:
+    """Puts the caller's names into each text of a habit's steps."""
+    match value:
+        case str():
+            return value.format_map(names)
+        case list():
+            return [_fill(each, names) for each in value]
+        case dict():
+            return {key: _fill(each, names) for key, each in value.items()}
+    return value
 
 
 def _note(attempt: Attempt, place: str, notes: list[str]) -> Step:
     name = f"{attempt.receipt}-{place}"
     notes.append(name)
-    return _step("note", name=name)
+    return step("note", name=name)
 
 
 def _before(shape: Shape, attempt: Attempt) -> list[Step]:
     if shape.has_tenants:
-        return [_step("tenant", name=attempt.caller.tenant)]
+        return [step("tenant", name=attempt.caller.tenant)]
     if shape.before.endswith("read"):
-        return [_step("read")]
+        return [step("read")]
     if shape.before.endswith("write"):
         is_undone = shape.after == "rollback" and shape.work != "commit and exception"
         return [_note(attempt, "before", attempt.undone_notes if is_undone else attempt.kept_notes)]
@@ -106,36 +125,39 @@ def _before(shape: Shape, attempt: Attempt) -> list[Step]:
 def _work(shape: Shape, attempt: Attempt) -> list[Step]:
     caller = attempt.caller
     flush = shape.work != "unflushed"
-    steps = [_step("debit", account=caller.account, flush=flush)] if shape.debits else []
-    steps.append(_step("book", payment=caller.payment, receipt=attempt.receipt, flush=flush))
+    steps = _habits(shape, "first")
+    if shape.debits:
+        steps.append(step("debit", account=caller.account, flush=flush))
+    steps.append(step("book", payment=caller.payment, receipt=attempt.receipt, flush=flush))
+    steps += _habits(shape, "last")
     match shape.work:
         case "failed savepoint":
-            return [*steps, _step("savepoint", body=[_note(attempt, "inside", attempt.undone_notes), _step("fail")])]
+            return [*steps, step("savepoint", body=[_note(attempt, "inside", attempt.undone_notes), step("fail")])]
         case "own transaction":
-            return [_step("savepoint", body=steps)]
+            return [step("savepoint", body=steps)]
         case "swallowed error":
-            return [*steps, _step("swallow_error")]
+            return [*steps, step("swallow_error")]
         case "other connection":
-            return [*steps, _step("note_elsewhere", name=f"{attempt.receipt}-elsewhere")]
+            return [*steps, step("note_elsewhere", name=f"{attempt.receipt}-elsewhere")]
         case "exception":
-            return [*steps, _step("fail")]
+            return [*steps, step("fail")]
         case "commit and exception":
-            return [*steps, _step("commit"), _step("fail")]
+            return [*steps, step("commit"), step("fail")]
     return steps
 
 
 def _after(shape: Shape, framework: Framework, attempt: Attempt) -> list[Step]:
     match shape.after:
         case "rollback":
-            return [_step("fail")]
+            return [step("fail")]
         case "statement":
             return [_note(attempt, "after", attempt.kept_notes)]
         case "changed search path":
-            return [_step("hide_tables")]
+            return [step("hide_tables")]
         case "callback" if framework.has("callback_transactions") and shape.calls[0] == "lock":
             name = lock_names(shape, attempt.caller)[0]
-            again = _step("lock", name=name, db=True, body=[_step("read")])
-            return [_step("after_commit", body=[again])]
+            again = step("lock", name=name, db=True, body=[step("read")])
+            return [step("after_commit", body=[again])]
         case "callback":
-            return [_step("after_commit", body=[])]
+            return [step("after_commit", body=[])]
     return []

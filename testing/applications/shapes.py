@@ -1,9 +1,13 @@
 """Draws the shape of a program: what its callers do before, in and after a call with `db`."""
 
 import random
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
 
 from frameworks import Framework
+
+Step = dict[str, Any]
 
 LEVELS = {
     "postgres": ("read committed", "repeatable read", "serializable"),
@@ -45,6 +49,42 @@ AFTER = (
     *("database restored", "store restored"),
 )
 POOL_SIZE = 3
+HABIT_CHANCES = (0.0, 0.3, 0.6, 0.9)
+"""Each program draws one of these: the chance that it has a value for an axis of its framework."""
+STRICT_CHANCE = 0.3
+
+
+def step(do: str, **fields: object) -> Step:
+    return {"do": do, **fields}
+
+
+@dataclass(frozen=True)
+class Habit:
+    """One value of an axis that only some frameworks have. The files in `axes/` list them.
+
+    The interpreter gets `value` as the option `axis`. Texts in the steps may contain `{account}`, `{payment}`,
+    `{receipt}` and `{tenant}`.
+    """
+
+    axis: str
+    value: str
+    frameworks: Sequence[str] = field(repr=False)
+    fits: Callable[["Shape"], bool] = field(default=lambda shape: True, repr=False)
+    """Whether a program can have the habit. The shape has the habits of the earlier axes."""
+    around: Step | None = field(default=None, repr=False)
+    """A step that gets the whole request as its `body`."""
+    before: Sequence[Step] = field(default=(), repr=False)
+    """The steps just before the call, inside the caller's transaction if there is one."""
+    first: Sequence[Step] = field(default=(), repr=False)
+    """The steps at the start of the work."""
+    last: Sequence[Step] = field(default=(), repr=False)
+    """The steps after the work's booking."""
+    after: Sequence[Step] = field(default=(), repr=False)
+    """The steps just after the call."""
+    only_alone: bool = field(default=False, repr=False)
+    """Whether the plain twin itself breaks the rules for several callers, as by answering without a booking."""
+    conflict: str | None = field(default=None, repr=False)
+    """A pattern for the errors that only several callers get, and that such an application retries."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +97,15 @@ class Shape:
     calls: tuple[str, ...]
     work: str
     after: str
+    strict: bool = False
+    habits: tuple[Habit, ...] = ()
+
+    @property
+    def options(self) -> dict[str, str]:
+        return {habit.axis: habit.value for habit in self.habits}
+
+    def option(self, axis: str) -> str | None:
+        return self.options.get(axis)
 
     @property
     def has_transaction(self) -> bool:
@@ -77,27 +126,46 @@ class Shape:
         return "call" in self.calls or "job" in self.calls
 
 
-_TIDY = Shape("postgres", "read committed", 2 * POOL_SIZE, "unrelated", "nothing", ("call",), "flushed", "commit")
-# The first seeds. Each of these shapes has lost, doubled or misplaced payments, and chance would rarely draw it.
+TIDY = Shape("postgres", "read committed", 2 * POOL_SIZE, "unrelated", "nothing", ("call",), "flushed", "commit")
+# Each of these shapes has lost, doubled or misplaced payments, and chance would rarely draw it.
 _KNOWN = (
-    replace(_TIDY, isolation="serializable"),
-    replace(_TIDY, isolation="serializable", before="transaction"),
-    replace(_TIDY, before="transaction", after="changed search path"),
-    replace(_TIDY, before="finished transaction"),
-    replace(_TIDY, after="database restored"),
-    replace(_TIDY, before="tenant"),
-    replace(_TIDY, keys="one account", calls=("call", "plain lock")),
-    replace(_TIDY, keys="one account", calls=("call", "lock")),
-    replace(_TIDY, calls=("lock",), work="swallowed error"),
-    replace(_TIDY, database="sqlite", isolation="serializable", before="transaction"),
+    replace(TIDY, isolation="serializable"),
+    replace(TIDY, isolation="serializable", before="transaction"),
+    replace(TIDY, before="transaction", after="changed search path"),
+    replace(TIDY, before="finished transaction"),
+    replace(TIDY, after="database restored"),
+    replace(TIDY, before="tenant"),
+    replace(TIDY, keys="one account", calls=("call", "plain lock")),
+    replace(TIDY, keys="one account", calls=("call", "lock")),
+    replace(TIDY, calls=("lock",), work="swallowed error"),
+    replace(TIDY, database="sqlite", isolation="serializable", before="transaction"),
 )
 
 
-def draw(framework: Framework, seed: int) -> Shape:
-    """Returns the same shape for the same framework and seed."""
-    if seed < len(_KNOWN) and _can_express(framework, _KNOWN[seed]):
-        return _KNOWN[seed]
-    choose = random.Random(f"{framework.name} {seed}").choice
+def sample(habits: Sequence[Habit], options: dict[str, str], **fields: Any) -> Shape:
+    """Returns a fixed program: `TIDY` with these fields, and with the habits that `options` names."""
+    by_name = {(habit.axis, habit.value): habit for habit in habits}
+    return replace(TIDY, habits=tuple(by_name[option] for option in options.items()), **fields)
+
+
+def draw(framework: Framework, seed: int, habits: Sequence[Habit], samples: Sequence[Shape]) -> Shape:
+    """Returns the same shape for the same framework and seed. The first seeds are the fixed programs."""
+    fixed = [shape for shape in (*samples, *_KNOWN) if _can_express(framework, shape)]
+    if seed < len(fixed):
+        return fixed[seed]
+    source = random.Random(f"{framework.name} {seed}")
+    shape = replace(_draw_common_axes(framework, source), strict=source.random() < STRICT_CHANCE)
+    own = [habit for habit in habits if framework.name in habit.frameworks]
+    chance = source.choice(HABIT_CHANCES)
+    for axis in dict.fromkeys(habit.axis for habit in own):
+        fitting = [habit for habit in own if habit.axis == axis and habit.fits(shape)]
+        if fitting and source.random() < chance:
+            shape = replace(shape, habits=(*shape.habits, source.choice(fitting)))
+    return shape
+
+
+def _draw_common_axes(framework: Framework, source: random.Random) -> Shape:
+    choose = source.choice
     while True:
         database = choose(framework.databases)
         shape = Shape(
@@ -120,6 +188,7 @@ def _can_express(framework: Framework, shape: Shape) -> bool:
     is_inside_work = len(shape.calls) > 1 and shape.calls[0] != "plain lock"
     needs = [
         (True, shape.database in framework.databases),
+        (True, all(framework.name in habit.frameworks for habit in shape.habits)),
         ("transaction" in shape.before, framework.has("transactions")),
         (shape.before == "finished transaction" or shape.after == "callback", framework.has("callbacks")),
         (shape.before == "tenant", framework.has("tenants_without_transaction")),

@@ -1,19 +1,26 @@
-"""Every generated program ends as the table of expectations says."""
+"""Every generated program agrees with its plain twin, and keeps the promise for several callers."""
 
 import contextlib
+import fcntl
 import os
 import time
 from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
+import axes
+import oracle
 import pytest
 import redis
 import shapes
+import twin
 from commands import command_of
 from databases import Database
 from frameworks import FRAMEWORKS, Framework
 from interpreter import Interpreter
-from oracle import Run
+from runs import Application
+from shapes import Shape
 from stores import urls_by_name
 
 PER_LANGUAGE = 2000
@@ -32,8 +39,26 @@ def seeds_of(framework: Framework) -> range:
     return range(-(-PER_LANGUAGE // siblings))
 
 
+def shape_of(framework: Framework, seed: int) -> Shape:
+    language = axes.BY_LANGUAGE[framework.language]
+    shape = shapes.draw(framework, seed, language.HABITS, language.SAMPLES)
+    # The variable is for a build that lacks the option, such as that of an older release.
+    return replace(shape, strict=False) if "LEASEHOLD_TEST_WITHOUT_STRICT" in os.environ else shape
+
+
+@contextlib.contextmanager
+def turn_on_server(shape: Shape, directory: Path) -> Iterator[None]:
+    """A serializable program has its server to itself, because it could conflict with that of another process."""
+    with (directory / f"{shape.database}.lock").open("w") as file:
+        if shape.database != "sqlite":
+            fcntl.flock(file, fcntl.LOCK_EX if shape.isolation == "serializable" else fcntl.LOCK_SH)
+        yield
+
+
 @pytest.mark.parametrize("framework", FRAMEWORKS, ids=lambda framework: framework.name)
-def test_programs(framework: Framework, tmp_path: Path) -> None:
+def test_programs(framework: Framework, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    # All processes of pytest-xdist share this directory.
+    shared_directory = tmp_path_factory.getbasetemp().parent
     store_url = urls_by_name()["redis"]
     results: Counter[str] = Counter()
     failures = []
@@ -47,13 +72,15 @@ def test_programs(framework: Framework, tmp_path: Path) -> None:
         interpreter = Interpreter(command_of(framework), tmp_path / "stderr")
         cleanup.callback(interpreter.stop)
         for seed in seeds_of(framework):
-            shape = shapes.draw(framework, seed)
-            run = Run(framework, shape, interpreter, databases[shape.database], store)
+            shape = shape_of(framework, seed)
+            application = Application(framework, interpreter, databases[shape.database], store, store_url)
             try:
-                results[run.check(store_url)] += 1
+                with turn_on_server(shape, shared_directory):
+                    alone = twin.check(application, shape)
+                    results[oracle.check(application, shape, alone)] += 1
             except AssertionError as error:
                 replay = f"LEASEHOLD_SEED={seed} cargo xtask test applications --filter {framework.name}"
-                failures.append("\n".join([f"seed {seed}: {error}", str(shape), *run.transcript, replay]))
+                failures.append("\n".join([f"seed {seed}: {error}", str(shape), *application.transcript, replay]))
             if len(failures) >= MAX_FAILURES:
                 break
     print(f"{framework.name}: {results.total()} programs in {time.monotonic() - started:.0f} s: {dict(results)}")

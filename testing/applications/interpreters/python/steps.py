@@ -32,6 +32,9 @@ class Request:
     database: dict[str, Any]
     isolation: str
     callers: list[list[Step]]
+    plain: bool
+    strict: bool
+    options: dict[str, str]
 
     @property
     def dialect(self) -> str:
