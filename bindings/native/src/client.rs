@@ -24,7 +24,8 @@ pub fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(env!("CARGO_PKG_VERSION")))
 }
 
-/// The handle is that of a password source, or 0.
+/// The handle is that of a password source, or 0. The result has the store's name, the client's handle, and whether it is
+/// strict.
 pub fn connect(password_source: Handle, request: Request<'_>) -> Result<Reply> {
     open(Leasehold::builder(), password_source, request)
 }
@@ -55,6 +56,7 @@ fn open(builder: Builder, password_source: Handle, mut request: Request<'_>) -> 
         Some(interval) => builder.circuit_breaker(interval),
         None => builder,
     };
+    let builder = request.optional_flag().into_iter().fold(builder, Builder::strict);
     call::start(async move {
         let client = if let Some(url) = url {
             let builder = builder.namespace(namespace.unwrap_or_default());
@@ -64,11 +66,12 @@ fn open(builder: Builder, password_source: Handle, mut request: Request<'_>) -> 
             Box::pin(connect_configured(builder, namespace, timeout)).await?
         };
         let reply = Reply::done().text(client.store());
+        let is_strict = bindings::mistakes::is_strict(&client);
         let handle = CLIENTS.add(client);
         if let Some(meter) = meter {
             meter.register(handle);
         }
-        Ok(reply.number(handle))
+        Ok(reply.number(handle).flag(is_strict))
     })
 }
 

@@ -11,7 +11,7 @@ use crate::{call, client, idempotent};
 
 static TRANSACTIONS: Table<Transaction> = Table::new();
 
-fn get(transaction: Handle) -> Result<Transaction, Lost> {
+pub(crate) fn get(transaction: Handle) -> Result<Transaction, Lost> {
     TRANSACTIONS.read(transaction, Transaction::clone).ok_or(Lost::new(LostReason::Released))
 }
 

@@ -8,6 +8,9 @@
 pub mod operation;
 pub mod teardown;
 
+pub mod mistakes;
+pub mod sql;
+
 pub mod db;
 pub mod schedule;
 
@@ -27,9 +30,7 @@ pub mod password;
 pub mod call;
 pub mod log;
 pub mod meter;
-pub mod mistakes;
 pub mod parse;
-pub mod sql;
 
 mod convert;
 

@@ -22,6 +22,13 @@ impl<'a> Request<'a> {
         i64::from_be_bytes(*number)
     }
 
+    pub(crate) fn optional_flag(&mut self) -> Option<bool> {
+        if self.0.is_empty() {
+            return None;
+        }
+        u64::try_from(self.number()).ok().map(|number| number != 0)
+    }
+
     pub(crate) fn flag(&mut self) -> bool {
         self.number() != 0
     }

@@ -1,12 +1,40 @@
-//! Warnings of mistakes in the program. The binding logs their texts. Each worker warns once for each place.
+//! Mistakes in the program. The binding logs their texts, or throws their errors. Each worker warns once for each place.
 
 use leasehold::Result;
 use leasehold::bindings::IgnorePoison as _;
-use leasehold::bindings::mistakes::Mistake;
+use leasehold::bindings::db::Transaction;
 use leasehold::bindings::mistakes::keys::{self, Finding, Function, Words};
+use leasehold::bindings::mistakes::{self, Mistake, Moment, Situation};
 
+use crate::db;
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
+
+/// Replies whether a client without the setting `strict` would be strict.
+pub fn strict_by_default(_: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().flag(mistakes::is_strict_by_default()?))
+}
+
+/// Takes a mistake's name, an optional place, a list of details, each a name and a value, the moment, whether the client
+/// is strict, and a list of the transactions around the mistake. Fails if the mistake is an error. Otherwise it replies
+/// with the text to log, which is empty if the place has had this warning.
+pub fn report(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let name = request.text();
+    let Some(mistake) = Mistake::find(&name) else { unreachable!("there is no mistake {name}") };
+    let place = request.optional_text();
+    let details: Vec<_> = (0..request.number()).map(|_| (request.text(), request.text())).collect();
+    let details: Vec<_> = details.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let moment = request.text();
+    let Some(moment) = Moment::find(&moment) else { unreachable!("there is no moment {moment}") };
+    let is_strict = request.flag();
+    // A transaction that has been freed has ended.
+    let transactions: Vec<_> = (0..request.number()).filter_map(|_| db::get(request.number()).ok()).collect();
+    let vetoes: Vec<_> = transactions.iter().map(Transaction::veto).collect();
+    let worker = Worker::current();
+    let place = place.as_deref().map(|place| worker.warned.place(place));
+    let text = mistake.report(Situation { moment, is_strict, vetoes: &vetoes }, place, &details)?;
+    Ok(Reply::done().text(&text.unwrap_or_default()))
+}
 
 /// Takes a mistake's name, an optional place, and a list of details, each a name and a value. Replies with the text to
 /// log, which is empty if the place has had this warning.
@@ -46,7 +74,7 @@ pub fn forget_key(client: Handle, mut request: Request<'_>) -> Result<Reply> {
 }
 
 /// Reads a text, the function's identity and label, the words for an absent value with spaces between them, and the
-/// optional form of an object. Replies with a list of what [`warning`] takes, so that the binding has to look for the
+/// optional form of an object. Replies with a list of the names, places and details that [`report`] takes, so that the binding has to look for the
 /// caller's line only after a mistake.
 fn check(
     mut request: Request<'_>,

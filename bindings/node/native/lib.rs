@@ -19,7 +19,7 @@ use napi::threadsafe_function::ThreadsafeFunctionCallMode;
 use napi::{CleanupEnvHook, Env};
 use napi_derive::napi;
 
-const OWN_HOLDER_HINT: &str = "this client holds it; plain locks are not reentrant, so pass the lease to nested code, use client.scope(), or else wait longer";
+const OWN_HOLDER_HINT: &str = "this process holds it; plain locks are not reentrant, so pass the lease to nested code, use client.scope(), or else wait longer";
 
 /// `native.ts` has the same names.
 const OPERATIONS: &[(&str, Operation)] = &[
@@ -102,6 +102,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("isForever", parse::is_forever),
     ("connectionWaitWithoutLease", db::connection_wait_without_lease),
     ("warning", mistakes::warning),
+    ("report", mistakes::report),
     ("checkKey", mistakes::check_key),
     ("checkFingerprint", mistakes::check_fingerprint),
     ("forgetKey", mistakes::forget_key),

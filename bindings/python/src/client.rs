@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leasehold::bindings::mistakes::{is_strict, is_strict_by_default};
 use leasehold::bindings::{Target, close_when_idle, list_short_names};
 use leasehold::{Builder, ConfigError, Leasehold, Result};
 use pyo3::prelude::*;
@@ -18,6 +19,7 @@ struct Settings {
     target: Option<Target>,
     circuit_breaker: Option<Duration>,
     program: String,
+    is_strict: bool,
 }
 
 /// The connection of one process, which the first call opens.
@@ -43,10 +45,10 @@ impl Connection {
     }
 
     async fn connect(&self) -> Result<Leasehold> {
-        let Settings { target, circuit_breaker, program } = &*self.settings;
+        let Settings { target, circuit_breaker, program, is_strict } = &*self.settings;
         let target =
             target.as_ref().ok_or_else(|| ConfigError::new("a simulation cannot be used after a fork"))?;
-        let builder = Leasehold::builder().program(program);
+        let builder = Leasehold::builder().program(program).strict(*is_strict);
         target.connect(circuit_breaker.iter().copied().fold(builder, Builder::circuit_breaker)).await
     }
 }
@@ -60,7 +62,8 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn simulated(client: Leasehold) -> Self {
-        Self { settings: Arc::default(), client: PerProcess::new(client.into()) }
+        let settings = Settings { is_strict: is_strict(&client), ..Settings::default() };
+        Self { settings: Arc::new(settings), client: PerProcess::new(client.into()) }
     }
 
     pub(crate) fn connection(&self, py: Python<'_>) -> Connection {
@@ -71,7 +74,8 @@ impl Client {
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None, is_url_missing=false))]
+    #[pyo3(signature = (url, namespace, timeout, program, circuit_breaker=None, is_url_missing=false, strict=None))]
+    #[expect(clippy::too_many_arguments, reason = "they are the settings of a client")]
     fn new(
         py: Python<'_>,
         url: Option<&str>,
@@ -80,6 +84,7 @@ impl Client {
         program: String,
         circuit_breaker: Option<&Bound<'_, PyAny>>,
         is_url_missing: bool,
+        strict: Option<bool>,
     ) -> PyResult<Self> {
         let timeout = optional_duration(timeout)?;
         let circuit_breaker = optional_duration(circuit_breaker)?;
@@ -87,8 +92,16 @@ impl Client {
         if is_url_missing {
             target.note_missing_url();
         }
-        let settings = Arc::new(Settings { target: Some(target), circuit_breaker, program });
+        let is_strict =
+            strict.map_or_else(is_strict_by_default, Ok).map_err(|error| to_exception(py, &error))?;
+        let settings = Arc::new(Settings { target: Some(target), circuit_breaker, program, is_strict });
         Ok(Self { settings, client: PerProcess::new(OnceCell::new()) })
+    }
+
+    /// Whether a mistake in the program is an error.
+    #[getter]
+    fn strict(&self) -> bool {
+        self.settings.is_strict
     }
 
     /// The store's name without secrets, once this process has connected.

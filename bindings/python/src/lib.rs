@@ -12,6 +12,7 @@ mod election;
 mod idempotent;
 mod job;
 mod lock;
+mod mistakes;
 mod sim;
 mod takeover;
 mod timed;
@@ -25,7 +26,6 @@ mod call;
 
 mod convert;
 mod log;
-mod mistakes;
 
 mod notifier;
 mod process;
@@ -69,6 +69,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::forget_warnings, module)?)?;
+    module.add_function(wrap_pyfunction!(mistakes::report, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::warning, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
     module.add_function(wrap_pyfunction!(process::flush_before_exit, module)?)?;

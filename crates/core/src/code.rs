@@ -11,7 +11,7 @@ macro_rules! codes {
         impl Code {
             $($(#[$doc])+ pub const $name: Self = Self($number);)+
 
-            /// All codes, in numerical order.
+            /// All codes, in numerical order, except those of mistakes in a program, which run from `LH0501` to `LH0599`.
             pub const ALL: &[Self] = &[$(Self::$name),+];
         }
     };
@@ -133,12 +133,26 @@ impl Code {
         self.0
     }
 
+    /// Returns the code of a mistake in a program. The library's catalogue of those has the numbers from 500 to 599.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn of_mistake(number: u16) -> Self {
+        Self(number)
+    }
+
     /// Parses a known code, written as `LH0031`, `lh31` or `31`.
     #[must_use]
     pub fn find(text: &str) -> Option<Self> {
+        Self::find_among(Self::ALL, text)
+    }
+
+    /// Like [`find`](Self::find), for a list that may also have the codes of mistakes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn find_among(codes: &[Self], text: &str) -> Option<Self> {
         let digits = text.strip_prefix("LH").or_else(|| text.strip_prefix("lh")).unwrap_or(text);
         let number = digits.parse().ok()?;
-        Self::ALL.iter().copied().find(|code| code.0 == number)
+        codes.iter().copied().find(|code| code.0 == number)
     }
 }
 

@@ -41,7 +41,7 @@ use crate::engine::shared::paths::Paths;
 use crate::engine::shared::waiter::Waiter;
 use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, thread};
-use crate::mistakes::Warned;
+use crate::mistakes::{Mistake, Situation, Warned};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
 
@@ -144,6 +144,12 @@ impl Client {
         std::ptr::from_ref(self).addr()
     }
 
+    /// Fails for a mistake that is noticed before the work, if the client is strict. Otherwise returns its warning.
+    pub(crate) fn report_before_work(&self, mistake: Mistake, details: &[(&str, &str)]) -> Result<String> {
+        mistake.refuse(Situation::before_work(self.shared.is_strict), details)?;
+        Ok(mistake.text(details))
+    }
+
     pub(crate) fn limiting_option(&self) -> Option<&str> {
         self.store.limiting_option()
     }
@@ -183,7 +189,8 @@ impl Client {
         // Start the engine first: nothing else would serve the queue.
         self.handle()?;
         if let Some(prefix) = &self.key_prefix {
-            waiter.request.locks.iter().for_each(|options| prefix.check(&options.name));
+            let mut names = waiter.request.locks.iter().map(|options| &options.name);
+            names.try_for_each(|name| prefix.check(name, self.shared.is_strict))?;
         }
         let waiter = self.shared.queues.join(waiter)?.and_then(|waiter| self.acquire_direct(waiter));
         waiter.map_or(Ok(()), |waiter| self.send(Command::Acquire(waiter)))

@@ -1,14 +1,18 @@
-//! Warnings of mistakes in a program that concern `db`, idempotent calls, or locks inside transactions.
+//! Mistakes that leave a program valid, but probably wrong. Each gets a warning, or an error if the client is strict.
 //!
-//! Each language notices a mistake and logs the warning. The texts, and the decision to warn only once, are here.
+//! Each language notices a mistake, and logs or raises what it is given. The texts and all decisions are here.
 
 mod catalogue;
 pub mod keys;
+mod strict;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use leasehold_core::ConfigError;
+
 pub use self::catalogue::Mistake;
+pub use self::strict::{CommitVeto, Moment, Situation};
 
 const SLOTS_PER_BUCKET: usize = 8;
 const FREE_SLOT: u64 = 0;
@@ -59,7 +63,7 @@ impl<const BUCKETS: usize> Default for Warned<BUCKETS> {
 impl Place<'_> {
     /// Records a mistake at this place, and returns whether it is new.
     fn record(self, mistake: Mistake) -> bool {
-        let entry = hash((mistake.code(), self.identity)).max(FREE_SLOT + 1);
+        let entry = hash((mistake.code().number(), self.identity)).max(FREE_SLOT + 1);
         let [low, high, victim, ..] = entry.to_le_bytes();
         let bucket = &self.buckets[usize::from(u16::from_le_bytes([low, high])) % self.buckets.len()];
         for slot in bucket {
@@ -74,15 +78,35 @@ impl Place<'_> {
 }
 
 impl Mistake {
+    /// Returns an error if the situation calls for one, every time. Otherwise it returns the [`warning`](Self::warning).
+    pub fn report(
+        self,
+        situation: Situation<'_>,
+        place: Option<Place<'_>>,
+        details: &[(&str, &str)],
+    ) -> Result<Option<String>, ConfigError> {
+        self.refuse(situation, details)?;
+        Ok(self.warning(place, details))
+    }
+
     /// Returns the text to log, unless the place has had this warning. Without a place, it warns every time.
     ///
     /// `details` are pairs of a name and a value. Every warning of a mistake, in any language, comes from here.
     #[must_use]
     pub fn warning(self, place: Option<Place<'_>>, details: &[(&str, &str)]) -> Option<String> {
-        if place.is_some_and(|place| !place.record(self)) {
+        // A context is usually right, so these would warn of harmless code.
+        let is_silent = matches!(self, Self::InferredJoin | Self::InferredScope);
+        if is_silent || place.is_some_and(|place| !place.record(self)) {
             return None;
         }
-        Some(render(self.template(), details))
+        Some(self.text(details))
+    }
+
+    /// Returns the message of the warning and of the error.
+    pub(crate) fn text(self, details: &[(&str, &str)]) -> String {
+        let template = self.template();
+        let prefix = if template.contains("{at}") { String::new() } else { render("[{at}: ]", details) };
+        format!("{prefix}{} ({})", render(template, details), self.code())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use leasehold::Code;
+use leasehold::bindings::mistakes::all_codes;
 
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -50,7 +51,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
         Some("logging") => LOGGING.to_owned(),
         Some("traces") => TRACES.to_owned(),
         Some("config") => format!("{CONFIG}\n{}", example()),
-        Some(subject) => match Code::find(subject).and_then(|code| section(code).map(|text| (code, text))) {
+        Some(subject) => match find_code(subject).and_then(|code| section(code).map(|text| (code, text))) {
             Some((code, (title, text))) => format!("{code}: {title}\n\n{text}\n"),
             None => {
                 let topics: Vec<_> = TOPICS.iter().map(|(topic, _)| *topic).collect();
@@ -62,6 +63,11 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
     };
     print(&text);
     Ok(exit::OK)
+}
+
+/// Parses the code of an error or a mistake.
+fn find_code(text: &str) -> Option<Code> {
+    Code::find_among(&all_codes(), text)
 }
 
 /// Returns the title and text for a code.
@@ -79,8 +85,8 @@ fn index() -> String {
         text.push_str(&format!("  {topic:12} {what}\n"));
     }
     text.push_str("\nleasehold explain CODE\n\n");
-    for code in Code::ALL {
-        text.push_str(&format!("  {code}       {}\n", section(*code).map_or("", |(title, _)| title)));
+    for code in all_codes() {
+        text.push_str(&format!("  {code}       {}\n", section(code).map_or("", |(title, _)| title)));
     }
     text
 }
@@ -108,14 +114,14 @@ mod tests {
 
     #[test]
     fn error_codes_and_sections_match() {
-        for code in Code::ALL {
-            let (title, text) = section(*code).unwrap_or_else(|| panic!("{code} has no text"));
+        for code in all_codes() {
+            let (title, text) = section(code).unwrap_or_else(|| panic!("{code} has no text"));
             assert!(!title.is_empty() && text.len() > 80, "{code}: the explanation is too short");
             assert!(index().contains(title));
         }
         let headings = CODES.lines().filter_map(|line| line.strip_prefix("# "));
-        let known: Vec<_> = headings.map(|heading| Code::find(&heading[..6]).unwrap()).collect();
-        assert_eq!(known, Code::ALL, "sections must be unique and sorted by code");
+        let known: Vec<_> = headings.map(|heading| find_code(&heading[..6]).unwrap()).collect();
+        assert_eq!(known, all_codes(), "sections must be unique and sorted by code");
     }
 
     #[test]

@@ -98,8 +98,11 @@ async fn open_for(
     let scope = config.scope().map(|scope| scope.value);
     // Check the scope first, to avoid creating a database file that is then refused.
     check_scope(scope, reach_of(choice), &choice.to_string())?;
-    let builder =
-        Leasehold::builder().namespace(config.namespace().value).history_rules(config).clock(Clock::system());
+    let builder = Leasehold::builder()
+        .strict(false)
+        .namespace(config.namespace().value)
+        .history_rules(config)
+        .clock(Clock::system());
     // Only a timeout that the user has chosen ends a wait during an outage.
     let builder = if choice.timeout.origin == Origin::Default {
         builder
@@ -279,7 +282,7 @@ pub(crate) async fn read_only(
     let store = format!("sqlite:{}", path.display());
     check_scope(config.scope().map(|scope| scope.value), Some(Reach::Host), &store)?;
     printer.info(format_args!("{} does not exist yet, so no lock has been used", format::store(&store)));
-    let client = Leasehold::builder().namespace(config.namespace().value).memory();
+    let client = Leasehold::builder().strict(false).namespace(config.namespace().value).memory();
     Ok((client, Source { store, reach: Reach::Host, timeout }))
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use leasehold::Code;
+use leasehold::bindings::mistakes::all_codes;
 use snapbox::Data;
 use snapbox::data::DataFormat;
 
@@ -95,7 +95,7 @@ fn acl_words<'a>(text: &'a str, end: &str) -> Vec<&'a str> {
 fn errors() {
     let env = Fixture::sqlite().initialized();
     let mut body = block(&output(&env, "explain exit-codes"));
-    for code in Code::ALL {
+    for code in all_codes() {
         let text = output(&env, &format!("explain {code}"));
         let (title, explanation) = text.split_once("\n\n").unwrap();
         body.push_str(&format!("\n## {title}\n\n{}", block(explanation)));

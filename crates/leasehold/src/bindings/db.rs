@@ -34,7 +34,8 @@ use crate::db::lookup;
 use crate::jobs::idempotent::stored::{Replay, Request, Value};
 use crate::jobs::idempotent::{Fingerprint, Idempotent};
 use crate::lease::Lease;
-use crate::primitives::kept::{self, Kept};
+use crate::mistakes::CommitVeto;
+use crate::primitives::kept::Kept;
 
 /// A sequence of statements.
 #[derive(Debug)]
@@ -311,13 +312,19 @@ impl Transaction {
     /// Makes the commit depend on the leases of a lock without `db`, whose block has ended inside the work. The binding releases
     /// them once the outermost transaction has ended.
     pub fn keep(&self, leases: &[Lease]) {
-        leases.iter().for_each(kept::warn_of_kept);
+        leases.iter().for_each(|lease| self.0.kept.report_kept(lease));
         self.watch(leases);
     }
 
     /// Makes the commit depend on the leases of a lock that has joined the work.
     pub fn watch(&self, leases: &[Lease]) {
         leases.iter().for_each(|lease| self.0.kept.watch(lease));
+    }
+
+    /// Returns what stops the commit after a mistake in the work.
+    #[must_use]
+    pub fn veto(&self) -> &CommitVeto {
+        &self.0.kept.veto
     }
 
     /// Starts a phase, and gives up one that has not ended.

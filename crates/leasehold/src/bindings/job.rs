@@ -21,6 +21,7 @@ use crate::jobs::run::job_run::JobRun;
 use crate::jobs::{Ending, FollowUp, JobOptions, Rules, RunSpec, Started};
 use crate::lease::Lease;
 use crate::markers::OnceSpec;
+use crate::mistakes::{Mistake, Situation};
 
 /// A job that is not yet bound to a client.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub struct Description {
     name: String,
     rules: Rules,
     options: Options,
+    /// Whether `only_one` was given a wait, which a strict client refuses.
+    ignores_wait: bool,
 }
 
 impl Description {
@@ -37,13 +40,11 @@ impl Description {
         if rules != Rules::Once {
             options.parse(rules)?;
         }
-        if rules == Rules::OnlyOne && options.wait.take().is_some_and(|wait| !wait.is_zero()) {
-            tracing::warn!(
-                target: "leasehold::job",
-                %name, "only_one ignores wait, and skips a call at once; use a job to wait for a run in progress"
-            );
+        let ignores_wait = rules == Rules::OnlyOne && options.wait.take().is_some_and(|wait| !wait.is_zero());
+        if ignores_wait {
+            tracing::warn!(target: "leasehold::job", %name, "{}", Mistake::OnlyOneWait.text(&[]));
         }
-        Ok(Self { name, rules, options })
+        Ok(Self { name, rules, options, ignores_wait })
     }
 
     /// Returns the name without its namespace.
@@ -53,13 +54,16 @@ impl Description {
 
     /// Binds the job to a client.
     pub fn job(&self, client: &Leasehold) -> Job {
-        let Self { name, rules, options } = self;
+        let Self { name, rules, options, ignores_wait } = self;
         let job = match rules {
             Rules::Once => client.once(name).0,
             _ => Job::new(client, name, client.lock(name), *rules),
         };
         let job = Job { uses_db: options.db, ..job };
         let job = job.with_lock(|lock| configure(lock, &options.lock)).with(|defaults| {
+            if *ignores_wait {
+                Mistake::OnlyOneWait.refuse(Situation::before_work(client.client.shared.is_strict), &[])?;
+            }
             let given = options.parse(*rules)?;
             *defaults = JobOptions { once: given.once.or(defaults.once.take()), ..given };
             Ok(())

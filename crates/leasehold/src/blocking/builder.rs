@@ -21,6 +21,7 @@ impl Builder {
         option namespace(namespace: impl Into<String>);
         option timeout(timeout: Duration);
         option circuit_breaker(interval: Duration);
+        option strict(strict: bool);
         option owner(owner: Owner);
         option program(program: impl Into<String>);
         option observer(observer: Arc<dyn Observer>);

@@ -43,6 +43,7 @@ pub struct Builder {
     login: Login,
     history_keep: Option<Duration>,
     history_rules: Option<Config>,
+    strict: Option<bool>,
     pub(crate) variables: Variables,
 }
 
@@ -102,6 +103,32 @@ impl Builder {
     pub fn circuit_breaker(mut self, interval: Duration) -> Self {
         self.circuit_breaker = Some(interval);
         self
+    }
+
+    /// Turns each warning of a mistake in the program into an error, wherever an error cannot make work repeat. Turn
+    /// it on in tests. Defaults to the variable `LEASEHOLD_STRICT`, and without that to `false`.
+    ///
+    /// The error is an [`Error::Config`](crate::Error::Config) with the warning's code, from `LH0501` to `LH0599`. Work
+    /// with [`db`](crate::db) is rolled back, also if its result cannot be stored. Work without `db` is refused only before
+    /// it has begun, and nothing fails after a commit.
+    ///
+    /// Opening a store fails if the variable is invalid. [`store`](Self::store) and [`memory`](Self::memory) cannot fail,
+    /// so they log that error, and are strict.
+    ///
+    /// ```
+    /// # leasehold::doc_test(async {
+    /// let client = leasehold::Leasehold::builder().strict(true).memory();
+    /// let refused = client.once_per("report", "{date}").run(async |_| Ok::<_, ()>(())).await.unwrap_err();
+    /// assert_eq!(refused.code().to_string(), "LH0594");
+    /// # Ok(()) });
+    /// ```
+    pub fn strict(mut self, strict: bool) -> Self {
+        self.strict = Some(strict);
+        self
+    }
+
+    pub(crate) fn is_strict(&self) -> Result<bool, ConfigError> {
+        self.strict.map_or_else(|| self.variables.is_strict(), Ok)
     }
 
     /// Sets the identity that other clients see. Defaults to this process.
@@ -262,6 +289,7 @@ impl Builder {
     ///
     /// Dropping the future closes the store.
     pub async fn open(mut self, mut url: StoreUrl) -> Result<Leasehold> {
+        self.strict = Some(self.is_strict()?);
         self.variables.locate_default_file(&mut url);
         let ca_file = std::mem::take(&mut self.login).attach(&mut url)?;
         let ca_path = ca_file.as_ref().map(|file| file.path().to_owned());
@@ -334,6 +362,10 @@ impl Builder {
     }
 
     fn into_shared(self) -> (Arc<str>, Arc<Shared>) {
+        let is_strict = self.is_strict().unwrap_or_else(|error| {
+            tracing::error!("{error}");
+            true
+        });
         let Self {
             namespace,
             timeout,
@@ -350,6 +382,7 @@ impl Builder {
             login: _,
             history_keep,
             history_rules,
+            strict: _,
             variables,
         } = self;
         let mut owner = owner.unwrap_or_else(identity::this_process);
@@ -368,6 +401,7 @@ impl Builder {
             namespace: namespace.clone(),
             timeout,
             is_timeout_explicit,
+            is_strict,
             enclosing: Enclosing::read(&variables),
             events: Dispatcher::new(observers, on_local_set || idle.is_some()),
             inbox: Default::default(),

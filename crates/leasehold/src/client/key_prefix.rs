@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use leasehold_core::LockName;
+use leasehold_core::{ConfigError, LockName};
+
+use crate::mistakes::{Mistake, Situation};
 
 #[derive(Debug)]
 pub(crate) struct KeyPrefix {
@@ -15,16 +17,14 @@ impl KeyPrefix {
         Self { prefix, has_warned: AtomicBool::new(false) }
     }
 
-    /// Warns at most once.
-    pub(crate) fn check(&self, name: &LockName) {
-        let prefix = self.prefix;
-        if let Some(rest) = name.as_str().strip_prefix(prefix)
-            && !self.has_warned.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(
-                "the key of the lock {name} is {prefix}{name}, so it does not exclude other code that locks the key \
-                 {name}; for that key, name the lock {rest}; to keep this one, add prefix={prefix} to the store's URL"
-            );
+    /// Warns at most once. For a strict client, it fails every time.
+    pub(crate) fn check(&self, name: &LockName, is_strict: bool) -> Result<(), ConfigError> {
+        let Some(rest) = name.as_str().strip_prefix(self.prefix) else { return Ok(()) };
+        let details = [("name", name.as_str()), ("prefix", self.prefix), ("rest", rest)];
+        Mistake::DoubledPrefix.refuse(Situation::before_work(is_strict), &details)?;
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!("{}", Mistake::DoubledPrefix.text(&details));
         }
+        Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fmt;
 use std::sync::Arc;
 
-use leasehold_core::{Scheme, StoreUrl};
+use leasehold_core::{Code, ConfigError, Scheme, StoreUrl};
 
 use super::paths;
 use super::period::Zone;
@@ -22,6 +22,19 @@ impl Variables {
     /// Returns the caller's value, or else the process's.
     pub(crate) fn get(&self, name: &str) -> Option<OsString> {
         self.0.get(name).map(OsString::from).or_else(|| std::env::var_os(name))
+    }
+
+    /// Returns what `LEASEHOLD_STRICT` says.
+    pub(crate) fn is_strict(&self) -> Result<bool, ConfigError> {
+        let value = self.get("LEASEHOLD_STRICT").unwrap_or_default();
+        let value = value.to_string_lossy();
+        match value.trim().to_ascii_lowercase().as_str() {
+            "1" | "true" | "yes" | "on" => Ok(true),
+            "" | "0" | "false" | "no" | "off" => Ok(false),
+            _ => Err(ConfigError::new(format!("LEASEHOLD_STRICT is {value:?}: write 1 or 0"))
+                .code(Code::VALUE)
+                .help("1, true, yes and on turn it on; 0, false, no, off and an empty value turn it off")),
+        }
     }
 
     /// Returns only the caller's variables.

@@ -115,10 +115,22 @@ impl Guard {
         Ok(Self { transaction: Transaction::new(plan), holder, pending: None, is_confirmed: false })
     }
 
-    /// Makes its commit depend on these leases.
+    /// Makes its commit depend on these leases, and on the mistakes of their transaction's work.
     pub(crate) fn keeping(mut self, kept: Arc<Kept>) -> Self {
+        if self.is_strict() {
+            kept.veto.make_strict();
+        }
         self.holder.kept = kept;
         self
+    }
+
+    /// Returns what it shares with the other work in its transaction.
+    pub(crate) fn kept(&self) -> Arc<Kept> {
+        self.holder.kept.clone()
+    }
+
+    fn is_strict(&self) -> bool {
+        self.holder.lease().client().shared.is_strict
     }
 
     /// Returns the text that joined work leaves to remember, if its caller's transaction commits.
@@ -149,11 +161,9 @@ impl Guard {
         }
         let Opened::Done(row) = opened? else {
             if self.transaction.repeats_part() {
-                tracing::warn!(
-                    target: "leasehold::db",
-                    name = %self.holder.lease().name(),
-                    "an earlier run committed in the middle of its work and did not finish, so this run may repeat that part"
-                );
+                // An error would block the key for good.
+                let text = Mistake::RepeatedPart.text(&[]);
+                tracing::warn!(target: "leasehold::db", name = %self.holder.lease().name(), "{text}");
             }
             return Ok(Start::Work);
         };
@@ -169,6 +179,10 @@ impl Guard {
         database: &mut D,
         value: Option<Value>,
     ) -> Result<(), Stop<D::Error>> {
+        if let Err(error) = self.check_mistakes(value.as_ref()) {
+            self.abort(database).await;
+            return Err(Stop::Refused(error.into()));
+        }
         let remembered = self.holder.remembered(value);
         let result = match self.holder.result(remembered.clone()) {
             Ok(result) => result,
@@ -191,6 +205,20 @@ impl Guard {
         Ok(())
     }
 
+    /// Fails if the work has made a mistake that is an error, which includes a result that a strict call cannot store.
+    fn check_mistakes(&self, value: Option<&Value>) -> Result<(), ConfigError> {
+        self.holder.kept.veto.check()?;
+        let is_call = self.holder.run.as_ref().is_some_and(|run| run.request.is_some());
+        if is_call
+            && self.is_strict()
+            && let Some(why) = value.unwrap_or(&Value::Unencodable).why_unstorable()
+        {
+            let details = [("cause", &*why.to_string())];
+            self.holder.kept.refuse(self.holder.lease(), Mistake::MissingResult, &details)?;
+        }
+        Ok(())
+    }
+
     /// Rolls back work that has failed. Returns what may have caused that.
     pub(crate) async fn abort<D: Database>(&mut self, database: &mut D) -> Option<String> {
         let cause = self.transaction.abort(database, &self.holder).await.map(|cause| cause.to_string());
@@ -204,9 +232,8 @@ impl Guard {
 
     /// Logs an error if work that has failed has ended its transaction by itself.
     fn report_split_failure(&self) {
-        if self.transaction.was_split()
-            && let Some(text) = Mistake::FailureAfterCommitInWork.warning(None, &[])
-        {
+        if self.transaction.was_split() {
+            let text = Mistake::FailureAfterCommitInWork.text(&[]);
             tracing::error!(target: "leasehold::db", name = %self.holder.lease().name(), "{text}");
         }
     }
@@ -214,17 +241,16 @@ impl Guard {
     fn report_split_success(&self, dialect: Dialect) {
         let name = self.holder.lease().name();
         if dialect == Dialect::MySql {
-            if let Some(text) = Mistake::ImplicitCommit.warning(None, &[]) {
-                tracing::warn!(target: "leasehold::db", %name, "{text}");
-            }
-        } else if let Some(text) = Mistake::CommitInWork.warning(None, &[]) {
-            tracing::error!(target: "leasehold::db", %name, "{text}");
+            tracing::warn!(target: "leasehold::db", %name, "{}", Mistake::ImplicitCommit.text(&[]));
+        } else {
+            tracing::error!(target: "leasehold::db", %name, "{}", Mistake::CommitInWork.text(&[]));
         }
     }
 
     /// Fails unless the caller's transaction, which is about to commit, can commit the joined work.
     pub(crate) async fn verify<D: Database>(&mut self, database: &mut D) -> Result<(), Stop<D::Error>> {
         self.is_confirmed = false;
+        self.holder.kept.veto.check().map_err(|error| Stop::Refused(error.into()))?;
         self.transaction.verify(database, &self.holder).await?;
         self.is_confirmed = true;
         Ok(())
@@ -238,6 +264,7 @@ impl Guard {
 
     /// Notes how the caller's transaction has ended, and restores the session.
     pub(crate) async fn end_joined<D: Database>(&mut self, database: &mut D, is_committed: bool) {
+        self.holder.kept.veto.end();
         self.note_end(is_committed);
         self.transaction.leave(database).await;
     }

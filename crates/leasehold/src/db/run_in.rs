@@ -151,8 +151,9 @@ impl Idempotent {
             let leases = [lease];
             let work = place.enclose(work(lease, borrowed.database)).instrument(span_of(&leases));
             let worked = poll_under(&leases, work).await;
+            let kept = borrowed.guard.kept();
             let store = |value| {
-                let (stored, value) = encode(lease.name(), value);
+                let (stored, value) = encode(lease, Some(&kept), value);
                 (Some(stored), value)
             };
             borrowed.end(Ok(worked), store).await

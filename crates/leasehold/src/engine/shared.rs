@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) timeout: Duration,
     /// Whether the user has chosen the timeout. It then ends a wait during an outage too.
     pub(crate) is_timeout_explicit: bool,
+    /// Whether a mistake in the program is an error.
+    pub(crate) is_strict: bool,
     pub(crate) enclosing: Enclosing,
     pub(crate) events: Dispatcher,
     pub(crate) claims: ClaimFactory,

@@ -27,6 +27,7 @@ use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
 use crate::markers::PeriodSlot;
 use crate::mistakes::Mistake;
+use crate::primitives::kept::Kept;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
@@ -318,25 +319,30 @@ struct WarnIfDropped<'a>(&'a str);
 impl Drop for WarnIfDropped<'_> {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            tracing::warn!(
-                target: "leasehold::idempotent",
-                name = %self.0,
-                "the call was cancelled during its work, so the next caller repeats that; spawn the call to let it finish"
-            );
+            let text = Mistake::CancelledCall.text(&[]);
+            tracing::warn!(target: "leasehold::idempotent", name = %self.0, "{text}");
         }
     }
 }
 
 /// Returns what to store for a value, and the value for its first caller: that of a replay, unless that is another value.
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(name: &LockName, value: T) -> (Value, T) {
+///
+/// `transaction` is that of a call with `db`, whose commit a changed result stops if the client is strict.
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(
+    lease: &Lease,
+    transaction: Option<&Kept>,
+    value: T,
+) -> (Value, T) {
     let Ok(json) = serde_json::to_string(&value) else { return (Value::Unencodable, value) };
     let Ok(decoded) = serde_json::from_str::<T>(&json) else { return (Value::Unencodable, value) };
     // As trees, because a map's order may differ.
     if serde_json::to_value(&decoded).ok() == serde_json::to_value(&value).ok() {
         return (Value::Json(json), decoded);
     }
-    if let Some(text) = Mistake::ChangedResult.warning(None, &[("name", name.as_str())]) {
-        tracing::warn!(target: "leasehold::idempotent", %name, "{text}");
+    let name = lease.name();
+    let details = [("name", name.as_str())];
+    if transaction.is_none_or(|kept| kept.refuse(lease, Mistake::ChangedResult, &details).is_ok()) {
+        tracing::warn!(target: "leasehold::idempotent", %name, "{}", Mistake::ChangedResult.text(&details));
     }
     (Value::Json(json), value)
 }
@@ -359,7 +365,7 @@ impl IdempotentRun {
             self.fail().await;
             return result;
         };
-        let (stored, value) = encode(self.lease().name(), value);
+        let (stored, value) = encode(self.lease(), None, value);
         self.finish(stored).await;
         Ok(value)
     }

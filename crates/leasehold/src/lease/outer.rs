@@ -13,6 +13,7 @@ use crate::history::host_of;
 use crate::lease::Lease;
 use crate::lease::sharing::{Announcement, Joined, Sharer};
 use crate::lease::ticket::LeaseTicket;
+use crate::mistakes::Mistake;
 use crate::sys;
 
 const COMMAND: &str = "leasehold";
@@ -105,17 +106,16 @@ pub fn unreachable_run_error(name: &LockName, holder: &Holder) -> Error {
     ConfigError::new(message).code(Code::NESTED).help(help).into()
 }
 
-/// Warns if an enclosing run holds the lock exclusively.
-pub(crate) async fn warn_if_held(client: &Client, name: &LockName) {
+/// Reports the mistake if an enclosing run holds the lock exclusively.
+pub(crate) async fn report_if_held(client: &Client, name: &LockName) -> Result<()> {
     if let Ok(Some(outer)) = find(client, name).await
         && outer.entry.share == LockMode::EXCLUSIVE
     {
-        tracing::warn!(
-            target: "leasehold::lock",
-            "{}, so it stays busy until this program has ended; use a job, which reuses that lease, or another name",
-            outer.describe()
-        );
+        let warning =
+            client.report_before_work(Mistake::HeldByEnclosingRun, &[("cause", &outer.describe())])?;
+        tracing::warn!(target: "leasehold::lock", "{warning}");
     }
+    Ok(())
 }
 
 impl OuterLease {

@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::engine::options::AcquireOptions;
 use crate::engine::state::LeaseInner;
 use crate::lease::Lease;
+use crate::mistakes::{Mistake, Situation};
 use crate::telemetry::event::Event;
 
 /// State shared by all clones of a scope.
@@ -175,8 +176,13 @@ impl<'a> ScopedAcquire<'a> {
         if !covers(mode, options.mode) {
             return Err(cannot_widen(&self.key.1, mode, options.mode).into());
         }
-        held.count += 1;
         let ignored = ignored_options(&held.options, options);
+        if !ignored.is_empty() {
+            let details = [("name", options.name.as_str()), ("options", &ignored.join(", "))];
+            Mistake::ReentrantOptions
+                .refuse(Situation::before_work(self.client.shared.is_strict), &details)?;
+        }
+        held.count += 1;
         drop(entries);
         if !ignored.is_empty() {
             self.client.emit(&Event::OptionsIgnored { name: options.name.clone(), options: ignored });

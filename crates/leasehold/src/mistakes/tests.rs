@@ -19,7 +19,7 @@ fn codes_and_names_are_unique_and_no_error_has_such_a_code() {
     assert!(Mistake::ALL.windows(2).all(|pair| pair[0].code() < pair[1].code()));
     assert!(Code::ALL.iter().all(|code| !(500..600).contains(&code.number())));
     for mistake in Mistake::ALL {
-        assert!((500..600).contains(&mistake.code()));
+        assert!((500..600).contains(&mistake.code().number()));
         assert_eq!(Mistake::find(mistake.name()), Some(*mistake));
     }
 }
@@ -27,7 +27,7 @@ fn codes_and_names_are_unique_and_no_error_has_such_a_code() {
 #[test]
 fn no_text_shows_the_syntax_of_its_template() {
     for mistake in Mistake::ALL {
-        let text = mistake.warning(None, &[]).unwrap();
+        let text = mistake.text(&[]);
         assert!(!text.contains(['[', '|', ']', '{', '}']) && !text.contains("  "), "{text}");
     }
 }

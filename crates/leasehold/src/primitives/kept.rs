@@ -15,13 +15,13 @@ use std::sync::{Arc, Mutex};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{LockMode, LockName, Lost};
+use leasehold_core::{ConfigError, LockMode, LockName, Lost};
 use tokio::sync::Notify;
 
 use self::machine::{BlockId, KeptLocks, TransactionId};
 use crate::client::Client;
 use crate::lease::{Lease, check_all};
-use crate::mistakes::Mistake;
+use crate::mistakes::{CommitVeto, Mistake, Moment, Situation};
 
 thread_local! {
     /// The innermost transaction whose work is being polled on this thread.
@@ -48,6 +48,9 @@ pub(crate) struct Kept {
     shared: Arc<Shared>,
     /// Views of the leases whose loss rolls the transaction back, by their address.
     watched: Mutex<BTreeMap<usize, Lease>>,
+    pub(crate) veto: Arc<CommitVeto>,
+    /// Those of the `outer` transactions.
+    outer_vetoes: Vec<Arc<CommitVeto>>,
 }
 
 /// What a transaction shares with those inside its work.
@@ -83,20 +86,24 @@ fn next_id() -> u64 {
 
 impl Default for Kept {
     fn default() -> Self {
-        Self::new(Vec::new(), Arc::default())
+        Self::new(Vec::new(), Vec::new(), Arc::default())
     }
 }
 
 impl Kept {
-    fn new(outer: Vec<TransactionId>, shared: Arc<Shared>) -> Self {
-        Self { id: TransactionId(next_id()), outer, shared, watched: Mutex::default() }
+    fn new(outer: Vec<TransactionId>, outer_vetoes: Vec<Arc<CommitVeto>>, shared: Arc<Shared>) -> Self {
+        let id = TransactionId(next_id());
+        Self { id, outer, shared, watched: Mutex::default(), veto: Arc::default(), outer_vetoes }
     }
 
     /// Prepares the leases of a transaction that begins in the future that is being polled.
     pub(crate) fn here() -> Arc<Self> {
-        Arc::new(
-            current().map_or_else(Self::default, |outer| Self::new(outer.around(), outer.shared.clone())),
-        )
+        let Some(outer) = current() else { return Arc::default() };
+        Arc::new(Self::new(outer.around(), outer.vetoes().cloned().collect(), outer.shared.clone()))
+    }
+
+    fn vetoes(&self) -> impl Iterator<Item = &Arc<CommitVeto>> {
+        self.outer_vetoes.iter().chain([&self.veto])
     }
 
     /// Returns the transactions that this one's work is in.
@@ -124,6 +131,32 @@ impl Kept {
     /// Fails if one of the leases is lost.
     pub(crate) fn check(&self) -> Result<(), Lost> {
         check_all(self.watched.lock().ignore_poison().values())
+    }
+
+    /// Fails if a mistake in the transaction's work is an error. Neither the transaction nor an outer one can then commit.
+    pub(crate) fn refuse(
+        &self,
+        lease: &Lease,
+        mistake: Mistake,
+        details: &[(&str, &str)],
+    ) -> Result<(), ConfigError> {
+        let vetoes: Vec<_> = self.vetoes().map(Arc::as_ref).collect();
+        let is_strict = lease.client().shared.is_strict;
+        mistake.refuse(Situation { moment: Moment::During, is_strict, vetoes: &vetoes }, details)
+    }
+
+    /// Reports that the transaction keeps a lock without `db`.
+    pub(crate) fn report_kept(&self, lease: &Lease) {
+        self.report(lease, Mistake::KeptWithoutDb, &[]);
+    }
+
+    /// Makes the commit fail for the mistake of an inner lock, or else warns of it once for each client.
+    fn report(&self, lease: &Lease, mistake: Mistake, details: &[(&str, &str)]) {
+        if self.refuse(lease, mistake, details).is_ok()
+            && let Some(text) = mistake.warning(Some(lease.client().warned.place("anywhere")), details)
+        {
+            tracing::warn!(target: "leasehold::db", name = %lease.name(), "{text}");
+        }
     }
 
     /// Releases the leases that it has kept. The transaction has ended, so a failure is only logged.
@@ -176,26 +209,20 @@ impl Drop for Entered {
     }
 }
 
-/// Warns, once for each client, that a lock without `db` is kept.
+/// Reports that the transaction whose work is being polled keeps a lock without `db`.
 pub(crate) fn warn_of_kept(lease: &Lease) {
-    warn_once(lease, Mistake::KeptWithoutDb, &[]);
+    if let Some(kept) = current() {
+        kept.report_kept(lease);
+    }
 }
 
-/// Warns, once for each client, of a block inside `db` work whose exclusive lock the transaction cannot keep.
+/// Reports a block inside `db` work whose exclusive lock the transaction cannot keep.
 pub(crate) fn warn_unless_kept(leases: &[&Lease]) {
-    if current().is_none() {
-        return;
-    }
+    let Some(kept) = current() else { return };
     for lease in leases {
         if !lease.is_lent() && lease.shared().mode() == LockMode::EXCLUSIVE {
             let advice = "take it outside the work, or use a plain lock with the same db";
-            warn_once(lease, Mistake::ReleasedBeforeCommit, &[("advice", advice)]);
+            kept.report(lease, Mistake::ReleasedBeforeCommit, &[("advice", advice)]);
         }
-    }
-}
-
-fn warn_once(lease: &Lease, mistake: Mistake, details: &[(&str, &str)]) {
-    if let Some(text) = mistake.warning(Some(lease.client().warned.place("anywhere")), details) {
-        tracing::warn!(target: "leasehold::db", name = %lease.name(), "{text}");
     }
 }

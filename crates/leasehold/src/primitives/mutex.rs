@@ -324,7 +324,7 @@ impl Lock {
         identify_holder: bool,
     ) -> Result<Lease> {
         if !self.is_job && self.client.shared.enclosing.may_hold(&options.name) {
-            Box::pin(outer::warn_if_held(&self.client, &options.name)).await;
+            Box::pin(outer::report_if_held(&self.client, &options.name)).await?;
         }
         let mut lease = match scope {
             // Boxed to keep the future small for callers that use no scope.

@@ -7,6 +7,7 @@ use tracing::Level;
 use tracing::level_filters::LevelFilter;
 
 use super::event::{DeadlockedWaiter, Event};
+use crate::mistakes::Mistake;
 
 /// The documented `tracing` target of events and spans.
 pub(crate) const TARGET: &str = "leasehold::event";
@@ -72,16 +73,11 @@ pub(crate) fn trace(event: &Event) {
         }
         Event::WaitsForItself { name, token, held } => tracing::warn!(
             target: TARGET, %name, %token, held_ms = ms(held),
-            "this task is waiting for a lock that it acquired itself, and will wait forever unless the \
-             lease was moved to another task; reuse the lease, or make the acquire reentrant"
+            "{}", Mistake::WaitsForItself.text(&[])
         ),
         Event::Deadlock { circle } => {
             let circle = circle.iter().map(DeadlockedWaiter::to_string).collect::<Vec<_>>().join("; ");
-            tracing::error!(
-                target: TARGET, circle,
-                "deadlock: acquire the locks in the same order everywhere, acquire them all at once, or \
-                 wait with a timeout"
-            );
+            tracing::error!(target: TARGET, circle, "{}", Mistake::Deadlock.text(&[]));
         }
         Event::WithoutStore { name, error, instead: Some(store) } => {
             tracing::warn!(
@@ -97,7 +93,7 @@ pub(crate) fn trace(event: &Event) {
         }
         Event::OptionsIgnored { name, options } => tracing::warn!(
             target: TARGET, %name, options = options.join(", "),
-            "the scope already holds this lock, so these options are ignored; set them on its first acquire"
+            "{}", Mistake::ReentrantOptions.text(&[])
         ),
         Event::Asked { op, name, took, error } => {
             let name = name.as_ref().map(LockName::as_str);

@@ -32,7 +32,8 @@ pub(crate) fn main(argv: &[OsString]) -> u8 {
     let result = runtime.block_on(args.contend(async |recorder| {
         let config = Config::load(Overrides::default())?;
         let choice = config.store(None)?;
-        let builder = Leasehold::builder().namespace(config.namespace().value).observer(recorder);
+        let builder =
+            Leasehold::builder().strict(false).namespace(config.namespace().value).observer(recorder);
         Ok::<_, BoxError>(builder.timeout(choice.timeout.value).open(choice.url).await?)
     }));
     if result.is_ok() { exit::OK } else { exit::BUG }

@@ -33,7 +33,7 @@ impl Takeover {
             // Load the config again instead of receiving it, because the store URL may contain a password.
             let config = Config::load(Overrides { store, config, timeout, ..Overrides::default() }).ok()?;
             let choice = config.store(Some(&name)).ok()?;
-            let builder = Leasehold::builder().namespace(namespace);
+            let builder = Leasehold::builder().strict(false).namespace(namespace);
             builder.timeout(choice.timeout.value).open(choice.url).await.ok()
         };
         let client = runtime.block_on(async { tokio::time::timeout(limit, open).await.ok() })??;

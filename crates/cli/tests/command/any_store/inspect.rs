@@ -147,7 +147,7 @@ fn list_prints_one_line_per_matching_lock() {
 fn check_25_every_code_and_topic_is_explained() {
     let env = Fixture::sqlite();
     let index = env.run(&["explain"]).stdout;
-    for code in leasehold::Code::ALL {
+    for code in leasehold::bindings::mistakes::all_codes() {
         let code = code.to_string();
         assert!(index.contains(&code), "{code}");
         let output = env.run(&["explain", &code]);

@@ -17,6 +17,7 @@ use crate::mistakes::Mistake;
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
 
 /// What finished work has returned.
+#[derive(Clone)]
 pub enum Value {
     /// A JSON document. Invalid JSON counts as [`Unencodable`](Self::Unencodable).
     Json(String),
@@ -29,6 +30,11 @@ pub enum Value {
 }
 
 impl Value {
+    /// Returns why later callers would not get this value.
+    pub(crate) fn why_unstorable(&self) -> Option<Missing> {
+        self.clone().into_json().err()
+    }
+
     fn into_json(self) -> Result<Box<RawValue>, Missing> {
         let json = match self {
             Self::Json(json) => json,
@@ -111,9 +117,8 @@ impl Stored {
     /// Like [`new`](Self::new), for the call with this lock name. It warns if later callers will get no result.
     pub(crate) fn of_call(name: &str, request: Request, value: Value) -> Self {
         let stored = Self { canonical: request.canonical, ..Self::new(request.fingerprint, value) };
-        if let Some(why) = stored.missing
-            && let Some(text) = Mistake::MissingResult.warning(None, &[("cause", &why.to_string())])
-        {
+        if let Some(why) = stored.missing {
+            let text = Mistake::MissingResult.text(&[("cause", &why.to_string())]);
             tracing::warn!(target: "leasehold::idempotent", %name, "{text}");
         }
         stored

@@ -19,6 +19,7 @@ use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::JobOptions;
 use crate::markers::OnceSpec;
+use crate::mistakes::Mistake;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::work_under;
 
@@ -309,11 +310,7 @@ impl Job {
     /// Warns that a caller whose work cannot be called again leaves the next attempt to others.
     pub(crate) fn warn_if_retry_is_left(&self, started: &Started) {
         if matches!(started.follow_up(), FollowUp::Retry { .. }) {
-            tracing::warn!(
-                target: "leasehold::job",
-                name = %self.name,
-                "another attempt is left, but only a standby elsewhere can make it; use run_retrying to repeat the work here"
-            );
+            tracing::warn!(target: "leasehold::job", name = %self.name, "{}", Mistake::UnusedRetry.text(&[]));
         }
     }
 

@@ -18,6 +18,7 @@ use crate::jobs::run::spec::RunSpec;
 use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::{JobOptions, JobSettings, lock_mode};
 use crate::lease::outer::{self, OuterLease};
+use crate::mistakes::Mistake;
 use crate::primitives::mutex::Lock;
 
 impl Job {
@@ -93,10 +94,15 @@ impl Job {
     ) -> Result<ControlFlow<Skip, JobRun>> {
         let mut lock = self.primary_lock(&spec, file)?;
         if let Some(once) = &spec.settings().once {
-            if let Some(warning) = once.spec.lookalike_warning() {
+            let report = |advice: &str| {
+                self.client.client.report_before_work(Mistake::MisreadPeriod, &[("advice", advice)])
+            };
+            if let Some(advice) = once.spec.lookalike_warning() {
+                let warning = report(&advice)?;
                 tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
             }
-            if let Some(warning) = once.spec.template_warning() {
+            if let Some(advice) = once.spec.template_warning() {
+                let warning = report(&advice)?;
                 tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
             }
         }
@@ -158,20 +164,20 @@ impl Job {
         let lock = spec.settings().at_most.into_iter().fold(lock, Lock::max_hold);
         // The run has read the same rules, but cannot know this option.
         if self.options.as_ref().is_ok_and(|options| options.at_least.is_some_and(|time| !time.is_zero())) {
-            tracing::warn!(
-                target: "leasehold::job",
-                "{}, so the job's at_least has no effect; give that run --at-least instead",
-                outer.describe()
-            );
+            self.report_ignored_within(outer, "the job's at_least", "give that run --at-least instead")?;
         }
         let has_recovery = |options: &JobOptions| options.standby.is_some() || options.retries.is_some();
         if self.options.as_ref().is_ok_and(has_recovery) && !outer.stores_attempts() {
-            tracing::warn!(
-                target: "leasehold::job",
-                "{}, so the job's standby and retries have no effect; give that run --standby and --retries instead",
-                outer.describe()
-            );
+            let advice = "give that run --standby and --retries instead";
+            self.report_ignored_within(outer, "the job's standby or retries", advice)?;
         }
         Ok((spec.within_outer_run(outer, name), lock))
+    }
+
+    fn report_ignored_within(&self, outer: &OuterLease, option: &str, advice: &str) -> Result<()> {
+        let details = [("option", option), ("cause", &outer.describe()), ("advice", advice)];
+        let warning = self.client.client.report_before_work(Mistake::IgnoredOption, &details)?;
+        tracing::warn!(target: "leasehold::job", "{warning}");
+        Ok(())
     }
 }

@@ -84,7 +84,8 @@ async fn open(message: &Message) -> Option<Leasehold> {
     };
     let config = Config::load(overrides).ok()?;
     let choice = config.store(Some(&message.name)).ok()?;
-    let builder = Leasehold::builder().namespace(config.namespace().value).owner(message.owner.clone());
+    let builder =
+        Leasehold::builder().strict(false).namespace(config.namespace().value).owner(message.owner.clone());
     builder.few_connections().timeout(choice.timeout.value).open(choice.url).await.ok()
 }
 
