@@ -44,7 +44,8 @@ def callers_of(shape: Shape, framework: Framework, prefix: str) -> list[Caller]:
         order = number // 2 if shape.has_tenants else number
         order = {"equal": 0, "mixed": order % 2}.get(shape.keys, order)
         # A job's marker is the truth, so each tenant needs a name of its own.
-        payment = f"{prefix}-{order}{tenant if 'job' in shape.calls else ''}"
+        names_tenant = "job" in shape.calls or any(habit.has_tenant_in_key for habit in shape.habits)
+        payment = f"{prefix}-{order}-{tenant}" if names_tenant and tenant else f"{prefix}-{order}"
         account = f"{prefix}-{number if shape.keys == 'unrelated' else 0}"
         callers.append(Caller(number, tenant, payment, account))
     return callers

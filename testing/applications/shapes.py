@@ -81,6 +81,8 @@ class Habit:
     """The steps after the work's booking."""
     after: Sequence[Step] = field(default=(), repr=False)
     """The steps just after the call."""
+    has_tenant_in_key: bool = field(default=False, repr=False)
+    """Whether the tenants share `leasehold_done`, so that the manual tells the application to name them in its keys."""
     only_alone: bool = field(default=False, repr=False)
     """Whether the plain twin itself breaks the rules for several callers, as by answering without a booking."""
     conflict: str | None = field(default=None, repr=False)

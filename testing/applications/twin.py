@@ -49,16 +49,17 @@ class _Comparison:
         ours = self._run.send(self._shape, self._run.callers, 1)
         outcome = _outcome_of(ours)
         fails_late = bool(outcome.error and ours.bookings)
-        alone = Alone(outcome.error, fails_late, warnings=differences.mistakes_in(ours.log))
+        alone = Alone(outcome.error, fails_late, warnings=_preventable(self._listed, ours.log))
         check_warnings(self._shape, self._listed, ours)
         if differences.refusal_in(outcome.error, self._listed):
             self._check_rollback(ours)
             return alone
         for part, (expected, found) in _parts(plain, ours).items():
             if found != expected:
-                self._excuse(part, alone, f"the {part} with a plain transaction: {expected}; with db: {found}")
-        assert outcome.error or outcome.receipt == _outcome_of(plain).receipt, "the result has lost its receipt"
-        if self._shape.calls[0] == "call" and not outcome.error:
+                complaint = f"the {part} with a plain transaction: {expected}; with db: {found}"
+                self._excuse(part, ours, alone, complaint)
+        assert outcome.error or outcome.receipt or not _outcome_of(plain).receipt, "the result has lost its receipt"
+        if "call" in self._shape.calls and self._shape.calls[0] != "job" and not outcome.error:
             self._check_repeat(ours, alone)
         return alone
 
@@ -73,23 +74,27 @@ class _Comparison:
         outcome = _outcome_of(repeat)
         alone.repeat_error = outcome.error
         if outcome.error or outcome.response != _outcome_of(first).response:
-            self._excuse("repeat", alone, f"a repeat gets another answer: {outcome.error or outcome.response}")
+            self._excuse("repeat", first, alone, f"a repeat gets another answer: {outcome.error or outcome.response}")
 
-    def _excuse(self, part: Part, alone: Alone, complaint: str) -> None:
-        log = [] if self._shape.strict else self._application.interpreter.log
+    def _excuse(self, part: Part, ours: Round, alone: Alone, complaint: str) -> None:
+        log = ours.log if self._shape.strict else self._application.interpreter.log
         excuse = differences.excuse_for(part, self._listed, log)
         assert excuse, complaint
-        if excuse.code:
+        if excuse.code and not excuse.is_after_commit:
             alone.warnings.add(excuse.code)
 
 
 def check_warnings(shape: Shape, listed: list[Difference], sent: Round) -> None:
     """Harmless code gets no warning, and under `strict` no program with a warning succeeds."""
-    logged = differences.mistakes_in(sent.log)
-    unlisted = logged - {difference.code for difference in listed}
+    unlisted = differences.mistakes_in(sent.log) - {difference.code for difference in listed}
     assert not unlisted, f"harmless code gets the warning {sorted(unlisted)}"
-    if logged and shape.strict:
+    if shape.strict and (logged := _preventable(listed, sent.log)):
         assert any(outcome.error for _, outcome in sent.results), f"strict only logs {sorted(logged)}"
+
+
+def _preventable(listed: list[Difference], log: list[str]) -> set[str]:
+    """Returns the logged mistakes that `strict` must turn into errors."""
+    return differences.mistakes_in(log) - {difference.code for difference in listed if difference.is_after_commit}
 
 
 def _outcome_of(sent: Round) -> Outcome:

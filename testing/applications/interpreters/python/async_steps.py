@@ -6,9 +6,24 @@ import copy
 import functools
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from steps import POLL_SECONDS, TTL, WAIT, PlannedFailure, Request, Step, describe, describe_lock, probe
+import results
+from steps import (
+    GUARDS,
+    POLL_SECONDS,
+    SETTINGS,
+    BaseCaller,
+    Request,
+    Step,
+    describe,
+    describe_lock,
+    layers_of,
+    probe,
+    user,
+    value_of_work,
+)
 
 import leasehold
 
@@ -16,17 +31,11 @@ _loop = asyncio.new_event_loop()
 _connect = functools.cache(leasehold.aio.Client)
 
 
-class AsyncCaller(ABC):
+class AsyncCaller(BaseCaller, ABC):
     """Each kind of step is the method of that name."""
 
-    db: Any
-
     def __init__(self, request: Request) -> None:
-        self.request = request
-        self.client = _connect(request.store)
-        self.scope = self.client.scope()
-        self.response: object = None
-        self.events: list[str] = []
+        super().__init__(request, _connect)
 
     @abstractmethod
     async def serve(self, steps: list[Step]) -> None:
@@ -36,25 +45,48 @@ class AsyncCaller(ABC):
     async def sql(self, statement: str) -> None:
         """Runs a statement on the caller's connection."""
 
+    @abstractmethod
+    async def value_of(self, query: str) -> object:
+        """Runs a query for one value on the caller's connection."""
+
+    @abstractmethod
+    def plain_transaction(self) -> AbstractAsyncContextManager[object]:
+        """Returns the framework's transaction, or a savepoint inside another."""
+
     async def run(self, body: list[Step]) -> object:
         value = None
         for step in body:
-            fields = dict(step)
-            value = await getattr(self, fields.pop("do"))(**fields) or value
+            value = await self._run_step(step) or value
         return value
 
+    async def _run_step(self, step: Step) -> object:
+        if step["do"] in GUARDS and self.request.plain:
+            async with self.plain_transaction() if step["db"] else contextlib.nullcontext():
+                return await self.run(step["body"])
+        if step["do"] in GUARDS and self.option("form") == "decorators":
+            layers = layers_of(step)
+
+            async def work(outer: str, inner: str, db: object) -> Any:
+                return await self.run(layers[-1]["body"])
+
+            return value_of_work(await self.decorate(work, layers)())
+        fields = dict(step)
+        return await getattr(self, fields.pop("do"))(**fields)
+
     async def respond(self, body: list[Step]) -> None:
-        self.response = await self.run(body)
+        self.response = results.present(self.option("result"), await self.run(body))
 
     async def call(self, name: str, db: bool, body: list[Step]) -> object:
-        return await self.client.idempotent(name, db=self.db, ttl=TTL, wait=WAIT).run(self.run, body)
+        async def work() -> Any:
+            return await self.run(body)
+
+        return await self.guard("call", name, self.db).run(self.declare(work))
 
     async def job(self, name: str, db: bool, body: list[Step]) -> object:
-        outcome = await self.client.job(name, key="k", db=self.db, ttl=TTL).run(self.run, body)
-        return outcome.value if isinstance(outcome, leasehold.Ran) else None
+        return value_of_work(await self.guard("job", name, self.db).run(self.run, body))
 
     async def lock(self, name: str, db: bool, body: list[Step]) -> object:
-        async with self.client.lock(name, db=self.db if db else None, ttl=TTL, wait=WAIT):
+        async with self.guard("lock", name, self.db if db else None):
             return await self.run(body)
 
     async def read(self) -> None:
@@ -68,7 +100,31 @@ class AsyncCaller(ABC):
         await self.sql("COMMIT")
 
     async def fail(self) -> None:
-        raise PlannedFailure
+        raise self.planned_failure()
+
+    async def give(self, form: str, receipt: str, payment: str) -> object:
+        return self.result_of(results.make(form, receipt, payment))
+
+    async def give_entity(self, form: str, receipt: str) -> object:
+        return self.result_of(await self.entity_of(form, receipt))
+
+    async def entity_of(self, form: str, receipt: str) -> object:
+        raise NotImplementedError("only an ORM has entities")
+
+    async def duplicate(self, account: str) -> None:
+        await self.sql(f"INSERT INTO accounts VALUES ('{account}', 0, 0)")
+
+    async def show_settings(self) -> None:
+        await self.mark(str(await self.value_of(SETTINGS[self.request.dialect])))
+
+    async def set_user(self, name: str) -> None:
+        user.set(name)
+
+    async def show_user(self) -> None:
+        await self.mark(user.get())
+
+    async def in_task(self, body: list[Step]) -> object:
+        return await asyncio.create_task(self.run(body))
 
     async def take(self, form: str, reentrant: bool, body: list[Step], **options: Any) -> object:
         lock = describe_lock(self.scope if reentrant else self.client, db=self.db if form == "db" else None, **options)

@@ -1,29 +1,24 @@
 """Runs programs on the Python framework that the argument names."""
 
+import importlib
 import json
 import logging
 import sys
 import threading
-from collections.abc import Callable
-from typing import Any
 
-import on_async_drivers
-import on_asyncio
-import on_dbapi
-import on_django
-import on_sqlalchemy
 from steps import Request
 
 from leasehold import _process
 
-FRAMEWORKS: dict[str, Callable[[Request], list[dict[str, Any]]]] = {
-    "asyncpg": on_async_drivers.run_asyncpg,
-    "dbapi": on_dbapi.run,
-    "django": on_django.run,
-    "psycopg-asyncio": on_async_drivers.run_psycopg,
-    "sqlalchemy": on_sqlalchemy.run,
-    "sqlalchemy-asyncio": on_asyncio.run,
+FRAMEWORKS = {
+    "asyncpg": ("on_async_drivers", "run_asyncpg"),
+    "dbapi": ("on_dbapi", "run"),
+    "django": ("on_django", "run"),
+    "psycopg-asyncio": ("on_async_drivers", "run_psycopg"),
+    "sqlalchemy": ("on_sqlalchemy", "run"),
+    "sqlalchemy-asyncio": ("on_asyncio", "run"),
 }
+"""Each framework's module and function. Only that module is imported, because the frameworks are slow to load."""
 
 
 class Log(logging.Handler):
@@ -46,9 +41,11 @@ deliver_unlocked = _process._deliver
 _process._deliver = deliver_log
 log = Log()
 logging.getLogger("leasehold").addHandler(log)
+module, function = FRAMEWORKS[sys.argv[1]]
+run = getattr(importlib.import_module(module), function)
 for line in sys.stdin:
     fields = json.loads(line)
-    callers = FRAMEWORKS[sys.argv[1]](Request(**fields))
+    callers = run(Request(**fields))
     deliver_log()
     lines, log.lines = log.lines, []
     print(json.dumps({"callers": callers, "log": lines}), flush=True)

@@ -4,24 +4,49 @@ import asyncio
 import contextlib
 import re
 from abc import abstractmethod
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 import asyncpg
 import psycopg
+import psycopg.rows
 from async_steps import AsyncCaller, run_in_tasks
 from steps import POOL_SIZE, PlannedFailure, Request, Step
 
 _asyncpg_pools: dict[str, asyncio.Future[Any]] = {}
 _psycopg_pools: dict[str, asyncio.Queue[Any]] = {}
+_PSYCOPG_ARGUMENTS: dict[str | None, dict[str, Any]] = {
+    None: {},
+    "autocommit": {"autocommit": True},
+    "rows as dicts": {"row_factory": psycopg.rows.dict_row},
+    "client-side binding": {"cursor_factory": psycopg.AsyncClientCursor},
+    "always prepared": {"prepare_threshold": 0},
+    "short timeouts": {"options": "-c lock_timeout=50s -c statement_timeout=70s"},
+}
+"""The arguments for each value of the axis `connection`."""
+
+
+class _Record(asyncpg.Record):
+    def __getattr__(self, name: str) -> object:
+        return self[name]
+
+
+_ASYNCPG_ARGUMENTS: dict[str, dict[str, Any]] = {
+    "own record class": {"record_class": _Record},
+    "no statement cache": {"statement_cache_size": 0},
+    "short timeouts": {"command_timeout": 70},
+}
 
 
 def _login(request: Request) -> dict[str, Any]:
     return {key: value for key, value in request.database.items() if key not in ("name", "dialect")}
 
 
-async def _connect_psycopg(request: Request) -> Any:
+async def _connect_psycopg(request: Request, kind: str | None = None) -> Any:
     login = _login(request)
-    connection = await psycopg.AsyncConnection.connect(dbname=login.pop("database"), **login)
+    connection = await psycopg.AsyncConnection.connect(
+        dbname=login.pop("database"), **login, **_PSYCOPG_ARGUMENTS[kind]
+    )
     await connection.set_isolation_level(psycopg.IsolationLevel[request.isolation.upper().replace(" ", "_")])
     return connection
 
@@ -33,6 +58,14 @@ class DriverCaller(AsyncCaller):
 
     async def sql(self, statement: str) -> None:
         await self.execute(statement)
+
+    async def value_of(self, query: str) -> object:
+        [(value,)] = await self.execute(query)
+        return value
+
+    def plain_transaction(self) -> AbstractAsyncContextManager[object]:
+        transaction: AbstractAsyncContextManager[object] = self.db.transaction()
+        return transaction
 
     async def tenant(self, name: str) -> None:
         async with self.db.transaction():
@@ -64,8 +97,18 @@ class DriverCaller(AsyncCaller):
 class AsyncpgCaller(DriverCaller):
     async def serve(self, steps: list[Step]) -> None:
         name = self.request.pool_name
+        settings = {"default_transaction_isolation": self.request.isolation}
+        if kind := self.option("connection"):
+            # A pool for each kind would use up the server's connections.
+            self.db = await asyncpg.connect(
+                **_login(self.request), server_settings=settings, **_ASYNCPG_ARGUMENTS[kind]
+            )
+            try:
+                await self.run(steps)
+            finally:
+                await self.db.close()
+            return
         if name not in _asyncpg_pools:
-            settings = {"default_transaction_isolation": self.request.isolation}
             pool = asyncpg.create_pool(**_login(self.request), min_size=0, max_size=POOL_SIZE, server_settings=settings)
             _asyncpg_pools[name] = asyncio.ensure_future(pool)
         pool = await _asyncpg_pools[name]
@@ -78,6 +121,10 @@ class AsyncpgCaller(DriverCaller):
 
 class PsycopgCaller(DriverCaller):
     async def serve(self, steps: list[Step]) -> None:
+        if kind := self.option("connection"):
+            async with await _connect_psycopg(self.request, kind) as self.db:
+                await self.run(steps)
+            return
         pool = _psycopg_pools[self.request.pool_name]
         self.db = await pool.get() or await _connect_psycopg(self.request)
         try:
@@ -93,7 +140,8 @@ class PsycopgCaller(DriverCaller):
 
     async def execute(self, statement: str, *parameters: object) -> Any:
         cursor = await self.db.execute(re.sub(r"\$\d", "%s", statement), parameters)
-        return await cursor.fetchall() if cursor.description else None
+        rows = await cursor.fetchall() if cursor.description else []
+        return [tuple(row.values()) if isinstance(row, dict) else row for row in rows]
 
 
 def run_asyncpg(request: Request) -> list[dict[str, Any]]:

@@ -2,12 +2,22 @@
 
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
+import on_fastapi
+import sqlalchemy_habits as habits
 from async_steps import AsyncCaller, run_in_tasks
-from on_sqlalchemy import Account, Booking, Note, engine_arguments, pool_names
+from on_sqlalchemy import engine_arguments, pool_names
 from sqlalchemy import insert, text
-from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, create_async_engine
+from sqlalchemy.ext.asyncio import (
+    AsyncEngine,
+    AsyncSession,
+    async_scoped_session,
+    async_sessionmaker,
+    create_async_engine,
+)
+from sqlalchemy_habits import Booking, Note
 from steps import PlannedFailure, Request, Step
 
 _DRIVERS = {"sqlite": "sqlite+aiosqlite", "postgres": "postgresql+asyncpg", "mysql": "mysql+aiomysql"}
@@ -15,52 +25,136 @@ _engines: dict[str, AsyncEngine] = {}
 
 
 class SessionCaller(AsyncCaller):
+    session: AsyncSession
+    earlier: Any = None
+    is_in_block = False
+    """Whether the caller, or the plain twin of a call, has begun the session's transaction."""
+
     async def serve(self, steps: list[Step]) -> None:
-        async with AsyncSession(_engines[self.request.pool_name]) as self.db:
-            await self.run(steps)
-            await self.db.commit()
+        engine = _engines[self.request.pool_name]
+        binding = self.option("binding")
+        arguments = habits.SESSION_ARGUMENTS.get(self.option("session"), {})
+        async with contextlib.AsyncExitStack() as cleanup:
+            if binding == "get_bind":
+                routing = {"sync_session_class": habits.RoutingSession, "info": {"engine": engine.sync_engine}}
+                self.db = self.session = AsyncSession(**routing, **arguments)
+            elif binding == "scoped_session":
+                self.db = async_scoped_session(async_sessionmaker(engine, **arguments), asyncio.current_task)
+                self.session = self.db()
+            else:
+                bind = await cleanup.enter_async_context(engine.connect()) if binding == "connection" else engine
+                self.db = self.session = AsyncSession(bind, **arguments)
+            async with self.session:
+                await self.run(steps)
+                if self.session.in_transaction():
+                    await self.session.commit()
+
+    @contextlib.asynccontextmanager
+    async def plain_transaction(self) -> AsyncIterator[None]:
+        if self.is_in_block:
+            await self.session.run_sync(habits.begin_on_sqlite)
+            async with self.session.begin_nested():
+                yield
+            return
+        # A session that has read continues in that transaction.
+        if not self.session.in_transaction():
+            await self.session.begin()
+        try:
+            with self._in_block():
+                await self.session.run_sync(habits.begin_on_sqlite)
+                yield
+            await self.session.commit()
+        except Exception:
+            await self.session.rollback()
+            raise
+
+    @contextlib.contextmanager
+    def _in_block(self) -> Iterator[None]:
+        self.is_in_block = True
+        try:
+            yield
+        finally:
+            self.is_in_block = False
 
     async def sql(self, statement: str) -> None:
-        await self.db.execute(text(statement))
+        await self.session.execute(text(statement))
+
+    async def value_of(self, query: str) -> object:
+        return await self.session.scalar(text(query))
 
     async def book(self, payment: str, receipt: str, flush: bool) -> str:
-        self.db.add(Booking(receipt=receipt, payment=payment))
+        self.session.add(Booking(receipt=receipt, payment=payment))
         if flush:
-            await self.db.flush()
+            await self.session.flush()
         return receipt
 
     async def debit(self, account: str, flush: bool) -> None:
-        loaded = await self.db.get_one(Account, account)
+        how = self.option("update")
+        if how == "in SQL":
+            return await self.session.run_sync(habits.debit_in_sql, account)
+        loaded, attribute = await self.session.run_sync(habits.load_for_debit, how, account, self.earlier)
+        amount = getattr(loaded, attribute)
         await asyncio.sleep(0.001)
-        loaded.balance -= 1
+        setattr(loaded, attribute, amount - 1)
         if flush:
-            await self.db.flush()
+            await self.session.flush()
 
     async def note(self, name: str) -> None:
-        self.db.add(Note(name=name))
-        await self.db.flush()
+        self.session.add(Note(name=name))
+        await self.session.flush()
 
     async def note_elsewhere(self, name: str) -> None:
         async with _engines[pool_names(self.request)[1]].begin() as other:
             await other.execute(insert(Note).values(name=name))
 
     async def tenant(self, name: str) -> None:
-        await self.sql(f"SET LOCAL search_path = {name}")
+        await self.session.run_sync(habits.choose_tenant, self.option("tenant"), name)
 
     async def hide_tables(self) -> None:
-        await self.tenant("pg_catalog")
+        await self.sql("SET LOCAL search_path = pg_catalog")
 
     async def transaction(self, read_only: bool, body: list[Step]) -> None:
-        async with self.db.begin():
+        async def handle() -> None:
             if read_only:
                 await self.sql("SET TRANSACTION READ ONLY")
-            await self.run(body)
+            with self._in_block():
+                await self.run(body)
+
+        if scope := self.option("FastAPI scope"):
+            await on_fastapi.post(f"/async/{scope}", self.session.begin, handle, self.events)
+            return
+        async with self.session.begin():
+            await handle()
 
     async def savepoint(self, body: list[Step]) -> object:
         with contextlib.suppress(PlannedFailure):
-            async with self.db.begin_nested():
+            async with self.session.begin_nested():
                 return await self.run(body)
         return None
+
+    async def look_up(self, account: str) -> None:
+        self.earlier = await self.session.run_sync(habits.look_up, self.request.options["earlier read"], account)
+
+    async def charge(self, attribute: str, receipt: str) -> None:
+        self.session.add(Note(name=f"{receipt}-charged-{habits.amount_of(self.earlier, attribute)}"))
+
+    async def show_earlier(self, attribute: str) -> None:
+        await self.mark(f"{attribute} {habits.amount_of(self.earlier, attribute)}")
+
+    async def change_earlier(self) -> None:
+        self.earlier.version = 7
+
+    async def listen(self, receipt: str) -> None:
+        habits.listen(self.session.sync_session, self.request.options["listener"], receipt, self.events)
+
+    async def duplicate(self, account: str) -> None:
+        self.session.add(habits.VersionedAccount(name=account, balance=0))
+
+    async def entity_of(self, form: str, receipt: str) -> object:
+        return await self.session.run_sync(habits.entity_of, form, receipt)
+
+    def declared_type(self) -> type | None:
+        return habits.BookingRecord if self.option("result") == "mapped dataclass" else super().declared_type()
 
 
 def run(request: Request) -> list[dict[str, Any]]:

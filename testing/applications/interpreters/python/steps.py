@@ -1,5 +1,6 @@
 """The steps that all blocking frameworks run alike."""
 
+import contextlib
 import contextvars
 import copy
 import functools
@@ -7,19 +8,31 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any
+
+import results
 
 import leasehold
 
 Step = dict[str, Any]
+GUARDS = ("call", "job", "lock")
 POOL_SIZE = 3
 TTL = "2m"
 WAIT = "5m"
 POLL_SECONDS = 0.005
 # PyMySQL would load the system's certificates for each connection, which takes longer than a program.
 NO_TLS = {"ssl_disabled": True}
+SETTINGS = {
+    "postgres": "SELECT concat_ws(' ', current_setting('transaction_isolation'), current_setting('lock_timeout'),"
+    " current_setting('statement_timeout'), current_setting('search_path'))",
+    "mysql": "SELECT concat_ws(' ', @@innodb_lock_wait_timeout, @@lock_wait_timeout, @@sql_mode)",
+    "sqlite": "PRAGMA busy_timeout",
+}
+"""A query for the settings that the work's own statements depend on."""
 
+user = contextvars.ContextVar("user", default="nobody")
 _threads = ThreadPoolExecutor(2 * POOL_SIZE)
 _connect = functools.cache(leasehold.connect)
 # A second client stands for another process.
@@ -48,6 +61,14 @@ class Request:
 class PlannedFailure(Exception):
     def __init__(self) -> None:
         super().__init__("planned failure")
+
+
+class PlannedTimeout(PlannedFailure, TimeoutError):
+    pass
+
+
+class PlannedStop(PlannedFailure, StopIteration):
+    """A generator or a future cannot pass it on."""
 
 
 def describe(error: BaseException | None) -> str:
@@ -79,17 +100,74 @@ def probe(request: Request, name: str) -> str:
     return "free"
 
 
-class Caller(ABC):
-    """Each kind of step is the method of that name."""
+class BaseCaller:
+    """What blocking and asyncio callers share."""
 
     db: Any
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: Request, connect: Callable[..., Any]) -> None:
         self.request = request
-        self.client = _connect(request.store)
+        self.option = request.options.get
+        # A build without the option must still run the other programs.
+        self.client = connect(request.store, strict=True) if request.strict else connect(request.store)
         self.scope = self.client.scope()
         self.response: object = None
         self.events: list[str] = []
+
+    def planned_failure(self) -> PlannedFailure:
+        kinds = {None: PlannedFailure, "TimeoutError": PlannedTimeout, "StopIteration": PlannedStop}
+        return kinds[self.option("exception")]()
+
+    def declared_type(self) -> type | None:
+        return results.DECLARED_TYPES.get(self.option("result"))
+
+    def declare(self, work: Callable[..., Any]) -> Callable[..., Any]:
+        """Gives the work the return annotation of the axis `result`."""
+        if kind := self.declared_type():
+            work.__annotations__["return"] = kind
+        return work
+
+    def guard(self, do: str, name: object, db: object) -> Any:
+        """Returns a call, job or lock. In a decorator, `name` and `db` may be functions."""
+        if do == "call":
+            codec = results.Receipt if self.option("result") == "entity for a codec" else None
+            return self.client.idempotent(name, db=db, ttl=TTL, wait=WAIT, codec=codec)
+        if do == "job":
+            return self.client.job(name, key="k", db=db, ttl=TTL)
+        return self.client.lock(name, db=db, ttl=TTL, wait=WAIT)
+
+    def decorate(self, work: Callable[..., Any], layers: list[Step]) -> Callable[[], Any]:
+        """Stacks one or two calls and locks on a function that takes `outer`, `inner` and `db`, as the manual does."""
+        work = self.declare(work)
+        names = [lambda outer: outer, lambda inner: inner]
+        for layer, name in reversed(list(zip(layers, names, strict=False))):
+            name = layer["name"] if layer["do"] == "job" else name
+            work = self.guard(layer["do"], name, (lambda db: db) if layer["db"] else None)(work)
+        return functools.partial(work, layers[0]["name"], layers[-1]["name"], self.db)
+
+    def result_of(self, value: object) -> object:
+        """A plain handler's result is read before a dependency or middleware commits."""
+        return results.present(self.option("result"), value) if self.request.plain else value
+
+
+def value_of_work(outcome: object) -> object:
+    """Takes a job's value out of its outcome."""
+    if isinstance(outcome, leasehold.Ran):
+        return outcome.value
+    return None if isinstance(outcome, leasehold.Skipped) else outcome
+
+
+def layers_of(outer: Step) -> list[Step]:
+    """Returns a call, job or lock, and the one that is directly inside it."""
+    inner = outer["body"][0]
+    return [outer, inner] if inner["do"] in GUARDS else [outer]
+
+
+class Caller(BaseCaller, ABC):
+    """Each kind of step is the method of that name."""
+
+    def __init__(self, request: Request) -> None:
+        super().__init__(request, _connect)
 
     @abstractmethod
     def serve(self, steps: list[Step]) -> None:
@@ -99,25 +177,48 @@ class Caller(ABC):
     def sql(self, statement: str) -> None:
         """Runs a statement on the caller's connection."""
 
+    @abstractmethod
+    def value_of(self, query: str) -> object:
+        """Runs a query for one value on the caller's connection."""
+
+    @abstractmethod
+    def plain_transaction(self) -> AbstractContextManager[object]:
+        """Returns the framework's transaction, or a savepoint inside another."""
+
     def run(self, body: list[Step]) -> object:
         value = None
         for step in body:
-            fields = dict(step)
-            value = getattr(self, fields.pop("do"))(**fields) or value
+            value = self._run_step(step) or value
         return value
 
+    def _run_step(self, step: Step) -> object:
+        if step["do"] in GUARDS and self.request.plain:
+            with self.plain_transaction() if step["db"] else contextlib.nullcontext():
+                return self.run(step["body"])
+        if step["do"] in GUARDS and self.option("form") == "decorators":
+            layers = layers_of(step)
+
+            def work(outer: str, inner: str, db: object) -> Any:
+                return self.run(layers[-1]["body"])
+
+            return value_of_work(self.decorate(work, layers)())
+        fields = dict(step)
+        return getattr(self, fields.pop("do"))(**fields)
+
     def respond(self, body: list[Step]) -> None:
-        self.response = self.run(body)
+        self.response = results.present(self.option("result"), self.run(body))
 
     def call(self, name: str, db: bool, body: list[Step]) -> object:
-        return self.client.idempotent(name, db=self.db, ttl=TTL, wait=WAIT).run(self.run, body)
+        def work() -> Any:
+            return self.run(body)
+
+        return self.guard("call", name, self.db).run(self.declare(work))
 
     def job(self, name: str, db: bool, body: list[Step]) -> object:
-        outcome = self.client.job(name, key="k", db=self.db, ttl=TTL).run(self.run, body)
-        return outcome.value if isinstance(outcome, leasehold.Ran) else None
+        return value_of_work(self.guard("job", name, self.db).run(self.run, body))
 
     def lock(self, name: str, db: bool, body: list[Step]) -> object:
-        with self.client.lock(name, db=self.db if db else None, ttl=TTL, wait=WAIT):
+        with self.guard("lock", name, self.db if db else None):
             return self.run(body)
 
     def read(self) -> None:
@@ -136,7 +237,28 @@ class Caller(ABC):
         self.sql("COMMIT")
 
     def fail(self) -> None:
-        raise PlannedFailure
+        raise self.planned_failure()
+
+    def give(self, form: str, receipt: str, payment: str) -> object:
+        return self.result_of(results.make(form, receipt, payment))
+
+    def give_entity(self, form: str, receipt: str) -> object:
+        return self.result_of(self.entity_of(form, receipt))
+
+    def entity_of(self, form: str, receipt: str) -> object:
+        raise NotImplementedError("only an ORM has entities")
+
+    def duplicate(self, account: str) -> None:
+        self.sql(f"INSERT INTO accounts VALUES ('{account}', 0, 0)")
+
+    def show_settings(self) -> None:
+        self.mark(str(self.value_of(SETTINGS[self.request.dialect])))
+
+    def set_user(self, name: str) -> None:
+        user.set(name)
+
+    def show_user(self) -> None:
+        self.mark(user.get())
 
     def take(self, form: str, reentrant: bool, body: list[Step], **options: Any) -> object:
         lock = describe_lock(self.scope if reentrant else self.client, db=self.db if form == "db" else None, **options)
@@ -185,7 +307,7 @@ def run_in_threads(request: Request, new_caller: Callable[[Request], Caller]) ->
     def serve(steps: list[Step]) -> dict[str, Any]:
         caller = new_caller(request)
         try:
-            caller.serve(steps)
+            contextvars.Context().run(caller.serve, steps)
         except Exception as error:
             return {"error": describe(error), "events": caller.events}
         return {"response": caller.response, "events": caller.events}
