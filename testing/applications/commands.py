@@ -15,14 +15,23 @@ def command_of(framework: Framework) -> list[str]:
     harness = os.environ["LEASEHOLD_TEST_HARNESS"]
     match framework.language:
         case "python":
-            return [sys.executable, str(_INTERPRETERS / "python/main.py"), framework.name]
+            return _python(framework.name)
         case "node":
             # The variable selects another build of the package, such as that of a release.
             package = os.environ.get("LEASEHOLD_TEST_NODE_PACKAGE", str(_ROOT / "bindings/node"))
-            return ["node", str(_INTERPRETERS / "node.cjs"), package, framework.name]
+            return ["node", str(_INTERPRETERS / "node/main.cjs"), package, framework.name]
         case "java":
             return [*_java(Path(harness).with_name("libleasehold_java.so")), "applications.Main", framework.name]
     return [harness, "application"]
+
+
+def _python(name: str) -> list[str]:
+    command = [sys.executable, str(_INTERPRETERS / "python/main.py"), name.replace("-2.1", "")]
+    if "-2.1" not in name:
+        return command
+    # SQLAlchemy 2.1 is in a directory of its own, which comes before the environment's 2.0.
+    path = os.pathsep.join([os.environ["LEASEHOLD_TEST_SQLALCHEMY_2_1"], os.environ["PYTHONPATH"]])
+    return ["env", f"PYTHONPATH={path}", *command]
 
 
 def _java(library: Path) -> list[str]:

@@ -9,12 +9,16 @@ from dataclasses import dataclass
 from typing import Literal
 
 import expectations
+from axes import java, node, python, rust
 from expectations import Expected
 from frameworks import Framework
 from shapes import Shape
 
 Part = Literal["rows", "value", "error", "events", "repeat", "lost update"]
 """`repeat` is the answer to a second request with the same key. Only several callers can have a `lost update`."""
+
+_CHANGED_BY_JSON = ("tuple", *java.RESULTS_THAT_JSON_CHANGES, *node.RESULTS_THAT_JSON_CHANGES)
+_UNSTORABLE = (*python.UNSTORABLE_RESULTS, *java.UNSTORABLE_RESULTS, *node.UNSTORABLE_RESULTS, *rust.UNSTORABLE_RESULTS)
 
 
 @dataclass(frozen=True)
@@ -26,20 +30,57 @@ class Difference:
     """The error or warning that reports it. Only the difference that is the promise itself has none."""
     applies: Callable[[Shape, Framework], bool]
     excuses: tuple[Part, ...] = ()
-    """What may differ if the code is only logged. Under `strict`, the same program must then fail with that code."""
+    """What may differ if the code is only logged. Under `strict`, the same program must then fail."""
+    is_after_commit: bool = False
+    """Whether it is too late to roll back, so that `strict` only logs it too."""
 
 
 DIFFERENCES = [
     Difference(
         "A result is stored as JSON, and the first caller gets what a repeat would get.",
         None,
-        lambda shape, _: "call" in shape.calls and shape.option("result") in ("tuple",),
+        lambda shape, _: "call" in shape.calls and shape.option("result") in _CHANGED_BY_JSON,
         excuses=("value",),
     ),
     Difference(
         "Work is refused if it commits, or if Leasehold could not commit its key with it.",
         "LH0062",
         lambda shape, framework: expectations.expected(shape, framework) in (Expected.REFUSAL, Expected.REPORTED),
+    ),
+    Difference(
+        "Work fails if it swallows an error that has aborted its transaction, whose commit would do nothing.",
+        "LH0062",
+        lambda shape, framework: expectations.expected(shape, framework) in (Expected.ERROR, Expected.SUCCESS_OR_ERROR),
+    ),
+    Difference(
+        "Work fails if it marks its transaction for rollback, because work that returns has committed.",
+        "LH0062",
+        lambda shape, _: shape.option("failure") == "set_rollback" or shape.option("inner atomic") == "savepoint=False",
+    ),
+    Difference(
+        "The error of a callback is logged, because a caller would take it for a failure of the work.",
+        "a callback has failed after the commit",
+        lambda shape, _: shape.option("on_commit") == "fails",
+        excuses=("error", "value", "events", "rows"),
+        is_after_commit=True,
+    ),
+    Difference(
+        "A result that is not JSON cannot be given to a repeat.",
+        "LH0521",
+        lambda shape, _: "call" in shape.calls and shape.option("result") in _UNSTORABLE,
+        excuses=("repeat",),
+    ),
+    Difference(
+        "A result that is too large, or is not JSON, is not stored.",
+        "LH0522",
+        lambda shape, _: "call" in shape.calls and shape.option("result") in ("large text", *_UNSTORABLE),
+        excuses=("repeat",),
+    ),
+    Difference(
+        "A lock cannot bring a replica up to date.",
+        "LH0548",
+        lambda shape, _: shape.option("router") == "lagging replica" and shape.debits,
+        excuses=("lost update",),
     ),
     Difference(
         "A lock without `db` ends before the caller's transaction commits.",
@@ -61,6 +102,75 @@ DIFFERENCES = [
         "A retry would repeat what the work has committed by itself.",
         "LH0567",
         lambda shape, _: shape.work == "commit and exception",
+        # A plain savepoint hides the work's error behind that of its own rollback.
+        excuses=("error",),
+        is_after_commit=True,
+    ),
+    Difference(
+        "Any exception rolls back, also a checked one, because half a payment must not commit without its key.",
+        None,
+        lambda shape, _: shape.option("exception") in java.CHECKED_EXCEPTIONS,
+        excuses=("rows", "events"),
+    ),
+    Difference(
+        "A caller's transaction cannot commit after such an exception.",
+        "UnexpectedRollbackException",
+        lambda shape, _: shape.option("exception") in java.CHECKED_EXCEPTIONS and shape.has_transaction,
+    ),
+    Difference(
+        "In Java, a result that JSON turns into another class is changed only for a repeat.",
+        "LH0523",
+        lambda shape, _: "call" in shape.calls and shape.option("result") in java.RESULTS_THAT_JSON_CHANGES,
+        excuses=("repeat",),
+    ),
+    Difference(
+        "An exception rolls back although a declaration says otherwise.",
+        "LH0569",
+        lambda shape, _: shape.option("transactional") in java.ATTRIBUTES_THAT_COMMIT_FAILURES,
+        excuses=("rows", "events", "error"),
+    ),
+    Difference(
+        "Spring does not start if a method with `db` may run without a transaction that can write.",
+        "db needs a transaction that can write",
+        lambda shape, _: shape.option("transactional") in java.ATTRIBUTES_THAT_CANNOT_WRITE,
+    ),
+    Difference(
+        "The key is claimed before the work's first line, and so before a tenant that is chosen there.",
+        "LH0570",
+        lambda shape, _: shape.option("tenant") in ("work routes", "work sets schema"),
+        excuses=("rows",),
+    ),
+    Difference(
+        "A lock cannot refresh an entity that has changes of its own.",
+        "LH0547",
+        lambda shape, _: shape.option("own change") == "account",
+        excuses=("lost update",),
+    ),
+    Difference(
+        "A repeat gets plain data instead of an instance of a class.",
+        "LH0525",
+        lambda shape, _: "call" in shape.calls and shape.option("result") in node.INSTANCES,
+    ),
+    Difference(
+        "In Node.js, `strict` refuses to infer a lock's transaction from its context.",
+        "LH0571",
+        lambda shape, _: shape.option("inner lock") == "inferred" or shape.option("limiter") == "shared",
+    ),
+    Difference(
+        "Another request that runs in the work's context joins its transaction, and is undone with that.",
+        "LH0572",
+        lambda shape, _: shape.option("limiter") == "shared",
+        excuses=("rows",),
+    ),
+    Difference(
+        "`maxIdle` ends work that waits for a connection of its own full pool.",
+        "LH0573",
+        lambda shape, _: shape.option("global read") == "with a full pool",
+    ),
+    Difference(
+        "A retry would repeat a query that an extension has taken out of the transaction.",
+        "LH0575",
+        lambda shape, _: shape.option("extension") == "batch around each query" or shape.option("queries") == "batch",
     ),
 ]
 
@@ -81,5 +191,5 @@ def refusal_in(error: str | None, differences: Iterable[Difference]) -> Differen
 
 def excuse_for(part: Part, differences: Iterable[Difference], log: Iterable[str]) -> Difference | None:
     """Returns a difference that lets `part` differ, and that the log reports."""
-    logged = mistakes_in(log)
-    return next((each for each in differences if part in each.excuses and each.code in (None, *logged)), None)
+    text = "\n".join(log)
+    return next((each for each in differences if part in each.excuses and (each.code or "") in text), None)

@@ -55,18 +55,21 @@ class Framework:
 _POOL: tuple[Feature, ...] = ("tenants_without_transaction", "sends_commit")
 _DBAPI: tuple[Feature, ...] = (*_POOL, "refuses_open_reads", "refuses_open_writes")
 _SQLALCHEMY: tuple[Feature, ...] = (*_POOL, "transactions", "begins_by_itself", "refuses_open_writes")
-_SPRING: tuple[Feature, ...] = ("transactions", "callbacks", "sends_commit", "shows_other_connections")
+_SPRING: tuple[Feature, ...] = (*_POOL, "transactions", "callbacks", "shows_other_connections")
 _NODE: tuple[Feature, ...] = (*_POOL, "shows_other_connections")
 
 FRAMEWORKS = [
     Framework("django", "python", ALL_DATABASES, (*_POOL, "transactions", "callbacks", "callback_transactions")),
     Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY),
     Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY),
+    Framework("sqlalchemy-2.1", "python", ALL_DATABASES, _SQLALCHEMY, sample=40),
+    Framework("sqlalchemy-2.1-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=40),
     Framework("dbapi", "python", ALL_DATABASES, _DBAPI),
-    Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=10),
-    Framework("asyncpg", "python", ("postgres",), _POOL, sample=10),
+    Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=20),
+    Framework("asyncpg", "python", ("postgres",), _POOL, sample=20),
     Framework("spring-jpa", "java", SERVERS, (*_SPRING, "only_schedules_jobs", "fails_after_any_error")),
     Framework("spring-jdbc", "java", SERVERS, (*_SPRING, "only_schedules_jobs")),
+    Framework("spring-mybatis", "java", SERVERS, (*_SPRING, "only_schedules_jobs"), sample=20),
     Framework("spring-programmatic", "java", SERVERS, (*_SPRING, "always_joins"), sample=20),
     Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks")),
     Framework("pg", "node", ("postgres",), _NODE),
@@ -76,5 +79,6 @@ FRAMEWORKS = [
     Framework("knex", "node", SERVERS, _NODE, sample=10),
     Framework("typeorm", "node", SERVERS, _NODE, sample=10),
     Framework("kysely", "node", SERVERS, _NODE, sample=10),
+    Framework("sequelize", "node", SERVERS, _POOL, sample=10),
     Framework("rust", "rust", ALL_DATABASES, _POOL),
 ]

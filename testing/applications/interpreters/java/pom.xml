@@ -43,6 +43,24 @@
       <artifactId>hibernate-core</artifactId>
     </dependency>
     <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis</artifactId>
+      <version>3.5.19</version>
+    </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis-spring</artifactId>
+      <version>4.0.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.aspectj</groupId>
+      <artifactId>aspectjweaver</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>net.bytebuddy</groupId>
+      <artifactId>byte-buddy</artifactId>
+    </dependency>
+    <dependency>
       <groupId>org.postgresql</groupId>
       <artifactId>postgresql</artifactId>
     </dependency>
@@ -70,7 +88,8 @@
         <configuration>
           <parameters>true</parameters>
           <compilerArgs>
-            <arg>-Xlint:all</arg>
+            <!-- The classes of Byte Buddy have annotations that it does not ship. -->
+            <arg>-Xlint:all,-classfile</arg>
             <arg>-Werror</arg>
             <arg>-proc:none</arg>
           </compilerArgs>

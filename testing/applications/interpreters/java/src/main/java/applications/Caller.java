@@ -2,7 +2,6 @@ package applications;
 
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
-import io.leasehold.LeaseholdException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -16,9 +15,12 @@ abstract class Caller {
     static final Duration TTL = Duration.ofMinutes(2);
     static final Duration WAIT = Duration.ofMinutes(5);
     static final String INSERT_NOTE = "INSERT INTO notes VALUES (?)";
+    private static final String SELECT_BALANCE = "SELECT balance FROM accounts WHERE name = ?";
 
+    final Request request;
+    /** It is {@code null} for the plain twin. */
     final Leasehold client;
-    private final List<String> events = new ArrayList<>();
+    final List<String> events = new ArrayList<>();
     private Leasehold prober;
     private String response;
 
@@ -26,15 +28,8 @@ abstract class Caller {
     record Outcome(String response, String error, List<String> events) {
     }
 
-    static final class PlannedFailure extends RuntimeException {
-        private static final long serialVersionUID = 1L;
-
-        PlannedFailure() {
-            super("planned failure");
-        }
-    }
-
-    Caller(Leasehold client) {
+    Caller(Request request, Leasehold client) {
+        this.request = request;
         this.client = client;
     }
 
@@ -44,28 +39,28 @@ abstract class Caller {
     /** Runs a query for one number on the caller's connection. */
     abstract int query(String sql, Object... parameters) throws Exception;
 
-    abstract String call(String name, Callable<String> body) throws Exception;
+    abstract Object call(String name, Callable<Object> body) throws Exception;
 
-    abstract String job(String name, Callable<String> body) throws Exception;
+    abstract Object job(String name, Callable<Object> body) throws Exception;
 
-    abstract String lock(String name, boolean hasDb, Callable<String> body) throws Exception;
+    abstract Object lock(String name, boolean hasDb, Callable<Object> body) throws Exception;
 
-    abstract String takeWithDb(Take take, Callable<String> body) throws Exception;
+    abstract Object takeWithDb(Take take, Callable<Object> body) throws Exception;
 
     /** Gives the body's first {@code take} with {@code db} a transaction on another connection. */
-    abstract void elsewhere(Callable<String> body) throws Exception;
+    abstract void elsewhere(Callable<Object> body) throws Exception;
 
-    abstract String savepoint(Callable<String> body) throws Exception;
+    abstract Object savepoint(Callable<Object> body) throws Exception;
 
     abstract void tenant(String name) throws Exception;
 
     abstract void noteElsewhere(String name) throws Exception;
 
-    void transaction(boolean isReadOnly, Callable<String> body) throws Exception {
+    void transaction(boolean isReadOnly, Callable<Object> body) throws Exception {
         throw new UnsupportedOperationException("this framework has no transactions");
     }
 
-    void afterCommit(Callable<String> body) {
+    void afterCommit(Callable<Object> body) {
         throw new UnsupportedOperationException("this framework has no callbacks");
     }
 
@@ -74,9 +69,27 @@ abstract class Caller {
     }
 
     void debit(String account, boolean flush) throws Exception {
-        int balance = query("SELECT balance FROM accounts WHERE name = ?", account);
+        int balance = query(SELECT_BALANCE + " " + request.option("row lock"), account);
         Thread.sleep(1);
         update("UPDATE accounts SET balance = ? WHERE name = ?", balance - 1, account);
+    }
+
+    /** Reads the row that {@link #debit} changes. */
+    void lookUp(String account) throws Exception {
+        query(SELECT_BALANCE, account);
+    }
+
+    /** Runs a step that only this framework has. */
+    void runOwnStep(JsonNode step, Callable<Object> body) throws Exception {
+        throw new IllegalArgumentException("unknown step: " + step);
+    }
+
+    /** Runs a call whose only step is {@code lock}, as one method with both annotations. */
+    Object callWithLock(String name, JsonNode lock, Callable<Object> body) throws Exception {
+        throw new UnsupportedOperationException("this framework has no annotations");
+    }
+
+    void endRequest() {
     }
 
     void note(String name) throws Exception {
@@ -89,15 +102,17 @@ abstract class Caller {
         try {
             runAll(steps);
             return new Outcome(response, null, events);
-        } catch (Exception failure) {
-            return new Outcome(null, describe(failure), events);
+        } catch (Exception | AssertionError failure) {
+            return new Outcome(null, Values.describeFailure(failure), events);
+        } finally {
+            endRequest();
         }
     }
 
-    private String runAll(JsonNode steps) throws Exception {
-        String last = null;
+    private Object runAll(JsonNode steps) throws Exception {
+        Object last = null;
         for (JsonNode step : steps) {
-            String value = run(step);
+            Object value = run(step);
             if (value != null) {
                 last = value;
             }
@@ -105,11 +120,15 @@ abstract class Caller {
         return last;
     }
 
-    private String run(JsonNode step) throws Exception {
+    private Object run(JsonNode step) throws Exception {
         String name = step.path("name").asString("");
-        Callable<String> body = () -> runAll(step.get("body"));
+        Callable<Object> body = () -> runAll(step.get("body"));
         switch (step.get("do").asString()) {
             case "call" -> {
+                if (request.has("annotations", "stacked")) {
+                    JsonNode lock = step.get("body").get(0);
+                    return callWithLock(name, lock, () -> runAll(lock.get("body")));
+                }
                 return call(name, body);
             }
             case "job" -> {
@@ -128,9 +147,9 @@ abstract class Caller {
             case "book" -> {
                 String receipt = step.get("receipt").asString();
                 book(receipt, step.get("payment").asString(), step.get("flush").asBoolean());
-                return receipt;
+                return Values.result(request, receipt).value();
             }
-            case "respond" -> response = body.call();
+            case "respond" -> response = Values.describe(body.call());
             case "debit" -> debit(step.get("account").asString(), step.get("flush").asBoolean());
             case "read" -> query("SELECT count(*) FROM settings");
             case "note" -> note(name);
@@ -146,17 +165,21 @@ abstract class Caller {
             // The other process is not inside this thread's work.
             case "probe" -> events.add(CompletableFuture.supplyAsync(() -> probe(name)).get());
             case "mark" -> events.add(name);
-            case "fail" -> throw new PlannedFailure();
-            default -> throw new IllegalArgumentException("unknown step: " + step);
+            case "fail" -> Values.fail(request);
+            case "sleep" -> Thread.sleep(step.get("millis").asLong());
+            case "look_up" -> lookUp(step.get("account").asString());
+            case "show" -> events.add(name + " " + query(step.get("query").asString()));
+            case "execute" -> update(step.get("statement").asString());
+            default -> runOwnStep(step, body);
         }
         return null;
     }
 
-    private void recordFailure(Callable<String> body) {
+    private void recordFailure(Callable<Object> body) {
         try {
             body.call();
         } catch (Exception failure) {
-            events.add("error " + describe(failure));
+            events.add("error " + Values.describeFailure(failure));
         }
     }
 
@@ -172,14 +195,5 @@ abstract class Caller {
         } catch (Exception expected) {
             // The application goes on.
         }
-    }
-
-    private static String describe(Throwable failure) {
-        if (failure == null) {
-            return "";
-        }
-        String code = failure instanceof LeaseholdException ours ? ours.code() : "";
-        return failure.getClass().getSimpleName() + " " + code + ": " + failure.getMessage() + " "
-                + describe(failure.getCause());
     }
 }

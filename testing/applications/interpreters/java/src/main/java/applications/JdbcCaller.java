@@ -1,5 +1,6 @@
 package applications;
 
+import applications.Values.PlannedFailure;
 import io.leasehold.DatabaseLock;
 import io.leasehold.JobResult;
 import io.leasehold.LeaseLock;
@@ -9,20 +10,33 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
+import java.util.EnumMap;
+import java.util.Map;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
+import tools.jackson.databind.JsonNode;
 
 /** An application on plain JDBC, with a pool for each tenant. */
 final class JdbcCaller extends Caller {
+    private static final Map<Request.Mode, Leasehold> CLIENTS = new EnumMap<>(Request.Mode.class);
+
     private final Pools pools;
     private DataSource pool;
     /** It is {@code null} outside work with {@code db}, where each statement borrows a connection. */
     private Connection workConnection;
 
-    JdbcCaller(Leasehold client, Pools pools) {
-        super(client);
-        this.pools = pools;
+    JdbcCaller(Request request) {
+        super(request, CLIENTS.computeIfAbsent(request.mode(), mode -> connect(mode, request.store())));
+        pools = Pools.of(request);
         pool = pools.usual();
+    }
+
+    private static Leasehold connect(Request.Mode mode, String store) {
+        return switch (mode) {
+            case PLAIN -> null;
+            case LENIENT -> Leasehold.connect(store);
+            case STRICT -> Leasehold.builder().url(store).strict(true).connect();
+        };
     }
 
     @Override
@@ -41,18 +55,28 @@ final class JdbcCaller extends Caller {
     }
 
     @Override
-    String call(String name, Callable<String> body) throws Exception {
-        return client.idempotent(name).ttl(TTL).waitFor(WAIT).in(pool).run((lease, lent) -> runOn(lent, body));
+    Object call(String name, Callable<Object> body) throws Exception {
+        if (request.isPlain()) {
+            return plainTransaction(body);
+        }
+        return client.idempotent(name).ttl(TTL).waitFor(WAIT).in(pool)
+                .run((lease, lent) -> (String) runOn(lent, body));
     }
 
     @Override
-    String job(String name, Callable<String> body) throws Exception {
-        JobResult<String> result = client.job(name).key("k").ttl(TTL).in(pool).run((run, lent) -> runOn(lent, body));
-        return result instanceof JobResult.Ran<String> ran ? ran.value() : null;
+    Object job(String name, Callable<Object> body) throws Exception {
+        if (request.isPlain()) {
+            return plainTransaction(body);
+        }
+        JobResult<Object> result = client.job(name).key("k").ttl(TTL).in(pool).run((run, lent) -> runOn(lent, body));
+        return result instanceof JobResult.Ran<Object> ran ? ran.value() : null;
     }
 
     @Override
-    String lock(String name, boolean hasDb, Callable<String> body) throws Exception {
+    Object lock(String name, boolean hasDb, Callable<Object> body) throws Exception {
+        if (request.isPlain()) {
+            return hasDb ? plainTransaction(body) : body.call();
+        }
         LeaseLock lock = client.lock(name).ttl(TTL);
         if (hasDb) {
             return lock.in(pool).run(WAIT, (lease, lent) -> runOn(lent, body));
@@ -61,7 +85,7 @@ final class JdbcCaller extends Caller {
     }
 
     @Override
-    String takeWithDb(Take take, Callable<String> body) throws Exception {
+    Object takeWithDb(Take take, Callable<Object> body) throws Exception {
         DatabaseLock lock = take.lockOf(client).in(pool);
         if (take.waitLimit() == null) {
             return lock.run((lease, lent) -> runOn(lent, body));
@@ -70,7 +94,7 @@ final class JdbcCaller extends Caller {
     }
 
     @Override
-    void elsewhere(Callable<String> body) throws Exception {
+    void elsewhere(Callable<Object> body) throws Exception {
         DataSource outer = pool;
         pool = pools.elsewhere();
         try {
@@ -81,21 +105,19 @@ final class JdbcCaller extends Caller {
     }
 
     @Override
-    String savepoint(Callable<String> body) throws Exception {
-        Savepoint savepoint = workConnection.setSavepoint();
+    Object savepoint(Callable<Object> body) throws Exception {
         try {
-            String value = body.call();
-            workConnection.releaseSavepoint(savepoint);
-            return value;
+            return underSavepoint(body);
         } catch (PlannedFailure planned) {
-            workConnection.rollback(savepoint);
             return null;
         }
     }
 
     @Override
     void tenant(String name) {
-        pool = pools.ofTenant(name);
+        if (request.option("tenant").isEmpty()) {
+            pool = pools.ofTenant(name);
+        }
     }
 
     @Override
@@ -105,7 +127,57 @@ final class JdbcCaller extends Caller {
         }
     }
 
-    private String runOn(Connection lent, Callable<String> body) throws Exception {
+    @Override
+    void runOwnStep(JsonNode step, Callable<Object> body) throws Exception {
+        switch (step.get("do").asString()) {
+            case "set_schema" -> workConnection.setSchema(step.get("name").asString());
+            case "disable_auto_commit" -> workConnection.setAutoCommit(false);
+            case "batch" -> insertBatch(step.get("names"));
+            default -> super.runOwnStep(step, body);
+        }
+    }
+
+    private void insertBatch(JsonNode names) throws SQLException {
+        try (PreparedStatement insert = workConnection.prepareStatement(INSERT_NOTE)) {
+            for (JsonNode name : names) {
+                insert.setString(1, name.asString());
+                insert.addBatch();
+            }
+            insert.executeBatch();
+        }
+    }
+
+    /** The twin of work with {@code db}. */
+    private Object plainTransaction(Callable<Object> body) throws Exception {
+        if (workConnection != null) {
+            return underSavepoint(body);
+        }
+        // Hikari rolls back what has not been committed.
+        try (Connection borrowed = pool.getConnection()) {
+            borrowed.setAutoCommit(false);
+            Object value = runOn(borrowed, body);
+            borrowed.commit();
+            return value;
+        }
+    }
+
+    private Object underSavepoint(Callable<Object> body) throws Exception {
+        Savepoint savepoint = workConnection.setSavepoint();
+        try {
+            Object value = body.call();
+            workConnection.releaseSavepoint(savepoint);
+            return value;
+        } catch (Exception failure) {
+            try {
+                workConnection.rollback(savepoint);
+            } catch (SQLException afterCommit) {
+                failure.addSuppressed(afterCommit);
+            }
+            throw failure;
+        }
+    }
+
+    private Object runOn(Connection lent, Callable<Object> body) throws Exception {
         Connection outer = workConnection;
         workConnection = lent;
         try {

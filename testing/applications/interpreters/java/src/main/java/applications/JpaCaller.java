@@ -1,49 +1,42 @@
 package applications;
 
-import jakarta.persistence.Entity;
+import applications.Entities.Account;
+import applications.Entities.Booking;
+import applications.Entities.Invoice;
+import applications.Entities.Note;
+import applications.Entities.VersionedAccount;
+import applications.Values.PlannedFailure;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
-import jakarta.persistence.Id;
+import jakarta.persistence.LockModeType;
 import jakarta.persistence.Query;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
+import org.hibernate.Session;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import tools.jackson.databind.JsonNode;
 
 /** A Spring application with Hibernate. */
 final class JpaCaller extends SpringCaller {
+    private final EntityManagerFactory factory;
     private final EntityManager entities;
-
-    @Entity(name = "bookings")
-    static class Booking {
-        @Id String receipt;
-        String payment;
-    }
-
-    @Entity(name = "accounts")
-    static class Account {
-        @Id String name;
-        int balance;
-    }
-
-    @Entity(name = "notes")
-    static class Note {
-        @Id String name;
-    }
 
     static class Beans {
         @Bean
         LocalContainerEntityManagerFactoryBean entityManagerFactory(DataSource source) {
             LocalContainerEntityManagerFactoryBean factory = new LocalContainerEntityManagerFactoryBean();
             factory.setDataSource(source);
-            factory.setManagedTypes(PersistenceManagedTypes.of(
-                    Booking.class.getName(), Account.class.getName(), Note.class.getName()));
+            factory.setManagedTypes(PersistenceManagedTypes.of(Entities.classNames()));
             factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
             // The statements for these entities are the same on every database.
             factory.setJpaPropertyMap(Map.of(
@@ -63,8 +56,9 @@ final class JpaCaller extends SpringCaller {
         }
     }
 
-    JpaCaller(ApplicationContext context) {
-        super(context);
+    JpaCaller(Request request, ApplicationContext context) {
+        super(request, context);
+        factory = context.getBean(EntityManagerFactory.class);
         entities = context.getBean("entityManager", EntityManager.class);
     }
 
@@ -91,21 +85,56 @@ final class JpaCaller extends SpringCaller {
 
     @Override
     void debit(String account, boolean flush) throws InterruptedException {
-        Account loaded = entities.find(Account.class, account);
+        switch (request.option("debit")) {
+            case "by a query" -> byQuery("from accounts where name = ?1", account).debit();
+            case "with a row lock" -> entities.find(Account.class, account, LockModeType.PESSIMISTIC_WRITE).debit();
+            case "of a versioned entity" -> entities.find(VersionedAccount.class, account).debit();
+            case "of an invoice" -> entities.find(Account.class, account).invoices().get(0).cents -= 1;
+            default -> entities.find(Account.class, account).debit();
+        }
         Thread.sleep(1);
-        loaded.balance -= 1;
         if (flush) {
             entities.flush();
+        }
+    }
+
+    @Override
+    void lookUp(String account) {
+        Class<?> type = request.has("debit", "of a versioned entity") ? VersionedAccount.class : Account.class;
+        switch (request.option("earlier read")) {
+            case "reference" -> entities.getReference(type, account);
+            case "other entity" -> entities.find(Invoice.class, account + "-2");
+            case "collection" -> invoicesOf(account);
+            case "filtered collection" -> {
+                entities.unwrap(Session.class).enableFilter("unpaid");
+                invoicesOf(account);
+                entities.unwrap(Session.class).disableFilter("unpaid");
+            }
+            case "filtered join fetch" ->
+                byQuery("from accounts a join fetch a.invoices i where a.name = ?1 and i.paid = 0", account);
+            default -> entities.find(type, account);
+        }
+    }
+
+    @Override
+    void runOwnStep(JsonNode step, Callable<Object> body) throws Exception {
+        String account = step.path("account").asString("");
+        switch (step.get("do").asString()) {
+            case "open_in_view" -> openInView(body);
+            case "show_invoices" -> events.add("invoices " + invoicesOf(account));
+            case "change_account" -> entities.find(Account.class, account).changeOtherColumn();
+            case "change_invoice" -> entities.find(Invoice.class, account + "-1").paid = 2;
+            case "remove_invoice" -> entities.remove(entities.find(Account.class, account).invoices().remove(2));
+            case "persist_note" -> entities.persist(newNote(step.get("name").asString()));
+            default -> super.runOwnStep(step, body);
         }
     }
 
     /** Like a repository's {@code saveAndFlush}, it begins a transaction if there is none. */
     @Override
     void note(String name) throws Exception {
-        Note note = new Note();
-        note.name = name;
         services.transaction(() -> {
-            entities.persist(note);
+            entities.persist(newNote(name));
             entities.flush();
             return null;
         });
@@ -113,10 +142,10 @@ final class JpaCaller extends SpringCaller {
 
     /** Spring has no nested transactions on Hibernate. */
     @Override
-    String savepoint(Callable<String> body) throws Exception {
+    Object savepoint(Callable<Object> body) throws Exception {
         update("SAVEPOINT own");
         try {
-            String value = body.call();
+            Object value = body.call();
             update("RELEASE SAVEPOINT own");
             return value;
         } catch (PlannedFailure planned) {
@@ -124,6 +153,32 @@ final class JpaCaller extends SpringCaller {
             entities.clear();
             return null;
         }
+    }
+
+    /** Does what {@code OpenEntityManagerInViewInterceptor} does around a request. */
+    private void openInView(Callable<Object> body) throws Exception {
+        try (EntityManager opened = factory.createEntityManager()) {
+            TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(opened));
+            try {
+                body.call();
+            } finally {
+                TransactionSynchronizationManager.unbindResource(factory);
+            }
+        }
+    }
+
+    private static Note newNote(String name) {
+        Note note = new Note();
+        note.name = name;
+        return note;
+    }
+
+    private List<Integer> invoicesOf(String account) {
+        return entities.find(Account.class, account).invoices().stream().map(invoice -> invoice.cents).toList();
+    }
+
+    private Account byQuery(String query, String account) {
+        return entities.createQuery(query, Account.class).setParameter(1, account).getSingleResult();
     }
 
     private Query statement(String sql, Object... parameters) {

@@ -10,7 +10,6 @@ import java.util.Map;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.function.Function;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -34,18 +33,16 @@ public final class Main {
         JsonMapper json = new JsonMapper();
         ExecutorService threads = Executors.newFixedThreadPool(2 * Pools.SIZE);
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        Function<Pools, Caller> callers = null;
         Leasehold prober = null;
         for (String line = input.readLine(); line != null; line = input.readLine()) {
-            JsonNode request = json.readTree(line);
-            if (callers == null) {
-                callers = start(framework, request.get("store").asString());
-                prober = Leasehold.connect(request.get("store").asString());
+            Request request = new Request(json.readTree(line));
+            if (prober == null) {
+                prober = Leasehold.connect(request.store());
             }
-            Pools pools = new Pools(request.get("database"), request.get("isolation").asString());
+            Pools.of(request).closeUnusual();
             List<Future<Caller.Outcome>> running = new ArrayList<>();
-            for (JsonNode steps : request.get("callers")) {
-                Caller caller = callers.apply(pools);
+            for (JsonNode steps : request.json().get("callers")) {
+                Caller caller = newCaller(framework, request);
                 Leasehold otherClient = prober;
                 running.add(threads.submit(() -> caller.serve(steps, otherClient)));
             }
@@ -57,19 +54,15 @@ public final class Main {
         }
     }
 
-    private static Function<Pools, Caller> start(String framework, String store) {
-        switch (framework) {
-            case "jdbc":
-                Leasehold client = Leasehold.connect(store);
-                return pools -> new JdbcCaller(client, pools);
-            case "spring-jdbc":
-                return Application.start(store, TemplateCaller.Beans.class, TemplateCaller::new);
-            case "spring-programmatic":
-                return Application.start(store, TemplateCaller.Beans.class, ProgrammaticCaller::new);
-            case "spring-jpa":
-                return Application.start(store, JpaCaller.Beans.class, JpaCaller::new);
-            default:
-                throw new IllegalArgumentException("there is no framework " + framework);
-        }
+    private static Caller newCaller(String framework, Request request) {
+        return switch (framework) {
+            case "jdbc" -> new JdbcCaller(request);
+            case "spring-jdbc" -> new TemplateCaller(request, Application.of(request, TemplateCaller.Beans.class));
+            case "spring-programmatic" ->
+                new ProgrammaticCaller(request, Application.of(request, TemplateCaller.Beans.class));
+            case "spring-mybatis" -> new MyBatisCaller(request, Application.of(request, MyBatisCaller.Beans.class));
+            case "spring-jpa" -> new JpaCaller(request, Application.of(request, JpaCaller.Beans.class));
+            default -> throw new IllegalArgumentException("there is no framework " + framework);
+        };
     }
 }

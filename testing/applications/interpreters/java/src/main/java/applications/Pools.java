@@ -8,14 +8,44 @@ import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 import tools.jackson.databind.JsonNode;
 
-/** The pools for one database and isolation level. Each opens at its first use, and serves later requests too. */
-record Pools(JsonNode database, String isolation) {
+/** The pools for one request. Each opens at its first use, and serves later requests with the same settings too. */
+record Pools(JsonNode database, String isolation, int size, boolean isAutoCommit) {
     static final int SIZE = 3;
 
-    private static final Map<List<Object>, DataSource> OPEN = new ConcurrentHashMap<>();
+    private static final Map<Key, HikariDataSource> OPEN = new ConcurrentHashMap<>();
+
+    private record Key(Pools pools, String name) {
+    }
+
+    static Pools of(Request request) {
+        // Each caller then holds two connections.
+        int size = request.has("transactional", "REQUIRES_NEW") ? 4 * SIZE : SIZE;
+        String isolation = request.has("transactional", "isolation") ? "read committed" : request.isolation();
+        return new Pools(request.json().get("database"), isolation, size, !request.has("pool", "without auto-commit"));
+    }
+
+    /** The servers do not allow enough connections to keep the pools of all settings. */
+    void closeUnusual() {
+        for (Key key : List.copyOf(OPEN.keySet())) {
+            Pools other = key.pools();
+            if (!other.equals(this) && (other.size != SIZE || !other.isAutoCommit)) {
+                OPEN.remove(key).close();
+            }
+        }
+    }
+
+    boolean isPostgres() {
+        return text("dialect").equals("postgres");
+    }
+
+    /** Returns the isolation level as in the names of constants, such as {@code READ_COMMITTED}. */
+    static String constantOf(String isolation) {
+        return isolation.toUpperCase(Locale.ROOT).replace(' ', '_');
+    }
 
     DataSource usual() {
-        return pool("usual", null);
+        // Hikari undoes a caller's setSchema only if the pool has a schema. Setting that would begin a transaction.
+        return pool("usual", isPostgres() && isAutoCommit ? "public" : null);
     }
 
     DataSource elsewhere() {
@@ -27,13 +57,13 @@ record Pools(JsonNode database, String isolation) {
     }
 
     private DataSource pool(String name, String schema) {
-        return OPEN.computeIfAbsent(List.of(this, name), key -> create(schema));
+        return OPEN.computeIfAbsent(new Key(this, name), key -> create(schema));
     }
 
-    private DataSource create(String schema) {
+    private HikariDataSource create(String schema) {
         String address = text("host") + ":" + text("port") + "/" + text("database");
         HikariDataSource pool = new HikariDataSource();
-        if (text("dialect").equals("postgres")) {
+        if (isPostgres()) {
             pool.setJdbcUrl("jdbc:postgresql://" + address + "?sslmode=disable");
         } else {
             pool.setJdbcUrl("jdbc:mariadb://" + address + "?allowPublicKeyRetrieval=true");
@@ -41,8 +71,9 @@ record Pools(JsonNode database, String isolation) {
         pool.setUsername(text("user"));
         pool.setPassword(text("password"));
         pool.setSchema(schema);
-        pool.setTransactionIsolation("TRANSACTION_" + isolation.toUpperCase(Locale.ROOT).replace(' ', '_'));
-        pool.setMaximumPoolSize(SIZE);
+        pool.setAutoCommit(isAutoCommit);
+        pool.setTransactionIsolation("TRANSACTION_" + constantOf(isolation));
+        pool.setMaximumPoolSize(size);
         pool.setMinimumIdle(0);
         pool.setConnectionTimeout(Caller.WAIT.toMillis());
         return pool;

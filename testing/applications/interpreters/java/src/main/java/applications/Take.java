@@ -32,7 +32,7 @@ record Take(JsonNode step) {
         return lock.ttl(Duration.ofMillis(step.get("ttl").asLong()));
     }
 
-    String runWithoutDb(Leasehold client, Callable<String> body) throws Exception {
+    Object runWithoutDb(Leasehold client, Callable<Object> body) throws Exception {
         LeaseLock lock = lockOf(client);
         Duration wait = waitLimit();
         if (step.get("reentrant").asBoolean()) {
@@ -47,7 +47,7 @@ record Take(JsonNode step) {
         }
     }
 
-    private String runReentrant(ReentrantLeaseLock lock, Callable<String> body) throws Exception {
+    private Object runReentrant(ReentrantLeaseLock lock, Callable<Object> body) throws Exception {
         if (waitLimit() == null) {
             lock.lock();
         } else {

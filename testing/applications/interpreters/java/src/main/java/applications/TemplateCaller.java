@@ -1,5 +1,6 @@
 package applications;
 
+import applications.Values.PlannedFailure;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
 import org.springframework.context.ApplicationContext;
@@ -23,8 +24,8 @@ class TemplateCaller extends SpringCaller {
         }
     }
 
-    TemplateCaller(ApplicationContext context) {
-        super(context);
+    TemplateCaller(Request request, ApplicationContext context) {
+        super(request, context);
         jdbc = context.getBean(JdbcTemplate.class);
     }
 
@@ -39,7 +40,7 @@ class TemplateCaller extends SpringCaller {
     }
 
     @Override
-    String savepoint(Callable<String> body) throws Exception {
+    Object savepoint(Callable<Object> body) throws Exception {
         try {
             return services.nestedTransaction(body);
         } catch (PlannedFailure planned) {
