@@ -107,6 +107,22 @@ DIFFERENCES = [
         is_after_commit=True,
     ),
     Difference(
+        "A later run repeats what the work has committed by itself.",
+        "LH0578",
+        lambda shape, _: shape.work == "commit and exception",
+        is_after_commit=True,
+    ),
+    *(
+        Difference(
+            "sqlx does not know of the work's transaction, so its `begin` sends `BEGIN`, at which MySQL commits.",
+            code,
+            lambda shape, _: shape.option("sqlx transaction") is not None,
+            excuses=("rows", "value", "error"),
+            is_after_commit=True,
+        )
+        for code in ("LH0567", "LH0568")
+    ),
+    Difference(
         "Any exception rolls back, also a checked one, because half a payment must not commit without its key.",
         None,
         lambda shape, _: shape.option("exception") in java.CHECKED_EXCEPTIONS,

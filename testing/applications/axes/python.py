@@ -34,6 +34,7 @@ _COLLECTIONS = (
     *("lazy collection", "selectinload", "joinedload", "subqueryload", "load_only in a collection"),
     *("selectinload with a filter", "joinedload with a filter", "contains_eager", "with_loader_criteria"),
 )
+_DUPLICATE = step("duplicate", account="{account}")
 _LOOK_UP = step("look_up", account="{account}")
 
 
@@ -244,12 +245,15 @@ _ENDINGS = [
         BLOCKING,
         lambda shape: shape.work == "exception" and not shape.option("FastAPI scope"),
     ),
+    Habit("failure", "duplicate key", BLOCKING, lambda shape: shape.work == "unflushed", last=[_DUPLICATE]),
+    # With aiosqlite, the garbage collector closes a failed statement's cursor in the event loop. That waits for the
+    # connection's next statement, so several callers can hang, also without Leasehold.
     Habit(
         "failure",
         "duplicate key",
-        ALL,
-        lambda shape: shape.work == "unflushed",
-        last=[step("duplicate", account="{account}")],
+        ASYNC,
+        lambda shape: shape.work == "unflushed" and shape.database != "sqlite",
+        last=[_DUPLICATE],
     ),
     Habit(
         "failure",

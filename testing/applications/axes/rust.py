@@ -19,23 +19,9 @@ def _has_server(shape: Shape) -> bool:
     return shape.database != "sqlite"
 
 
-def _uses_sqlx(shape: Shape) -> bool:
-    return shape.database in ("mysql", "mariadb")
-
-
 HABITS = [
     Habit("context", "task-local", RUST, around=step("as_user", name="caller"), first=[step("show_user")]),
     Habit("context", "settings", RUST, _has_server, first=[step("show_settings")], after=[step("show_settings")]),
-    *(
-        Habit(
-            "sqlx transaction",
-            ending,
-            RUST,
-            _uses_sqlx,
-            last=[step("note_in_driver_transaction", name="{receipt}-sqlx", commits=ending == "committed")],
-        )
-        for ending in ("committed", "dropped")
-    ),
     *(
         Habit("result", form, RUST, last=[step("give", form=form, receipt="{receipt}")])
         for form in ("struct", *UNSTORABLE_RESULTS)
@@ -46,6 +32,18 @@ HABITS = [
         RUST,
         lambda shape: shape.work == "unflushed",
         last=[step("duplicate", account="{account}")],
+    ),
+    # Its early commit would hide what any other habit does.
+    *(
+        Habit(
+            "sqlx transaction",
+            ending,
+            RUST,
+            lambda shape: shape.database in ("mysql", "mariadb") and not shape.habits,
+            last=[step("note_in_driver_transaction", name="{receipt}-sqlx", commits=ending == "committed")],
+            only_alone=True,
+        )
+        for ending in ("committed", "dropped")
     ),
 ]
 

@@ -1,5 +1,6 @@
 """Runs programs on the Python framework that the argument names."""
 
+import faulthandler
 import importlib
 import json
 import logging
@@ -10,6 +11,8 @@ from steps import Request
 
 from leasehold import _process
 
+STACKS_AFTER_SECONDS = 20
+"""A program that takes so long prints its stacks, which the test shows if it hangs."""
 FRAMEWORKS = {
     "asyncpg": ("on_async_drivers", "run_asyncpg"),
     "dbapi": ("on_dbapi", "run"),
@@ -44,8 +47,10 @@ logging.getLogger("leasehold").addHandler(log)
 module, function = FRAMEWORKS[sys.argv[1]]
 run = getattr(importlib.import_module(module), function)
 for line in sys.stdin:
+    faulthandler.dump_traceback_later(STACKS_AFTER_SECONDS)
     fields = json.loads(line)
     callers = run(Request(**fields))
+    faulthandler.cancel_dump_traceback_later()
     deliver_log()
     lines, log.lines = log.lines, []
     print(json.dumps({"callers": callers, "log": lines}), flush=True)

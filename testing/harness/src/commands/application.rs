@@ -9,6 +9,8 @@ mod connection;
 
 mod protocol;
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::io::stdin;
 use std::sync::{Arc, Mutex};
 
@@ -30,16 +32,19 @@ static LOG: Mutex<Vec<String>> = Mutex::new(Vec::new());
 pub(super) async fn run() -> Result<(), BoxError> {
     leasehold::bindings::log::forward(WARN_LEVEL, log);
     let pools = Arc::new(Pools::default());
-    let mut connected = None;
+    let mut connected = HashMap::new();
     // The callers are tasks on other threads, so this one may block.
     for line in stdin().lines() {
-        let Request { store, settings, callers } = serde_json::from_str(&line?)?;
-        let (client, prober) = match &connected {
-            Some(clients) => clients,
-            None => connected.insert((Leasehold::connect(&store).await?, Leasehold::connect(&store).await?)),
+        let Request { store, settings, plain, strict, callers } = serde_json::from_str(&line?)?;
+        let (client, prober) = match connected.entry(strict) {
+            Entry::Occupied(clients) => clients.into_mut(),
+            Entry::Vacant(place) => {
+                let client = Leasehold::builder().strict(strict).connect(&store).await?;
+                place.insert((client, Leasehold::connect(&store).await?))
+            }
         };
         let tasks = callers.into_iter().map(|steps| {
-            let caller = Caller::new(client.clone(), prober.clone(), pools.clone(), settings.clone());
+            let caller = Caller::new(client.clone(), prober.clone(), pools.clone(), settings.clone(), plain);
             tokio::spawn(caller.serve(steps))
         });
         let callers = try_join_all(tasks).await?;

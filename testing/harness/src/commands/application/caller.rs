@@ -4,19 +4,23 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use leasehold::db::{Database as _, Dialect};
 use leasehold::{JobRun, Lease, LeaseSet, Leasehold, Lock, LockAll, Scope};
 use leasehold_core::poison::IgnorePoison as _;
 
 use super::connection::DriverError;
 use super::pool::{PooledDatabase, Pools};
-use super::protocol::{Form, Kind, Outcome, Settings, Step, Take};
+use super::protocol::{Form, Kind, Outcome, Settings, Step, Take, Value};
 
 const TTL: Duration = Duration::from_secs(2 * 60);
 const WAIT: Duration = Duration::from_secs(5 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A step's value is a receipt, if it has one.
-type StepResult = Result<Option<String>, StepError>;
+tokio::task_local! {
+    static USER: String;
+}
+
+type StepResult = Result<Option<Value>, StepError>;
 
 #[derive(Debug, thiserror::Error)]
 enum StepError {
@@ -37,14 +41,31 @@ pub(super) struct Caller {
     scope: Scope,
     pools: Arc<Pools>,
     settings: Settings,
+    /// Whether plain transactions take the place of Leasehold.
+    is_plain: bool,
     response: Mutex<Option<String>>,
     events: Mutex<Vec<String>>,
 }
 
 impl Caller {
-    pub(super) fn new(client: Leasehold, prober: Leasehold, pools: Arc<Pools>, settings: Settings) -> Self {
+    pub(super) fn new(
+        client: Leasehold,
+        prober: Leasehold,
+        pools: Arc<Pools>,
+        settings: Settings,
+        is_plain: bool,
+    ) -> Self {
         let scope = client.scope("caller");
-        Self { client, prober, scope, pools, settings, response: Mutex::default(), events: Mutex::default() }
+        Self {
+            client,
+            prober,
+            scope,
+            pools,
+            settings,
+            is_plain,
+            response: Mutex::default(),
+            events: Mutex::default(),
+        }
     }
 
     pub(super) async fn serve(self, steps: Vec<Step>) -> Outcome {
@@ -70,6 +91,12 @@ impl Caller {
 
     async fn step(&self, step: &Step, db: &mut PooledDatabase) -> StepResult {
         match step {
+            Step::Call { body, .. } | Step::Job { body, .. } | Step::Lock { db: true, body, .. }
+                if self.is_plain =>
+            {
+                return Box::pin(self.plain_transaction(body, db)).await;
+            }
+            Step::Lock { db: false, body, .. } if self.is_plain => return self.run(body, db).await,
             Step::Call { name, body } => return Box::pin(self.call(name, body, db)).await,
             Step::Job { name, body } => return Box::pin(self.job(name, body, db)).await,
             Step::Lock { name, db: true, body } => return Box::pin(self.lock(name, body, db)).await,
@@ -79,12 +106,12 @@ impl Caller {
             Step::Book { payment, receipt } => {
                 db.change("INSERT INTO bookings VALUES ($1, $2)", &[receipt.clone(), payment.clone()])
                     .await?;
-                return Ok(Some(receipt.clone()));
+                return Ok(Some(Value::Receipt(receipt.clone())));
             }
             Step::Fail => return Err(StepError::Planned),
             Step::Respond { body } => {
                 let response = self.run(body, db).await?;
-                *self.response.lock().ignore_poison() = response;
+                *self.response.lock().ignore_poison() = response.as_ref().map(Value::describe);
             }
             Step::Debit { account } => debit(account, db).await?,
             Step::Read => drop(db.query("SELECT name FROM settings", &[]).await?),
@@ -111,6 +138,16 @@ impl Caller {
                 }
             }
             Step::Sleep { millis } => tokio::time::sleep(Duration::from_millis(*millis)).await,
+            Step::Give { form, receipt } => return Ok(Some(Value::new(*form, receipt))),
+            Step::Duplicate { account } => {
+                db.change("INSERT INTO accounts VALUES ($1, 0, 0)", std::slice::from_ref(account)).await?;
+            }
+            Step::AsUser { name, body } => return USER.scope(name.clone(), self.run(body, db)).await,
+            Step::ShowUser => self.record(USER.try_get().unwrap_or_default()),
+            Step::ShowSettings => self.record(settings_of(db).await?),
+            Step::NoteInDriverTransaction { name, commits } => {
+                Box::pin(note_in_sqlx_transaction(name, *commits, db)).await?;
+            }
         }
         Ok(None)
     }
@@ -221,6 +258,21 @@ impl Caller {
         lock.run_within(WAIT, async |_: &Lease| self.run(body, db).await).await?
     }
 
+    async fn plain_transaction(&self, body: &[Step], db: &mut PooledDatabase) -> StepResult {
+        if db.is_in_transaction() {
+            db.change("SAVEPOINT plain", &[]).await?;
+            let result = self.run(body, db).await;
+            let end = if result.is_ok() { "RELEASE SAVEPOINT plain" } else { "ROLLBACK TO SAVEPOINT plain" };
+            let ended = db.change(end, &[]).await;
+            return result.and_then(|value| Ok(ended.map(|()| value)?));
+        }
+        db.connection().await?.begin().await?;
+        let result = self.run(body, db).await;
+        let ended = db.change(if result.is_ok() { "COMMIT" } else { "ROLLBACK" }, &[]).await;
+        db.release(false);
+        result.and_then(|value| Ok(ended.map(|()| value)?))
+    }
+
     async fn savepoint(&self, body: &[Step], db: &mut PooledDatabase) -> StepResult {
         db.change("SAVEPOINT own", &[]).await?;
         match self.run(body, db).await {
@@ -252,6 +304,27 @@ async fn debit(account: &str, db: &mut PooledDatabase) -> Result<(), StepError> 
     let balance: i32 = cell.and_then(|text| text.parse().ok()).ok_or(StepError::NoBalance)?;
     tokio::time::sleep(Duration::from_millis(1)).await;
     Ok(db.change(&format!("UPDATE accounts SET balance = {} WHERE name = $1", balance - 1), &params).await?)
+}
+
+/// Returns the settings that the work's own statements depend on.
+async fn settings_of(db: &mut PooledDatabase) -> Result<String, DriverError> {
+    let query = if db.dialect() == Dialect::Postgres {
+        "SELECT current_setting('transaction_isolation'), current_setting('lock_timeout')"
+    } else {
+        "SELECT concat(@@innodb_lock_wait_timeout), concat(@@lock_wait_timeout)"
+    };
+    Ok(format!("{:?}", db.query(query, &[]).await?))
+}
+
+async fn note_in_sqlx_transaction(
+    name: &str,
+    commits: bool,
+    db: &mut PooledDatabase,
+) -> Result<(), DriverError> {
+    let connection = db.connection().await?;
+    Ok(connection
+        .change_in_sqlx_transaction("INSERT INTO notes VALUES (?)", &[name.to_owned()], commits)
+        .await?)
 }
 
 async fn note(name: &str, db: &mut PooledDatabase) -> Result<(), DriverError> {

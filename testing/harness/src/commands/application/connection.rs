@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold::db::Failure;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlRow};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, MySqlConnection, Row as _};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, MySqlConnection, Row as _};
 use tokio::task::block_in_place;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -75,6 +75,32 @@ impl Connection {
                 Ok(Self::Sqlite(connection))
             }
         }
+    }
+
+    /// Begins a transaction that a `COMMIT` or `ROLLBACK` ends. The connection must be closed after that.
+    pub(super) async fn begin(&mut self) -> Result<(), DriverError> {
+        match self {
+            // sqlx must know of the transaction, so that its next `begin` makes a savepoint.
+            Self::MySql(connection) => std::mem::forget(connection.begin().await?),
+            Self::Postgres(_) | Self::Sqlite(_) => drop(self.change("BEGIN", &[]).await?),
+        }
+        Ok(())
+    }
+
+    /// Runs a statement in sqlx's own `Transaction`, and then commits or drops that.
+    pub(super) async fn change_in_sqlx_transaction(
+        &mut self,
+        sql: &str,
+        params: &[String],
+        commits: bool,
+    ) -> sqlx::Result<()> {
+        let Self::MySql(connection) = self else { unreachable!("only MySQL has a connection of sqlx") };
+        let mut transaction = connection.begin().await?;
+        mysql_query(sql, params).execute(&mut *transaction).await?;
+        if commits {
+            transaction.commit().await?;
+        }
+        Ok(())
     }
 
     /// Runs a query whose columns are all text.

@@ -94,6 +94,11 @@ impl PooledDatabase {
         count.map(drop)
     }
 
+    /// Returns whether a transaction is open, with or without Leasehold.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.borrowed.is_some()
+    }
+
     fn with_native_placeholders(&self, sql: &str) -> String {
         if self.dialect() == Dialect::Postgres {
             return sql.to_owned();
@@ -101,7 +106,8 @@ impl PooledDatabase {
         sql.replace("$1", "?").replace("$2", "?")
     }
 
-    async fn connection(&mut self) -> Result<&mut Connection, DriverError> {
+    /// Borrows a connection until [`release`](Database::release), unless it has one.
+    pub(super) async fn connection(&mut self) -> Result<&mut Connection, DriverError> {
         let borrowed = match self.borrowed.take() {
             Some(borrowed) => borrowed,
             None => self.pool.lend().await?,

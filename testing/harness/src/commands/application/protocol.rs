@@ -1,5 +1,7 @@
 //! The lines that the interpreter reads and prints.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Deserialize)]
@@ -7,6 +9,8 @@ pub(super) struct Request {
     pub(super) store: String,
     #[serde(flatten)]
     pub(super) settings: Settings,
+    pub(super) plain: bool,
+    pub(super) strict: bool,
     pub(super) callers: Vec<Vec<Step>>,
 }
 
@@ -60,6 +64,48 @@ pub(super) enum Step {
     Mark { name: String },
     WaitFor { name: String },
     Sleep { millis: u64 },
+    Give { form: ValueForm, receipt: String },
+    Duplicate { account: String },
+    AsUser { name: String, body: Vec<Step> },
+    ShowUser,
+    ShowSettings,
+    NoteInDriverTransaction { name: String, commits: bool },
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ValueForm {
+    Struct,
+    NotANumber,
+    PairsAsKeys,
+    LargeText,
+}
+
+/// What a step gives. Each kind has a receipt.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Value {
+    Receipt(String),
+    Measured { receipt: String, large: u64, ratio: f64, remark: Option<String> },
+    ByPair(BTreeMap<(u8, u8), String>),
+}
+
+impl Value {
+    pub(super) fn new(form: ValueForm, receipt: &str) -> Self {
+        let receipt = receipt.to_owned();
+        match form {
+            ValueForm::Struct => Self::Measured { receipt, large: u64::MAX, ratio: 0.1 + 0.2, remark: None },
+            ValueForm::NotANumber => Self::Measured { receipt, large: 0, ratio: f64::NAN, remark: None },
+            ValueForm::PairsAsKeys => Self::ByPair(BTreeMap::from([((1, 2), receipt)])),
+            ValueForm::LargeText => {
+                Self::Measured { receipt, large: 0, ratio: 0.0, remark: Some("x".repeat(70_000)) }
+            }
+        }
+    }
+
+    /// Returns the caller's `response`.
+    pub(super) fn describe(&self) -> String {
+        format!("{self:?}").chars().take(200).collect()
+    }
 }
 
 /// A lock with all its options. Times are in milliseconds.
