@@ -37,6 +37,8 @@ export interface Waiting {
   readonly signal: AbortSignal | undefined;
   /** How long the caller has waited before this, which the error of a timeout includes. */
   readonly waited?: number;
+  /** Set if `wait` is the limit that a transaction has given to a wait without one. The error of a timeout says so. */
+  readonly isDefaultLimit?: boolean;
 }
 
 /**
@@ -73,9 +75,11 @@ export function describeLock(request: Request, { kind, names, permits = 0, optio
  */
 export async function acquire(connection: Connection, lock: WantedLock, waiting: Waiting): Promise<Reply> {
   const { identity, failsOpen = false } = lock;
-  const { wait, signal, waited } = waiting;
+  const { wait, signal, waited, isDefaultLimit = false } = waiting;
   const request = describeLock(new Request(), lock);
-  if (waited === undefined) {
+  if (isDefaultLimit) {
+    request.text("LIMITED").duration(wait).duration(waited ?? 0);
+  } else if (waited === undefined) {
     request.text("WAIT").duration(wait);
   } else {
     request.text("CONTINUED").duration(wait).duration(waited);

@@ -13,6 +13,7 @@ import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 import { LockFactory, lockName } from "./lock-factory";
 import type { LockOptions } from "./lock-options";
 import { Request } from "./message";
+import { reportBefore } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 import { LockScope } from "./reentrant";
 
@@ -27,6 +28,12 @@ export interface ConnectOptions {
   user?: string | undefined;
   /** The password, if the URL has none. A function is called for new connections and after a refused login. */
   password?: string | (() => string | PromiseLike<string>) | undefined;
+  /**
+   * Turns each warning about a mistake in the program into a `ConfigError`, which rolls work with `db` back. It also
+   * refuses a transaction or a scope that was found only through the asynchronous context. Turn it on in tests. The
+   * default comes from `LEASEHOLD_STRICT`.
+   */
+  strict?: boolean | undefined;
 }
 
 export interface CloseOptions {
@@ -44,6 +51,7 @@ const CONNECT_OPTIONS = {
   circuitBreaker: input.duration,
   user: input.text,
   password,
+  strict: input.flag,
 };
 const EXAMPLE = 'such as connect("redis://redis-1:6379")';
 
@@ -136,12 +144,16 @@ export class Client implements AsyncDisposable {
 
   /**
    * Returns a scope, whose locks are reentrant. Inside the work of a scope's `run`, it is that scope, and otherwise a new
-   * one. `label` names a new scope in warnings.
+   * one. `label` names a new scope in warnings. `strict` refuses the first case, so pass the scope to inner code.
    */
   scope(label = "scope"): LockScope {
     const checked = input.text(label, "the scope's label");
     const current = currentLockScope(this.#connection);
-    return current instanceof LockScope ? current : new LockScope(this.#connection, checked);
+    if (!(current instanceof LockScope)) {
+      return new LockScope(this.#connection, checked);
+    }
+    reportBefore(this.#connection, { mistake: "inferred-scope", details: { name: current.label } });
+    return current;
   }
 
   /** Returns an election, in which one process at a time leads. */

@@ -18,7 +18,11 @@ export interface Settings {
   readonly circuitBreaker?: number;
   readonly user?: string;
   readonly password?: string | PasswordCallback;
+  readonly strict?: boolean;
 }
+
+/** Leaves `strict` to `LEASEHOLD_STRICT`. */
+const STRICT_UNSET = -1;
 
 /** Gives up the clients that the program can no longer reach, as after a hot reload. Their leases keep them open. */
 const unreachable = new FinalizationRegistry<number>((handle) => invoke("forgetClient", handle));
@@ -48,13 +52,14 @@ function describeVariables(): Request {
 interface Opened {
   readonly handle: number;
   readonly namespace: string;
+  readonly isStrict: boolean;
   /** Stops listening for the client. It is also called when the client's thread ends. */
   readonly forget: () => void;
 }
 
 /** `inContext` is for the password's callback. */
 async function open(settings: Settings, inContext: Context): Promise<Opened> {
-  const { url, namespace, timeout, circuitBreaker, user, password } = settings;
+  const { url, namespace, timeout, circuitBreaker, user, password, strict } = settings;
   const request = describeVariables()
     .text(url)
     .text(namespace)
@@ -63,7 +68,7 @@ async function open(settings: Settings, inContext: Context): Promise<Opened> {
   request.text(user).text(typeof password === "string" ? password : undefined);
   // The JVM's trust store, its two warnings and its metrics do not apply.
   request.text(undefined).text(undefined).text(undefined).flag(false);
-  request.duration(circuitBreaker);
+  request.duration(circuitBreaker).number(strict === undefined ? STRICT_UNSET : Number(strict));
   const stops: (() => unknown)[] = [listenToLog()];
   const forget = (): void => {
     stops.splice(0).forEach((stop) => stop());
@@ -78,8 +83,9 @@ async function open(settings: Settings, inContext: Context): Promise<Opened> {
     // The store's name comes first.
     reply.text();
     const handle = reply.number();
+    const isStrict = reply.flag();
     stops.push(watch(invoke("clientStopped", handle).number(), false, forget));
-    return { handle, namespace: invoke("namespace", handle).text(), forget };
+    return { handle, namespace: invoke("namespace", handle).text(), isStrict, forget };
   } catch (error) {
     forget();
     throw error;
@@ -111,6 +117,11 @@ export class Connection {
   /** The client's handle, or `NO_HANDLE` until it has been opened. */
   get currentHandle(): number {
     return this.#opened?.handle ?? NO_HANDLE;
+  }
+
+  /** `LEASEHOLD_STRICT` counts once the client has been opened. */
+  get isStrict(): boolean {
+    return this.#opened?.isStrict ?? this.#settings.strict ?? false;
   }
 
   /** Returns the client's handle. If opening fails, the next call tries again. */
@@ -159,7 +170,7 @@ export class Connection {
       // The call that opens the client reports its failure.
       await this.#opening.catch(() => undefined);
     }
-    this.#opened ??= { handle: NO_HANDLE, namespace: "", forget: (): void => undefined };
+    this.#opened ??= { handle: NO_HANDLE, namespace: "", isStrict: false, forget: (): void => undefined };
     const { handle, forget } = this.#opened;
     if (handle !== NO_HANDLE && (await call("close", handle)).flag()) {
       forget();

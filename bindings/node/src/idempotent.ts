@@ -3,7 +3,7 @@
 import type { Connection } from "./connection";
 import { Block } from "./db/block";
 import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
-import { describeDriver, runAlone, runJoined, type Step } from "./db/phases";
+import { describeDriver, runAlone, type Step } from "./db/phases";
 import type { Caller } from "./db/scope";
 import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./db/transaction";
 import { Grant, type Held } from "./grant";
@@ -12,7 +12,17 @@ import type { AnyWork, Duration, Work } from "./input";
 import { RUN_OPTIONS, type RunOptions } from "./job";
 import { Lease } from "./lease";
 import { type Reply, Request } from "./message";
-import { CallSite, checkFingerprint, checkKey, forgetKey } from "./mistakes";
+import {
+  CallSite,
+  checkFingerprint,
+  checkKey,
+  type Finding,
+  forgetKey,
+  openAndReport,
+  reportAfter,
+  reportDuring,
+  runWithoutDb,
+} from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 import { EncodedResult } from "./result";
 
@@ -59,15 +69,24 @@ const LOOKUP = 2;
 
 const withoutResult = (): Request => new Request().text(undefined);
 
+function encode<T>(held: Held, value: T, report: (finding: Finding) => void): EncodedResult<T> {
+  const result = new EncodedResult(value);
+  const finding = result.findMistake(held.locks[0].name);
+  if (finding) {
+    report(finding);
+  }
+  return result;
+}
+
 function planOf<T>(held: Held, work: AnyWork<Lease, T>): Plan<EncodedResult<T>> {
   return {
-    work: async (tx) => new EncodedResult(await work(new Lease(held), tx)),
+    work: async (tx) => encode(held, await work(new Lease(held), tx), reportDuring),
     describeResult: (request, result) => result.describe(request),
   };
 }
 
-function resultOf<T>(grant: Grant, outcome: Outcome<EncodedResult<T>>): T {
-  return outcome.ran ? outcome.value.forFirstCaller(grant.locks[0].name) : (JSON.parse(outcome.record) as T);
+function resultOf<T>(outcome: Outcome<EncodedResult<T>>): T {
+  return outcome.ran ? outcome.value.forFirstCaller() : (JSON.parse(outcome.record) as T);
 }
 
 /** A call with an idempotency key. */
@@ -101,8 +120,9 @@ export class IdempotentCall {
    * lacks data, as that of a `Map` does, the first caller gets the value itself. Work that returns is marked as done,
    * even after a loss or an abort. If it throws, nothing is stored.
    *
-   * JSON that lacks data, which includes that of `NaN`, also logs a warning. If the result is too large or has no JSON
-   * form, like a `bigint`, later callers get a `ResultUnavailableError`.
+   * `T` does not show these conversions, but `Json<T>` does. JSON that lacks data, which includes that of `NaN` and
+   * the class of an instance, also logs a warning. If the result is too large or has no JSON form, like a `bigint`,
+   * later callers get a `ResultUnavailableError`. With `db` and `strict`, each of these rolls the work back.
    *
    * Without `db`, a crash can repeat the work, so pass the key on to any other system that the work calls.
    */
@@ -111,11 +131,14 @@ export class IdempotentCall {
   async run<T>(...args: unknown[]): Promise<T> {
     const [options, work] = input.optionsAndWork<Lease, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
-    this.#warnOfMistakes(work);
-    if (!this.#target) {
+    const use = this.#target && { ...this.#target, site: new CallSite(work), wait: this.#wait };
+    const findings = this.#findMistakes(work);
+    if (findings.length > 0) {
+      await openAndReport(this.#connection, findings);
+    }
+    if (!use) {
       return await this.#run(work, undefined, { signal, waiting: signal });
     }
-    const use = { ...this.#target, site: new CallSite(work), wait: this.#wait };
     const parent = use.owner?.sender();
     if (!parent) {
       return await this.#run(work, use, { signal, waiting: signal });
@@ -133,7 +156,7 @@ export class IdempotentCall {
       // A call from inside the work with its own key must find that busy.
       calls.delete(this.#key);
       try {
-        return resultOf(earlier, await block.follow(() => join(parent, earlier, use, plan)));
+        return resultOf(await block.follow(() => join(parent, earlier, use, plan)));
       } finally {
         calls.set(this.#key, earlier);
       }
@@ -149,11 +172,9 @@ export class IdempotentCall {
     return (await this.#connection.call("forgetIdempotent", this.#describe())).flag();
   }
 
-  #warnOfMistakes(work: AnyWork<Lease, unknown>): void {
-    checkKey(this.#key, work, this.#connection.id);
-    if (this.#fingerprint) {
-      checkFingerprint(this.#fingerprint.value, work);
-    }
+  #findMistakes(work: AnyWork<Lease, unknown>): Finding[] {
+    const findings = checkKey(this.#key, work, this.#connection.id);
+    return this.#fingerprint ? [...findings, ...checkFingerprint(this.#fingerprint.value, work)] : findings;
   }
 
   /** Writes what `idempotent::read_description` reads. */
@@ -179,7 +200,8 @@ export class IdempotentCall {
     let outcome: Outcome<EncodedResult<T>>;
     try {
       if (!use) {
-        outcome = { ran: true, value: new EncodedResult(await work(new Lease(grant))) };
+        const value = await runWithoutDb(this.#connection, () => work(new Lease(grant)));
+        outcome = { ran: true, value: encode(grant, value, reportAfter) };
       } else if (parent) {
         outcome = await join(parent, grant, use, planOf(grant, work));
       } else {
@@ -197,7 +219,7 @@ export class IdempotentCall {
     } else {
       await grant.end("endIdempotent", new Request().text("JSON").text(outcome.record));
     }
-    return resultOf(grant, outcome);
+    return resultOf(outcome);
   }
 
   /** Returns the stored JSON, or else the reply that has the lease. */
@@ -216,7 +238,7 @@ export class IdempotentCall {
       try {
         const handle = invoke("newLookupTransaction", lookup, describeDriver(use.pool)).number();
         if (parent) {
-          await runJoined(parent.outer.session, handle, "look");
+          await parent.outer.runPhase(handle, "look");
         } else {
           const wait = { name: this.#key, millis: reply.duration() ?? 0, own: use.wait };
           await runAlone(use.pool, handle, "look", isPoolWaitLimited(use) ? wait : undefined, waiting);
@@ -235,7 +257,7 @@ export class IdempotentCall {
       return invoke("newForget", await this.#connection.handle(), request).number();
     };
     if (parent) {
-      const forget = async (): Promise<Step> => await runJoined(parent.outer.session, await prepare(), "forget");
+      const forget = async (): Promise<Step> => await parent.outer.runPhase(await prepare(), "forget");
       return (await parent.inTurn(undefined, forget)).number > 0;
     }
     return (await runAlone(pool, await prepare(), "forget", waitInsideWork(pool, this.#key))).number > 0;

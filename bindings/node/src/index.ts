@@ -45,4 +45,5 @@ export type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 export type { AcquireOptions, LockBusy, LockOptions, LockOutcome } from "./lock-options";
 export { type Logger, setLogger } from "./log";
 export type { LockScope } from "./reentrant";
+export type { Json } from "./result";
 export type { Schedule } from "./schedule";

@@ -10,7 +10,7 @@ import type { AnyWork, Duration, Work } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
-import { CallSite, checkKey } from "./mistakes";
+import { CallSite, checkKey, openAndReport, runWithoutDb } from "./mistakes";
 import { call, invoke, settle } from "./native";
 import { Schedule } from "./schedule";
 
@@ -194,10 +194,11 @@ export class Job {
   async run<T>(...args: unknown[]): Promise<JobOutcome<T>> {
     const [options, work] = input.optionsAndWork<JobRun, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
-    if (this.#settings.key !== undefined) {
-      checkKey(this.#settings.key, work);
-    }
     const use = this.#use(work);
+    const findings = this.#settings.key === undefined ? [] : checkKey(this.#settings.key, work);
+    if (findings.length > 0) {
+      await openAndReport(this.#connection, findings);
+    }
     const parent = use?.owner?.sender();
     if (!parent) {
       return await this.#run(work, use, { signal, waiting: signal });
@@ -225,7 +226,7 @@ export class Job {
     const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
     const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
     await call("checkSchedule", handle);
-    return new Schedule(this.#name, handle, stopGrace, this.#connection, work, use);
+    return new Schedule(this.#name, handle, stopGrace, this.#connection, this.#tracked(work), use);
   }
 
   /** Forgets the success of the current period or key, so that the job runs again. Returns whether there was one. */
@@ -237,13 +238,17 @@ export class Job {
     return this.#target && { ...this.#target, site: new CallSite(work), wait: this.#settings.wait };
   }
 
+  #tracked<T>(work: AnyWork<JobRun, T>): AnyWork<JobRun, T> {
+    return this.#target ? work : (run): T | PromiseLike<T> => runWithoutDb(this.#connection, () => work(run));
+  }
+
   async #run<T>(work: AnyWork<JobRun, T>, use: Use | undefined, caller: Caller): Promise<JobOutcome<T>> {
     const { signal, waiting, parent } = caller;
     let reply = await this.#connection.call("beginJob", this.#describe(), waiting);
     while (reply.flag()) {
       const begun = new BegunRun(reply, signal, use, parent);
       try {
-        const outcome = await begun.perform(work);
+        const outcome = await begun.perform(this.#tracked(work));
         return outcome.ran ? outcome : doneBy(outcome.record);
       } catch (error) {
         reply = await this.#standByAfter(begun, error, waiting);

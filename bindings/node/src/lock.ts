@@ -18,7 +18,7 @@ import { AcquiredLease, Lease, withoutCooldown } from "./lease";
 import type { AcquireOptions, LockOutcome } from "./lock-options";
 import { log } from "./log";
 import { Request } from "./message";
-import { CallSite } from "./mistakes";
+import { CallSite, openAndReport } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 
 /** The two sides of a read-write lock. */
@@ -44,6 +44,7 @@ export interface LockDescription extends WantedLock {
   readonly target?: Target | undefined;
 }
 
+const PASS_TX = "inside other work, give the lock that work's tx as db";
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
 
 function valueOf<T>(outcome: Outcome<T>): T {
@@ -205,7 +206,7 @@ export class Lock {
   async #runInDatabase<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
     const parent = use.owner ? use.owner.sender() : scopeOn(use.pool);
     if (!use.owner && isLeftOver(use.pool)) {
-      use.site.warnOfLeftover();
+      await openAndReport(this.#connection, [use.site.finding("leftover-work", { advice: PASS_TX })]);
     }
     if (!parent) {
       return await this.#commit(use, waiting, work);
@@ -218,15 +219,23 @@ export class Lock {
       );
     }
     let hasStarted = false as boolean;
+    const joinParent = async (signal: AbortSignal): Promise<T> => {
+      if (!use.owner) {
+        const details = { name: this.#description.names.join(", "), advice: PASS_TX };
+        await openAndReport(this.#connection, [{ mistake: "inferred-join", details }]);
+      }
+      const block = await parent.outer.locks.join(this.#claim({ wait: waiting.wait, signal }), waiting.signal);
+      const start = (tx: unknown): T | PromiseLike<T> => {
+        hasStarted = true;
+        return work(new Lease(block), tx);
+      };
+      return await block.run(() => joinAll(parent, block, block.grants, use, start));
+    };
     try {
-      return await parent.inTurn(waiting.signal, async (signal) => {
-        const block = await parent.outer.locks.join(this.#claim({ wait: waiting.wait, signal }), waiting.signal);
-        const start = (tx: unknown): T | PromiseLike<T> => {
-          hasStarted = true;
-          return work(new Lease(block), tx);
-        };
-        return await block.run(() => joinAll(parent, block, block.grants, use, start));
-      });
+      if (use.owner) {
+        return await parent.inTurn(waiting.signal, joinParent);
+      }
+      return await parent.inTurnUnlessReturned(waiting.signal, joinParent);
     } catch (error) {
       if (hasStarted || use.owner || !parent.hasLeftBehind(error)) {
         throw error;
@@ -303,7 +312,9 @@ export class Lock {
       signal?.throwIfAborted();
       await this.#connection.handle();
     }
-    const reply = await acquire(this.#connection, this.#description, { wait: waitLimit(claim), signal });
+    const limit = waitLimit(claim);
+    const isDefaultLimit = wait === undefined && limit !== undefined;
+    const reply = await acquire(this.#connection, this.#description, { wait: limit, signal, isDefaultLimit });
     const grant = Grant.read(reply, this.#grantOptions(claim, keepsAlive));
     grant.deliver();
     return grant;

@@ -88,7 +88,7 @@ export type Operation =
   | "savepointSql"
   | "isForever"
   | "connectionWaitWithoutLease"
-  | "warning"
+  | "report"
   | "checkKey"
   | "checkFingerprint"
   | "forgetKey";

@@ -17,11 +17,14 @@ import type { LockOptions } from "./lock-options";
  * `lease.signal` aborts.
  */
 export class LockScope {
+  /** @internal */
+  readonly label: string;
   readonly #connection: Connection;
   readonly #locks: LockFactory;
 
   /** @internal */
   constructor(connection: Connection, label: string) {
+    this.label = label;
     this.#connection = connection;
     this.#locks = new LockFactory(connection, new Identity(connection, label));
   }
@@ -31,7 +34,7 @@ export class LockScope {
    * that outlives the work keeps the leases that it has, but no longer gets this scope.
    *
    * The scope is kept in an `AsyncLocalStorage`. A library that queues callbacks may run yours in another request's
-   * context, so pass the scope to such a callback yourself.
+   * context, so pass the scope to inner code yourself. `strict` requires that.
    */
   async run<T>(work: Work<LockScope, T>): Promise<T> {
     if (typeof work !== "function") {

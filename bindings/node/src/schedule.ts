@@ -11,6 +11,7 @@ import type { AnyWork } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { Request } from "./message";
+import { reportAfter } from "./mistakes";
 import { call, invoke, keepAlive, NO_HANDLE, watch } from "./native";
 
 /** How long a run may go on after its signal has aborted, before that is logged. */
@@ -31,7 +32,8 @@ async function abandonAfterLoss(
     stopWatching = grant.watchLoss(false, (loss) => {
       timer = setTimeout(() => {
         const seconds = LOSS_GRACE_MILLIS / 1000;
-        log("warn", `the job ${name} has not ended ${seconds} s after it lost its lease, and is abandoned`);
+        const effect = `and is abandoned ${seconds} s after it lost its lease`;
+        reportAfter({ mistake: "ignored-signal", details: { name, effect } });
         reject(loss);
         abandon.abort(loss);
       }, LOSS_GRACE_MILLIS);
@@ -113,7 +115,8 @@ export class Schedule implements AsyncDisposable {
 
   async #awaitEnd(): Promise<void> {
     const warn = (): void => {
-      log("warn", `the job ${this.#name} ignores its signal, and keeps its lock until its work ends`);
+      const effect = "and keeps its lock until its work ends";
+      reportAfter({ mistake: "ignored-signal", details: { name: this.#name, effect } });
     };
     let timer: NodeJS.Timeout | undefined;
     const interrupt = (): void => {

@@ -21,7 +21,7 @@ const SESSION = { postgres: "SELECT pg_backend_pid() AS id", mysql: "SELECT CONN
 /** Drizzle wraps the error of a query. */
 const isMisuse = (error) => error.code === MISUSE.code || error.cause?.code === MISUSE.code;
 
-async function openOrm(t, open, name, options = {}) {
+export async function openOrm(t, open, name, options = {}) {
   const database = await open(t);
   await database.sql("CREATE TABLE bookings (receipt varchar(80) PRIMARY KEY, payment varchar(80))");
   const orm = await ORMS[name]({ ...database.settings, size: 3, setUp: SET_UP, ...options });

@@ -1,6 +1,6 @@
 // The types that `tx` has with each driver. `guide.test.mjs` compiles this file.
 
-import { connect, sweep } from "leasehold";
+import { connect, type Json, sweep } from "leasehold";
 import mysql from "mysql2";
 import mysqlPromise from "mysql2/promise";
 import pg from "pg";
@@ -55,3 +55,15 @@ locks.lock("stock", { db: new pg.Pool() }).failOpen();
 // @ts-expect-error Work that may be unprotected cannot count on a token.
 await locks.lock("stock").failOpen().run((held): number => held.check());
 await locks.lock("stock").failOpen().run((held) => (held.token === undefined ? held.error : held.tokens));
+
+interface Payment {
+  id: number;
+  at: Date;
+  refunds: Date[];
+  note?: string;
+  total(): number;
+}
+
+true satisfies Same<Json<Payment>, { id: number; at: string; refunds: string[]; note?: string }>;
+true satisfies Same<Json<void>, null>;
+true satisfies Same<Json<{ id: bigint }>, { id: never }>;

@@ -23,7 +23,9 @@ import pg from "pg";
 import { addEffect, countEffects, DATABASES, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
 import { testNesting, testNestingOnce } from "./db-nesting.mjs";
 import { testOrms, testOrmsOnce } from "./db-orms.mjs";
+import { testPlainDriver, testPlainOnce, testPlainOrms } from "./db-plain.mjs";
 import { testStatements, testStatementsOnce } from "./db-statements.mjs";
+import { testStrictDriver, testStrictOnce } from "./db-strict.mjs";
 import {
   breakLease,
   clientOf,
@@ -298,7 +300,9 @@ function testDriver(open) {
   });
 
   testNesting(open);
+  testPlainDriver(open);
   testStatements(open);
+  testStrictDriver(open);
 }
 
 function testPackage() {
@@ -465,10 +469,17 @@ describe("db", { concurrency: true }, () => {
   describe("statements on any database", { concurrency: 1 }, testStatementsOnce);
 });
 
+function testEachOrm(open) {
+  testOrms(open);
+  testPlainOrms(open);
+}
+
 // Loading an ORM blocks the event loop, so these do not run beside the tests above, some of which have time limits.
 describe("db with an ORM", { concurrency: true }, () => {
-  describe("on PostgreSQL", { concurrency: 1 }, () => testOrms(postgres));
+  describe("on PostgreSQL", { concurrency: 1 }, () => testEachOrm(postgres));
   // The generated applications also run them on MariaDB.
-  describe("on MySQL", { concurrency: 1 }, () => testOrms(DATABASES["mysql2/promise on MySQL"]));
+  describe("on MySQL", { concurrency: 1 }, () => testEachOrm(DATABASES["mysql2/promise on MySQL"]));
   describe("on any database", { concurrency: 1 }, testOrmsOnce);
+  describe("like a plain transaction", { concurrency: 1 }, testPlainOnce);
+  describe("mistakes", { concurrency: 1 }, testStrictOnce);
 });

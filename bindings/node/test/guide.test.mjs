@@ -33,6 +33,9 @@ import {
   untilQueued,
 } from "./support.mjs";
 
+// The samples, and the processes that run them, inherit this.
+process.env.LEASEHOLD_STRICT = "1";
+
 const [SERVER] = REDIS.split("?");
 
 const samples = new Samples("guide/node.md", "reference/node.md");
@@ -106,14 +109,12 @@ test("the other kinds of lock", async (t) => {
 });
 
 test("nested functions share one lease, and two requests do not", async (t) => {
-  const tokens = [];
-  // After a handoff within the process, `inspect` would still show the first request's token.
-  const save = () => client.scope().lock("customer:7", { maxHold: "1m" }).run((lease) => tokens.push(lease.token));
-  const client = provide(t, { saveAddress: save, saveTaxRegion: save });
+  const steps = [];
+  const save = (step) => () => sleep(1).then(() => steps.push(step));
+  provide(t, { saveAddress: save("address"), saveTaxRegion: save("tax") });
   const { relocate } = await runSample("withCustomer");
   await Promise.all([relocate("7"), relocate("7")]);
-  assert.deepEqual(tokens, [tokens[0], tokens[0], tokens[2], tokens[2]]);
-  assert.ok(tokens[0] < tokens[2]);
+  assert.deepEqual(steps, ["address", "tax", "address", "tax"]);
 });
 
 test("fail-open work runs with and without its store", async (t) => {

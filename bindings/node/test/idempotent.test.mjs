@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { FingerprintMismatchError, ResultUnavailableError } from "leasehold";
 
-import { clientOf, logged, REDIS, uniqueName } from "./support.mjs";
+import { clientOf, logged, named, REDIS, uniqueName, warningsOf } from "./support.mjs";
 
 test("one caller does the work, and all get the same JSON", async (t) => {
   const key = uniqueName();
@@ -48,13 +48,6 @@ test("a large result is replayed whole", async (t) => {
   assert.equal(await call.run(assert.fail), text);
 });
 
-/** Returns what Leasehold logs while `action` runs. */
-async function warningsOf(action) {
-  const start = logged.length;
-  await action();
-  return logged.slice(start);
-}
-
 test("work that returns is done, although its caller has given up", async (t) => {
   const call = clientOf(t).idempotent("k");
   const caller = new AbortController();
@@ -95,7 +88,7 @@ test("the first caller keeps a result whose JSON loses data, and is warned", asy
 
 test("documented conversions apply to the first caller too, and floats survive", async (t) => {
   class Receipt {
-    id = 1;
+    toJSON = () => ({ id: 1 });
   }
   const call = clientOf(t, REDIS).idempotent(uniqueName());
   const floats = [0.011899999999999999, 5e-324, 1.7976931348623157e308, 1e21];
@@ -105,6 +98,17 @@ test("documented conversions apply to the first caller too, and floats survive",
     assert.deepEqual([await call.run(work), await call.run(work)], [expected, expected]);
   });
   assert.deepEqual(warnings, []);
+});
+
+test("an instance of a class becomes plain data for every caller, with a warning", async (t) => {
+  class User {
+    id = 1;
+  }
+  const call = clientOf(t).idempotent("user");
+  const warnings = await warningsOf(async () => {
+    assert.deepEqual(await call.run(() => ({ users: [new User()] })), { users: [{ id: 1 }] });
+  });
+  assert.match(warnings.join(), /User.*LH0525/);
 });
 
 test("two functions with one key are named, once", async (t) => {
@@ -120,9 +124,6 @@ test("two functions with one key are named, once", async (t) => {
   assert.equal(warnings.length, 1);
   assert.match(warnings[0], /refund at .*idempotent\.test\.mjs.* has the same key as charge/);
 });
-
-/** Returns work that is new to the warnings, which come once for each function. */
-const named = (name) => ({ [name]: () => 1 })[name];
 
 test("a key with an absent value or an object in it is kept, with one warning", async (t) => {
   const client = clientOf(t);

@@ -17,6 +17,7 @@ const COMPILER_OPTIONS = {
   target: ts.ScriptTarget.ES2022,
   lib: ["lib.es2022.d.ts"],
   experimentalDecorators: true,
+  emitDecoratorMetadata: true,
   skipLibCheck: true,
 };
 

@@ -33,6 +33,13 @@ export const REDIS = STORES.redis;
 export const logged = [];
 setLogger({ warn: (message) => logged.push(message), error: (message) => logged.push(message) });
 
+/** Returns what Leasehold logs while `action` runs. */
+export async function warningsOf(action) {
+  const start = logged.length;
+  await action();
+  return logged.slice(start);
+}
+
 export const uniqueName = () => `node:${randomUUID()}`;
 
 /** Returns a client that is closed after the test. */
@@ -41,6 +48,12 @@ export function clientOf(t, url = "memory:", options = {}) {
   t.after(() => client.close());
   return client;
 }
+
+export const strictClientOf = (t, url, options) => clientOf(t, url, { ...options, strict: true });
+/** Matches the error with which `strict` refuses a mistake. */
+export const mistake = (code) => ({ name: "ConfigError", code });
+/** Names work, so that it is new to the warnings, which come once for each function. */
+export const named = (name, work = () => 1) => Object.defineProperty(work, "name", { value: name });
 
 export function temporaryDirectory(t) {
   const directory = mkdtempSync(join(tmpdir(), "leasehold-node-"));

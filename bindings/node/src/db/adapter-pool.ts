@@ -51,6 +51,20 @@ export class AdapterConnection implements Borrowed {
     return this.#transaction?.sender;
   }
 
+  /** A `transaction` of the application's own may send statements before it calls the work. */
+  get showsAllStatements(): boolean {
+    return this.#adapter[HOOKS]?.transaction === this.#adapter.transaction;
+  }
+
+  /** Whether a session that the server has ended after `maxIdle` would keep its place in the pool. */
+  get needsIdleTimer(): boolean {
+    return this.#current().needsIdleTimer;
+  }
+
+  inAmbientContext<T>(callback: () => T): T {
+    return this.#current().inAmbientContext(callback);
+  }
+
   /** Has the ORM take a connection and begin. */
   async connect(): Promise<void> {
     const transaction = new OrmTransaction(this.#adapter, (reason) => {

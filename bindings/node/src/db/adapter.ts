@@ -3,6 +3,7 @@
 import { databaseError } from "../errors";
 import { describe } from "../input";
 import type { Dialect, Wire } from "./pool";
+import type { Patches } from "./wrap";
 
 /** One of Leasehold's own statements. */
 export interface AdapterStatement {
@@ -26,7 +27,10 @@ export interface Adapter<Tx> {
   readonly dialect: Dialect;
   /** The ORM's object. A lock joins the work around it if both of their adapters have the same one. */
   readonly orm: object;
-  /** Calls `work` once, in a new transaction. Commits if that resolves, and otherwise rolls back and rejects with its error. */
+  /**
+   * Calls `work` once, in a new transaction. Commits if that resolves, and otherwise rolls back and rejects with its error.
+   * The application's work runs in the asynchronous context of that call, so an ambient transaction reaches it.
+   */
   transaction(work: (tx: Tx) => Promise<void>): PromiseLike<unknown>;
   /** Runs a statement in the transaction. It rejects with the driver's error, or with one that has that as its `cause`. */
   execute(tx: Tx, statement: AdapterStatement): PromiseLike<AdapterResult>;
@@ -37,8 +41,10 @@ export interface Adapter<Tx> {
  * @internal
  */
 export interface Gate {
-  /** Throws if the caller must not send this statement. */
-  admit(sql: string): void;
+  /** Throws if the caller must not send this statement. Returns the function to call when the statement has settled. */
+  admit(sql: string): () => void;
+  /** Delays the commit for something that may send statements, until the function that it returns is called. */
+  addPending(): () => void;
   noticeFailure(error: unknown): void;
 }
 
@@ -60,10 +66,17 @@ export interface Attachment {
 export interface Hooks<Tx> {
   /** What all objects of the ORM that use the same connections have in common. */
   readonly core: object;
+  readonly patches?: Patches;
   /** Passes the statements of a new transaction through `gate`. */
   attach(tx: Tx, gate: Gate): Attachment | Promise<Attachment>;
   hasQueue?(): boolean;
 }
+
+/**
+ * The hooks, and the `transaction` of the package's adapter, which a copy may have replaced.
+ * @internal
+ */
+export type AttachedHooks<Tx> = Hooks<Tx> & Pick<Adapter<Tx>, "transaction">;
 
 /** @internal */
 export const HOOKS = Symbol("leasehold.hooks");
@@ -73,7 +86,7 @@ export const HOOKS = Symbol("leasehold.hooks");
  * @internal
  */
 export function withHooks<Tx>(adapter: Adapter<Tx>, hooks: Hooks<Tx>): Adapter<Tx> {
-  return Object.assign(adapter, { [HOOKS]: hooks });
+  return Object.assign(adapter, { [HOOKS]: { ...hooks, transaction: Reflect.get(adapter, "transaction") } });
 }
 
 /** @internal */
@@ -86,12 +99,27 @@ export function hasMethods(value: unknown, ...names: string[]): boolean {
  * @internal
  */
 export async function sendThrough(gate: Gate | undefined, sql: string, send: () => unknown): Promise<unknown> {
-  gate?.admit(sql);
+  const settle = gate?.admit(sql);
   try {
     return await send();
   } catch (error) {
     gate?.noticeFailure(error);
     throw error;
+  } finally {
+    settle?.();
+  }
+}
+
+/**
+ * Runs something that may send statements later. The work's commit waits for it.
+ * @internal
+ */
+export async function keepPending(gate: Gate, run: () => unknown): Promise<unknown> {
+  const settle = gate.addPending();
+  try {
+    return await run();
+  } finally {
+    settle();
   }
 }
 

@@ -103,6 +103,7 @@ function borrowed(wire: Wire, connection: { release(): void }, destroy: () => vo
   return {
     connection: wire.connection,
     sender: wire.core,
+    showsAllStatements: true,
     execute: (sql, params) => wire.execute(sql, params),
     query: (sql) => wire.connection.query(sql),
     release(): void {

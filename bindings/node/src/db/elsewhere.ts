@@ -1,12 +1,13 @@
-// Warns of work that writes through its pool instead of `tx`. No event of the drivers shows a statement or its caller, so
-// this wraps the methods of the pool and of its connections. It changes no statement.
+// Reports work that uses its pool instead of `tx`. No event of the drivers shows a statement or its caller, so this
+// wraps the methods of the pool and of its connections. It changes no statement.
 
 import type { EventEmitter } from "node:events";
 
-import { scopeOn } from "./scope";
-import { isWrite, sqlOf } from "./statement";
+import { reportDuring } from "../mistakes";
+import { openScopes } from "./scope";
+import { showStatement, sqlOf } from "./statement";
 import { bindCallbacks } from "./work-context";
-import { wrap } from "./wrap";
+import { wrapIfPresent } from "./wrap";
 
 const BORROWING = ["connect", "getConnection"];
 const SENDING = ["query", "execute"];
@@ -24,20 +25,36 @@ export function startWatching(target: object): boolean {
 }
 
 /**
- * Warns if the caller is work on the pool `core`, and writes through another sender than that of its transaction.
+ * Reports a statement with which work on the pool `core` writes outside its transaction, or writes a table that it has read
+ * outside. Under `strict`, it throws. `cause` says why a statement that was given to `tx` has another sender.
  * @internal
  */
-export function noticeStatement(core: object, sender: unknown, sql: string): void {
-  const scope = scopeOn({ core });
-  if (scope && scope.outer.session.sender !== sender && isWrite(sql, scope.outer.pool.dialect)) {
-    scope.site.warnOfOtherConnection();
+export function noticeStatement(core: object, sender: unknown, sql: string, cause?: string): void {
+  const scopes = openScopes().filter(({ outer }) => outer.pool.core === core);
+  for (const scope of scopes) {
+    const { outer, transaction, site } = scope;
+    const isOwn = outer.session.sender === sender;
+    const { writes, tableReadElsewhere: table } = showStatement(transaction.handle, sql, outer.pool.dialect, isOwn);
+    if (table !== undefined) {
+      const advice = "read it on tx, the work's second argument";
+      reportDuring(site.finding("read-on-other-connection", { table, advice }));
+    }
+    // The work around an inner transaction does not answer for the writes of that.
+    if (!writes || isOwn || scope !== scopes[0]) {
+      continue;
+    }
+    if (cause === undefined) {
+      reportDuring(site.finding("other-connection", { advice: "send it on tx, the work's second argument" }));
+    } else {
+      reportDuring(site.finding("escaped-statement", { cause, advice: "send and await each query on tx itself" }));
+    }
   }
 }
 
 /** `sender` is the pool itself, or one of its connections. */
 function watchStatements(core: object, sender: object): void {
   for (const name of SENDING) {
-    wrap(sender, name, (args, proceed) => {
+    wrapIfPresent(sender, name, (args, proceed) => {
       noticeStatement(core, sender, sqlOf(args[0]));
       return proceed(bindCallbacks(args));
     });
@@ -55,7 +72,7 @@ export function watchPool(core: object): void {
   // The pool's own `query` warns at once, even if no connection is free.
   watchStatements(core, core);
   for (const name of BORROWING) {
-    wrap(core, name, (args, proceed) => proceed(bindCallbacks(args)));
+    wrapIfPresent(core, name, (args, proceed) => proceed(bindCallbacks(args)));
   }
   (core as Partial<EventEmitter>).on?.("acquire", (connection: object) => {
     if (startWatching(connection)) {

@@ -58,13 +58,11 @@ interface Missing {
   readonly wait: number | undefined;
 }
 
-/** What the waiting blocks are told when a block has begun or ended, or the transaction has. */
-interface Change {
-  /** The lease that a block has just acquired. */
-  readonly granted: Grant | undefined;
-  /** The kinds of request that the machine has told to take turns since. Of 500 equal blocks, only the first need ask. */
-  readonly stillWaiting: Set<string>;
-}
+/**
+ * The kinds of request that the machine has told to take turns since the last block, or the transaction, began or ended. Of
+ * 500 equal blocks, only the first need ask.
+ */
+type StillWaiting = Set<string>;
 
 /** Writes what `kept::read_request` reads. */
 function describe({ block, client, lock, wait, connection = NONE, isOutermost = false }: BlockRequest): Request {
@@ -123,7 +121,7 @@ export class KeptLocks {
   /** The inner blocks that have not ended. They may outlive the transaction, and need the machine until then. */
   #openBlocks = 0;
   /** What the waiting blocks do after a change, in their order of arrival. */
-  readonly #waiters = new Set<(change: Change) => void>();
+  readonly #waiters = new Set<(stillWaiting: StillWaiting) => void>();
   #hasEnded = false;
 
   addOutermost(client: Connection, lock: WantedLock, grant: Grant): void {
@@ -236,8 +234,8 @@ export class KeptLocks {
       clearTimeout(timer);
       this.#waiters.delete(tryEntering);
     };
-    const tryEntering = (change?: Change): void => {
-      if (timer !== undefined && change?.stillWaiting.has(sameRequests)) {
+    const tryEntering = (stillWaiting?: StillWaiting): void => {
+      if (timer !== undefined && stillWaiting?.has(sameRequests)) {
         return;
       }
       wait ??= waitLimit(entry);
@@ -248,7 +246,7 @@ export class KeptLocks {
         onTurn(answer === "acquire" ? readMissing(reply, lock) : undefined);
         return;
       }
-      change?.stillWaiting.add(sameRequests);
+      stillWaiting?.add(sameRequests);
       const timeLeft = reply.duration();
       if (timeLeft !== undefined) {
         clearTimeout(timer);
@@ -264,23 +262,29 @@ export class KeptLocks {
     }
   }
 
-  /** Waits in the store. If the lock of another branch of the work is kept meanwhile, the wait starts again with a limit. */
+  /** Waits in the store. After each change, the machine decides whether that wait goes on, gets a limit, or is needless. */
   async #acquire(entry: Entry, { lock, wait }: Missing, started: number): Promise<Reply> {
     const waiting = new AbortController();
     const stopFollowing = follow(waiting, [entry.signal]);
-    // A reader keeps the limit with which its wait began, as do the locks that never enter the machine.
-    const mayGetLimit = wait === undefined && lock.kind !== "read";
-    const noticeChange = (change?: Change): void => {
-      if (change?.granted?.locks.some(({ name }) => lock.names.includes(name))) {
-        waiting.abort(OVERTAKEN);
-      } else if (mayGetLimit && waitLimit(entry) !== undefined) {
+    const others = entry.around.filter((kept) => kept !== this);
+    let newLimit: number | undefined;
+    const noticeChange = (): void => {
+      const reply = this.#ask("waitLimit", describe({ ...entry, wait: waitLimit({ ...entry, around: others }) }));
+      const limit = reply.duration();
+      const answer = reply.text();
+      if (answer === "limit") {
+        newLimit = limit;
         waiting.abort(LIMITED);
+      } else if (answer === "enter_again") {
+        waiting.abort(OVERTAKEN);
       }
     };
     try {
       this.#waiters.add(noticeChange);
       noticeChange();
-      return await acquire(entry.client, lock, { wait, signal: waiting.signal, waited: performance.now() - started });
+      const waited = performance.now() - started;
+      const isDefaultLimit = wait !== undefined && entry.wait === undefined;
+      return await acquire(entry.client, lock, { wait, signal: waiting.signal, waited, isDefaultLimit });
     } catch (error) {
       if (error !== LIMITED) {
         throw error;
@@ -289,7 +293,7 @@ export class KeptLocks {
       stopFollowing();
       this.#waiters.delete(noticeChange);
     }
-    return await this.#acquire(entry, { lock, wait: waitLimit(entry) }, started);
+    return await this.#acquire(entry, { lock, wait: newLimit }, started);
   }
 
   /** Reports the lease that a block has acquired, if any. Returns whether the transaction keeps the block's leases. */
@@ -312,7 +316,7 @@ export class KeptLocks {
     // A borrowed grant may have further locks.
     const granted = grants.flatMap((grant) => grant.locks);
     const locks = [...new Set(lock.names)].sort().flatMap((name) => granted.find((it) => it.name === name) ?? []);
-    this.#wakeWaiters(this.#grants.get(block));
+    this.#wakeWaiters();
     return new Block(locks as unknown as Held["locks"], grants, signal, () => this.#leave(block));
   }
 
@@ -333,10 +337,10 @@ export class KeptLocks {
     await Promise.all(grants.map(release));
   }
 
-  #wakeWaiters(granted?: Grant): void {
-    const change = { granted, stillWaiting: new Set<string>() };
+  #wakeWaiters(): void {
+    const stillWaiting = new Set<string>();
     for (const wake of this.#waiters) {
-      wake(change);
+      wake(stillWaiting);
     }
   }
 }

@@ -42,7 +42,7 @@ const isCallback = (value: unknown): value is Callback => typeof value === "func
 
 /** Answers in the form that the caller has chosen: by its callback, or else with a promise. */
 function runControl(sender: Scope, control: Control, args: readonly unknown[]): unknown {
-  const result = sender.savepoints.run(control);
+  const result = sender.savepoints.run(control).finally(sender.addPending());
   const { callback: option } = Object(args[0]) as { callback?: unknown };
   const callback = [...args, option].find(isCallback);
   if (callback === undefined) {
@@ -87,9 +87,18 @@ function send(scope: Scope, method: unknown, args: unknown[], original: (args: u
   if (control !== undefined) {
     return runControl(sender, method === "prepare" ? "other" : control, args);
   }
-  sender.noteStatement();
-  const bound = bindCallbacks(args);
-  return dialect === "mysql" ? sendToMysql(scope.outer, bound, original) : original(bound);
+  const settle = sender.addStatement();
+  let sent: unknown;
+  try {
+    const bound = bindCallbacks(args);
+    sent = dialect === "mysql" ? sendToMysql(scope.outer, bound, original) : original(bound);
+    return sent instanceof Promise ? sent.finally(settle) : sent;
+  } finally {
+    // The driver queues a statement with a callback before the commit.
+    if (!(sent instanceof Promise)) {
+      settle();
+    }
+  }
 }
 
 function guard(scope: Scope, connection: object): object {

@@ -1,9 +1,12 @@
 // Keeps an ORM's transaction open, by not returning from its callback until the engine commits or rolls back.
 
+import { AsyncResource } from "node:async_hooks";
+
 import { databaseError } from "../errors";
+import { captureLockScopes } from "../identity";
 import { describe } from "../input";
-import { type Adapter, type AdapterStatement, type Attachment, type Gate, HOOKS, type Hooks } from "./adapter";
-import { registerTx } from "./lend";
+import { type Adapter, type AdapterStatement, type AttachedHooks, type Attachment, type Gate, HOOKS } from "./adapter";
+import { registerTx, scopeOf } from "./lend";
 import type { Result } from "./pool";
 import { isCalledFrom, type Scope } from "./scope";
 import { hasRolledBack } from "./server-error";
@@ -11,15 +14,17 @@ import { controlOf } from "./statement";
 import { trackWork } from "./work-context";
 
 /** @internal */
-export type AnyAdapter = Adapter<object> & { readonly [HOOKS]?: Hooks<object> };
+export type AnyAdapter = Adapter<object> & { readonly [HOOKS]?: AttachedHooks<object> };
 
 type Ending = "commit" | "rollback";
 
 /** Makes the ORM roll back. */
 class RollbackRequest extends Error {}
 
+const ignore = (): void => undefined;
+
 function brokenAdapter(problem: string): Error {
-  const hint = "call the work once with the transaction object, await it, and let its error through";
+  const hint = "call the work once with a new transaction's object, await it, and let its error through";
   return databaseError(`the adapter's transaction() ${problem}`, hint);
 }
 
@@ -38,6 +43,8 @@ export class OrmTransaction implements Gate {
   #state: "beginning" | "open" | "ending" | "ended" = "beginning";
   #tx: object | undefined;
   #attachment: Attachment | undefined;
+  /** Has the asynchronous context of the ORM's callback. */
+  #ambient: AsyncResource | undefined;
   #decide: ((ending: Ending) => void) | undefined;
   /** The outermost work, once that has been given the transaction. */
   #scope: Scope | undefined;
@@ -58,6 +65,17 @@ export class OrmTransaction implements Gate {
     return this.#attachment?.sender;
   }
 
+  /** Whether the statements pass the gate, but nothing tells that the server has ended the session. */
+  get needsIdleTimer(): boolean {
+    return this.#attachment !== undefined && this.#attachment.wire === undefined;
+  }
+
+  /** Runs code as the ORM's callback would, so that it finds an ambient transaction. Its lock scopes stay the caller's. */
+  inAmbientContext<T>(callback: () => T): T {
+    const inLockScopes = captureLockScopes();
+    return this.#ambient ? this.#ambient.runInAsyncScope(() => inLockScopes(callback)) : callback();
+  }
+
   /** Joined work gets the same object as the outermost. Its caller's context tells them apart. */
   lend(scope: Scope): object {
     const tx = this.#openTx();
@@ -65,6 +83,7 @@ export class OrmTransaction implements Gate {
       this.#scope = scope;
       this.#stopTracking = trackWork();
       registerTx(tx, scope);
+      this.#adapter[HOOKS]?.patches?.reportMissing();
     }
     return tx;
   }
@@ -111,10 +130,10 @@ export class OrmTransaction implements Gate {
     return true;
   }
 
-  admit(sql: string): void {
+  admit(sql: string): () => void {
     const scope = this.#scope;
     if (scope === undefined || this.#isOwnStatement(scope)) {
-      return;
+      return ignore;
     }
     const sender = scope.sender();
     scope.outer.session.lost.throwIfAborted();
@@ -124,7 +143,17 @@ export class OrmTransaction implements Gate {
       scope.outer.spoil(error);
       throw error;
     }
-    sender.noteStatement();
+    const settle = sender.addStatement();
+    const restartTimer = scope.outer.session.idle.addStatement();
+    return () => {
+      restartTimer();
+      settle();
+    };
+  }
+
+  addPending(): () => void {
+    const scope = this.#scope;
+    return scope === undefined || this.#isOwnStatement(scope) ? ignore : scope.sender().addPending();
   }
 
   noticeFailure(error: unknown): void {
@@ -162,7 +191,7 @@ export class OrmTransaction implements Gate {
       throw error;
     } finally {
       this.#state = "ended";
-      holding?.catch(() => undefined);
+      holding?.catch(ignore);
       this.#decide?.("rollback");
       this.#detach();
     }
@@ -177,7 +206,13 @@ export class OrmTransaction implements Gate {
     if (Object(tx) !== tx) {
       throw brokenAdapter(`has given its work ${describe(tx)}`);
     }
+    if (scopeOf(tx)?.outer.isOpen) {
+      // Leasehold would take the end of the callback for a commit.
+      throw brokenAdapter("has given its work a transaction that is already open");
+    }
     this.#tx = tx;
+    // cls-hooked forgets the context of a resource that is destroyed.
+    this.#ambient = new AsyncResource("leasehold.transaction", { requireManualDestroy: true });
     this.#attachment = await this.#adapter[HOOKS]?.attach(tx, this);
     if (this.#state !== "beginning") {
       // Knex calls back even after its BEGIN has failed.
@@ -201,5 +236,6 @@ export class OrmTransaction implements Gate {
     this.#attachment?.wire?.core.off("error", this.#onLost);
     this.#attachment?.detach?.();
     this.#stopTracking?.();
+    this.#ambient?.emitDestroy();
   }
 }

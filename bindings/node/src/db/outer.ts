@@ -5,7 +5,7 @@ import type { Grant } from "../grant";
 import { log } from "../log";
 import { Request } from "../message";
 import { KeptLocks } from "./kept";
-import type { Transaction } from "./phases";
+import { type Step, Transaction } from "./phases";
 import type { Pool } from "./pool";
 import type { Session } from "./session";
 
@@ -14,6 +14,8 @@ interface Joined {
   readonly transaction: Transaction;
   /** Whether a savepoint around it has been rolled back. */
   isUndone: boolean;
+  /** Is called if the work does not commit. */
+  readonly onUndone: (() => void) | undefined;
 }
 
 /** After the transaction, the caller would take an error for a rollback. */
@@ -30,6 +32,9 @@ export class Outer {
   readonly session: Session;
   readonly pool: Pool;
   readonly locks = new KeptLocks();
+  readonly maxIdle: number;
+  /** Whether it is certain that nothing has been read, so that MySQL has not begun its snapshot. */
+  isFresh: boolean;
   /** That of the outermost work. */
   readonly #transaction: Transaction;
   readonly #joined: Joined[] = [];
@@ -38,10 +43,16 @@ export class Outer {
   #spoiled: { readonly reason: unknown } | undefined;
   #hasEnded = false;
 
-  constructor(transaction: Transaction) {
+  constructor(transaction: Transaction, maxIdle: number) {
     this.#transaction = transaction;
+    this.maxIdle = maxIdle;
+    this.isFresh = transaction.session.borrowed.showsAllStatements;
     this.session = transaction.session;
     this.pool = transaction.session.pool;
+  }
+
+  get isOpen(): boolean {
+    return !this.#hasEnded;
   }
 
   /** Returns the leases of the idempotent calls that have joined, by key. */
@@ -49,6 +60,17 @@ export class Outer {
     const calls = this.#calls.get(client) ?? new Map<string, Grant>();
     this.#calls.set(client, calls);
     return calls;
+  }
+
+  /** Runs the only phase of the engine's transaction with this handle inside this one. */
+  async runPhase(handle: number, phase: string): Promise<Step> {
+    this.isFresh = false;
+    const transaction = new Transaction(handle, this.session);
+    try {
+      return await transaction.run(new Request().text(phase));
+    } finally {
+      transaction.free();
+    }
   }
 
   /** Makes the commit depend on leases that have no fence. */
@@ -61,11 +83,11 @@ export class Outer {
   }
 
   /** Adds joined work that has succeeded. */
-  add(transaction: Transaction): void {
+  add(transaction: Transaction, onUndone: (() => void) | undefined): void {
     if (this.#hasEnded) {
       transaction.free();
     } else {
-      this.#joined.push({ transaction, isUndone: false });
+      this.#joined.push({ transaction, isUndone: false, onUndone });
     }
   }
 
@@ -113,8 +135,11 @@ export class Outer {
   async end(isCommitted: boolean): Promise<void> {
     this.#hasEnded = true;
     let isClean = this.#transaction.free();
-    for (const { transaction, isUndone } of this.#joined.splice(0)) {
+    for (const { transaction, isUndone, onUndone } of this.#joined.splice(0)) {
       const phase = isCommitted && !isUndone ? "committed" : "rolled_back";
+      if (phase === "rolled_back") {
+        onUndone?.();
+      }
       await onlyLogged(() => transaction.run(new Request().text(phase)));
       isClean = transaction.free() && isClean;
     }

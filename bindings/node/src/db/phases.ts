@@ -44,12 +44,12 @@ function describeFailure(error: unknown, { dialect }: Pool): Request {
  */
 export class Transaction {
   readonly session: Session;
-  readonly #handle: number;
+  readonly handle: number;
   /** What the driver has thrown. The engine refers to these by index. */
   readonly #errors: unknown[] = [];
 
   constructor(handle: number, session: Session) {
-    this.#handle = handle;
+    this.handle = handle;
     this.session = session;
   }
 
@@ -68,7 +68,7 @@ export class Transaction {
     let firstOfTry = this.#errors.length;
     let step: Step;
     try {
-      step = readStep(invoke("startPhase", this.#handle, phase));
+      step = readStep(invoke("startPhase", this.handle, phase));
       // Only a phase that starts with `begin` tries again. Another may begin later, to ask what has become of the work.
       const mayRetry = step.kind === "begin";
       while (step.kind === "wait" || STATEMENTS.has(step.kind)) {
@@ -90,18 +90,28 @@ export class Transaction {
 
   /** Makes the commit depend on this lease too. */
   keep(lease: number): void {
-    invoke("keepLease", this.#handle, new Request().number(lease));
+    invoke("keepLease", this.handle, new Request().number(lease));
+  }
+
+  /** Tells the engine that the transaction has been idle for `maxIdle`. Returns the error that the work gets. */
+  expire(): unknown {
+    try {
+      // This phase always fails.
+      return invoke("startPhase", this.handle, new Request().text("idle"));
+    } catch (error) {
+      return error;
+    }
   }
 
   /** Frees the engine's side, and returns whether it has left the connection as it was. */
   free(): boolean {
-    return invoke("endTransaction", this.#handle).flag();
+    return invoke("endTransaction", this.handle).flag();
   }
 
   async #advance(step: Step): Promise<Reply> {
     return step.kind === "wait"
-      ? await call("awaitPhase", this.#handle)
-      : invoke("resumePhase", this.#handle, await this.#execute(step));
+      ? await call("awaitPhase", this.handle)
+      : invoke("resumePhase", this.handle, await this.#execute(step));
   }
 
   async #execute({ kind, text, params }: Step): Promise<Request> {
@@ -141,18 +151,5 @@ export async function runAlone(
   } finally {
     // A phase that has not ended leaves its connection unclean.
     await session.end(transaction.free());
-  }
-}
-
-/**
- * Runs the only phase of the engine's transaction inside the open transaction of a session.
- * @internal
- */
-export async function runJoined(session: Session, handle: number, phase: string): Promise<Step> {
-  const transaction = new Transaction(handle, session);
-  try {
-    return await transaction.run(new Request().text(phase));
-  } finally {
-    transaction.free();
   }
 }

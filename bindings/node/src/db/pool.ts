@@ -33,6 +33,8 @@ export interface Borrowed {
   readonly connection: EventEmitter;
   /** Tells its statements from those on the pool's other connections. */
   readonly sender: unknown;
+  /** Whether Leasehold sees each statement of the application in the transaction. */
+  readonly showsAllStatements: boolean;
   execute(sql: string, params: string[], returnsRows: boolean): Promise<Result>;
   /** Returns the result as the driver gives it to the application. */
   query(sql: string): Promise<unknown>;

@@ -4,13 +4,17 @@ import { follow, unlessAborted } from "../abort";
 import { databaseError } from "../errors";
 import { workFailed } from "../grant";
 import type { CallSite } from "../mistakes";
+import { Pending } from "./activity";
 import type { Outer } from "./outer";
+import type { Transaction } from "./phases";
 import type { Pool } from "./pool";
 import { Savepoints } from "./savepoints";
-import { currentWork, inWork, outsideWork, trackWork } from "./work-context";
+import { currentWork, inWork, outsideWork, trackWork, type WorkInContext } from "./work-context";
 
 /** How long after a failure the tasks that the work has left running are still recognised. */
 const LEFTOVER_MILLIS = 60_000;
+
+type Join<T> = (waiting: AbortSignal) => Promise<T>;
 
 /** Only `Scope.run` puts work into the context. */
 const currentScope = (): Scope | undefined => currentWork() as Scope | undefined;
@@ -82,8 +86,9 @@ export interface Caller {
 }
 
 /** @internal */
-export class Scope {
+export class Scope implements WorkInContext {
   readonly outer: Outer;
+  readonly transaction: Transaction;
   /** The work whose transaction this has joined. */
   readonly parent: Scope | undefined;
   /** The work that has called this one, in any transaction. */
@@ -95,13 +100,24 @@ export class Scope {
   /** The joined work that is between its savepoint and its end. */
   child: Scope | undefined;
   readonly #interrupt: (reason: unknown) => void;
-  #state: "open" | "returned" | "failed" = "open";
+  readonly #pending = new Pending();
+  /** While it is `draining`, the work has returned, and what it has started on `tx` goes on. */
+  #state: "open" | "draining" | "returned" | "failed" = "open";
+  /** These end the waits of work that is about to join: the first when this work returns, the second once it has drained. */
+  #returned: AbortController | undefined;
   #settled: AbortController | undefined;
   #lastTurn: Promise<unknown> | undefined;
 
   /** `interrupt` aborts the signal of the work's lease. */
-  constructor(outer: Outer, parent: Scope | undefined, site: CallSite, interrupt: (reason: unknown) => void) {
+  constructor(
+    outer: Outer,
+    transaction: Transaction,
+    parent: Scope | undefined,
+    site: CallSite,
+    interrupt: (reason: unknown) => void,
+  ) {
     this.outer = outer;
+    this.transaction = transaction;
     this.parent = parent;
     this.site = site;
     this.savepoints = new Savepoints(outer, () => this.child !== undefined);
@@ -118,16 +134,22 @@ export class Scope {
 
   /** Returns whether `error` has ended a wait only because the work has returned without awaiting it. */
   hasLeftBehind(error: unknown): boolean {
-    return this.#state === "returned" && error === this.#settled?.signal.reason;
+    return !this.isOpen && !this.hasFailed && error === this.#returned?.signal.reason;
   }
 
-  /** Runs the work, and waits for joined work that it has left running. Throws if the result must not commit. */
+  openTransactions(): number[] {
+    const around = this.enclosing?.openTransactions() ?? [];
+    return this.#isRunning ? [this.transaction.handle, ...around] : around;
+  }
+
+  /** Runs the work, and waits for what it has left running on `tx`. Throws if the result must not commit. */
   async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
     let value: T;
     const stopTracking = trackWork();
     try {
       // An ORM's query starts only when it is awaited, which must happen inside the scope.
       value = await inWork(this, async () => await work());
+      await this.#drain();
       this.#state = "returned";
     } catch (error) {
       this.#state = "failed";
@@ -136,6 +158,7 @@ export class Scope {
       }
       throw error;
     } finally {
+      this.#returned?.abort(ended());
       this.#settled?.abort(ended());
       if (this.#lastTurn) {
         // Without a connection, the joined work can do no harm, and the rollback reports the cause.
@@ -152,11 +175,21 @@ export class Scope {
     return value;
   }
 
-  /** Notes that this work sends a statement, which lands under the savepoint of any joined work that is running. */
-  noteStatement(): void {
+  /**
+   * Notes that this work sends a statement, which lands under the savepoint of any joined work that is running. Returns the
+   * function to call when the statement has settled.
+   */
+  addStatement(): () => void {
+    this.outer.isFresh = false;
     for (let joined = this.child; joined !== undefined; joined = joined.child) {
       joined.hasForeignStatements = true;
     }
+    return this.addPending();
+  }
+
+  /** Delays the end of this work until the function that it returns is called. */
+  addPending(): () => void {
+    return this.#pending.add();
   }
 
   /** Tells this work, and the work that has joined it, to stop. */
@@ -167,27 +200,23 @@ export class Scope {
 
   /**
    * Runs `join` once earlier joined work has ended, because savepoints cannot overlap. Its argument ends its own waits, and
-   * also aborts when this work has settled.
+   * also aborts if this work fails. If this work returns, it waits for `join`.
    */
-  async inTurn<T>(signal: AbortSignal | undefined, join: (waiting: AbortSignal) => Promise<T>): Promise<T> {
+  async inTurn<T>(signal: AbortSignal | undefined, join: Join<T>): Promise<T> {
     this.#settled ??= new AbortController();
-    const waiting = new AbortController();
-    const stopFollowing = follow(waiting, [signal, this.#settled.signal, this.outer.session.lost]);
-    const previous = this.#lastTurn ?? Promise.resolve();
-    const turn = unlessAborted(previous, waiting.signal).then(() => join(waiting.signal));
-    this.#lastTurn = Promise.allSettled([previous, turn]).then(() => undefined);
-    try {
-      return await turn;
-    } finally {
-      stopFollowing();
-    }
+    return await this.#takeTurn([signal, this.#settled.signal], join).finally(this.addPending());
+  }
+
+  /** Like `inTurn`, for a caller that was not given `tx`. It may be independent, so its wait ends when this work returns. */
+  async inTurnUnlessReturned<T>(signal: AbortSignal | undefined, join: Join<T>): Promise<T> {
+    this.#returned ??= new AbortController();
+    return await this.#takeTurn([signal, this.#returned.signal], join);
   }
 
   /** Throws unless work may still join this one. */
   checkOpen(): void {
-    this.#settled?.signal.throwIfAborted();
-    if (!this.isOpen) {
-      throw ended();
+    if (!this.#isRunning) {
+      throw (this.#returned?.signal.reason as Error | undefined) ?? ended();
     }
     this.#checkUsable();
   }
@@ -204,6 +233,36 @@ export class Scope {
     const sender = caller !== undefined && caller.#isWithin(this) ? caller : this;
     sender.checkOpen();
     return sender;
+  }
+
+  get #isRunning(): boolean {
+    return this.#state === "open" || this.#state === "draining";
+  }
+
+  /** A plain transaction commits the queries of `items.forEach(async ...)`, so this one must not commit without them. */
+  async #drain(): Promise<void> {
+    this.#state = "draining";
+    this.#returned?.abort(ended());
+    const { lost } = this.outer.session;
+    // Without a connection, the commit fails and reports the cause.
+    const isDrained = await unlessAborted(this.#pending.drain(this.outer.maxIdle), lost).catch(() => true);
+    if (!isDrained) {
+      const problem = "the work has returned, but its statements on tx have gone on for longer than maxIdle";
+      throw databaseError(problem, "await every query and nested call inside the work");
+    }
+  }
+
+  async #takeTurn<T>(signals: (AbortSignal | undefined)[], join: Join<T>): Promise<T> {
+    const waiting = new AbortController();
+    const stopFollowing = follow(waiting, [...signals, this.outer.session.lost]);
+    const previous = this.#lastTurn ?? Promise.resolve();
+    const turn = unlessAborted(previous, waiting.signal).then(() => join(waiting.signal));
+    this.#lastTurn = Promise.allSettled([previous, turn]).then(() => undefined);
+    try {
+      return await turn;
+    } finally {
+      stopFollowing();
+    }
   }
 
   #isWithin(other: Scope): boolean {

@@ -3,6 +3,7 @@
 import { MAX_TIMER_MILLIS, unlessAborted } from "../abort";
 import { Request } from "../message";
 import { invoke, NO_HANDLE } from "../native";
+import { IdleTimer } from "./activity";
 import type { Borrowed, Pool, Result } from "./pool";
 import { outsideWork } from "./work-context";
 
@@ -39,6 +40,7 @@ async function refuse(pool: Pool, { name, millis, own }: PoolWait, timers: NodeJ
 export class Session {
   readonly pool: Pool;
   readonly borrowed: Borrowed;
+  readonly idle = new IdleTimer();
   /** Aborts when the connection is destroyed. Its reason says more than the driver's errors for later statements. */
   readonly #destroyed = new AbortController();
   readonly #lost = new AbortController();
@@ -117,6 +119,6 @@ export class Session {
     const { signal } = this.#destroyed;
     signal.throwIfAborted();
     // mysql2 never settles the statement of a connection that is destroyed.
-    return await unlessAborted(outsideWork(send), signal);
+    return await unlessAborted(outsideWork(send), signal).finally(this.idle.addStatement());
   }
 }

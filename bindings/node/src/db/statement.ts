@@ -11,10 +11,8 @@ import type { Dialect } from "./pool";
  */
 export type Control = "begin" | "commit" | "rollback" | "other";
 
-function effectsOf(sql: string, dialect: Dialect): { control: Control | undefined; writes: boolean } {
-  const reply = invoke("sqlEffects", NO_HANDLE, new Request().text(dialect.toUpperCase()).text(sql));
-  const control = reply.text() as Control | "";
-  return { control: control === "" ? undefined : control, writes: reply.flag() };
+function describe(sql: string, dialect: Dialect): Request {
+  return new Request().text(dialect.toUpperCase()).text(sql);
 }
 
 /**
@@ -34,13 +32,25 @@ export function sqlOf(query: unknown): string {
 
 /** @internal */
 export function controlOf(sql: string, dialect: Dialect): Control | undefined {
-  return effectsOf(sql, dialect).control;
+  const control = invoke("sqlEffects", NO_HANDLE, describe(sql, dialect)).text() as Control | "";
+  return control === "" ? undefined : control;
+}
+
+/** @internal */
+export interface Effects {
+  /** Whether the SQL changes rows. The engine cannot tell what a function or procedure does. */
+  readonly writes: boolean;
+  /** A table that the statement writes, and that the work has read on another connection. */
+  readonly tableReadElsewhere: string | undefined;
 }
 
 /**
- * Returns whether the SQL changes rows. It cannot tell what a function or procedure does.
+ * Shows a statement to the engine's transaction of some work. `isOwn` is whether it runs on the connection of that.
  * @internal
  */
-export function isWrite(sql: string, dialect: Dialect): boolean {
-  return effectsOf(sql, dialect).writes;
+export function showStatement(transaction: number, sql: string, dialect: Dialect, isOwn: boolean): Effects {
+  const reply = invoke("sqlEffects", transaction, describe(sql, dialect).flag(isOwn));
+  // The statement's control of the transaction comes first.
+  reply.text();
+  return { writes: reply.flag(), tableReadElsewhere: reply.text() || undefined };
 }

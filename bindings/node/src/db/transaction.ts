@@ -3,7 +3,8 @@
 import { onAbort } from "../abort";
 import { BusyError, databaseError, nameLock } from "../errors";
 import type { Grant, Held, NamedToken } from "../grant";
-import { Request } from "../message";
+import { type Reply, Request } from "../message";
+import { reportAfter } from "../mistakes";
 import { invoke, NO_HANDLE } from "../native";
 import type { Adapter } from "./adapter";
 import { AdapterConnection } from "./adapter-pool";
@@ -62,14 +63,15 @@ function poolWait(grant: Grant, use: Use): PoolWait | undefined {
   return { name: grant.locks[0].name, millis, own: use.wait };
 }
 
-function newTransaction<T>(grant: Grant, { pool, maxIdle, wait }: Use, isJoined: boolean, { again }: Plan<T>): number {
+/** The reply has the handle of the transaction, and then its `maxIdle`. */
+function newTransaction<T>(grant: Grant, { pool, maxIdle, wait }: Use, isJoined: boolean, { again }: Plan<T>): Reply {
   const request = describeDriver(pool).flag(isJoined).duration(maxIdle).duration(wait);
   request.flag(again !== undefined).text(again?.fingerprint);
-  return invoke("newTransaction", grant.handle, request.text(undefined)).number();
+  return invoke("newTransaction", grant.handle, request.text(undefined));
 }
 
-function newScope(outer: Outer, parent: Scope | undefined, { site }: Use, held: Held): Scope {
-  return new Scope(outer, parent, site, (reason) => {
+function newScope(outer: Outer, transaction: Transaction, parent: Scope | undefined, { site }: Use, held: Held): Scope {
+  return new Scope(outer, transaction, parent, site, (reason) => {
     held.interrupt(reason);
   });
 }
@@ -79,9 +81,32 @@ function txOf(scope: Scope): object {
   return borrowed instanceof AdapterConnection ? borrowed.lend(scope) : lend(scope, borrowed.connection);
 }
 
-async function open(transaction: Transaction, { locks }: Grant): Promise<Step> {
+/** Runs the outermost work, and tells it to stop if the transaction ends before it does. */
+async function runOutermost<T>(scope: Scope, plan: Plan<T>): Promise<T> {
+  const { session, maxIdle } = scope.outer;
+  const { borrowed } = session;
+  const stopListening = onAbort(session.lost, () => {
+    scope.interrupt(session.lost.reason);
+  });
   try {
-    return await transaction.run(new Request().text("open"));
+    if (!(borrowed instanceof AdapterConnection)) {
+      return await scope.run(() => plan.work(txOf(scope), scope));
+    }
+    if (borrowed.needsIdleTimer) {
+      session.idle.start(maxIdle, () => {
+        session.destroy(scope.transaction.expire());
+      });
+    }
+    return await borrowed.inAmbientContext(() => scope.run(() => plan.work(txOf(scope), scope)));
+  } finally {
+    session.idle.stop();
+    stopListening?.();
+  }
+}
+
+async function open(transaction: Transaction, { locks }: Grant, phase: "open" | "open_fresh"): Promise<Step> {
+  try {
+    return await transaction.run(new Request().text(phase));
   } catch (error) {
     if (error instanceof BusyError) {
       const isBusy = ({ name }: NamedToken): boolean => `:${error.lockName}`.endsWith(`:${name}`);
@@ -98,7 +123,7 @@ async function openOwn(transaction: Transaction, grant: Grant): Promise<Step> {
     transaction.session.destroy(signal.reason);
   });
   try {
-    return await open(transaction, grant);
+    return await open(transaction, grant, "open");
   } finally {
     stopListening?.();
     signal.throwIfAborted();
@@ -128,16 +153,14 @@ async function complete<T>(transaction: Transaction, plan: Plan<T>, work: () => 
  */
 export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promise<Outcome<T>> {
   const wait = poolWait(grant, use);
-  const transaction = await Transaction.connect(use.pool, newTransaction(grant, use, false, plan), wait, grant.signal);
+  const created = newTransaction(grant, use, false, plan);
+  const transaction = await Transaction.connect(use.pool, created.number(), wait, grant.signal);
   const { session } = transaction;
-  const outer = new Outer(transaction);
-  const scope = newScope(outer, undefined, use, grant);
+  const outer = new Outer(transaction, created.duration() ?? NO_IDLE_LIMIT_MILLIS);
+  const scope = newScope(outer, transaction, undefined, use, grant);
   const stopAbandoning = plan.abandoned && onAbort(plan.abandoned, session.destroy);
   const work = async (): Promise<T> => {
-    const stopListening = onAbort(session.lost, () => {
-      scope.interrupt(session.lost.reason);
-    });
-    const value = await scope.run(() => plan.work(txOf(scope), scope)).finally(stopListening);
+    const value = await runOutermost(scope, plan);
     await outer.verify();
     return value;
   };
@@ -167,22 +190,26 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
   const held = plan.held ?? grant;
   // The idle limit is that of the outermost work, which joined work must not shorten.
   const joinedUse = { ...use, maxIdle: NO_IDLE_LIMIT_MILLIS };
-  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan), outer.session);
-  const scope = newScope(outer, parent, use, held);
+  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan).number(), outer.session);
+  const scope = newScope(outer, transaction, parent, use, held);
   const undoJoined = outer.mark();
   const work = async (): Promise<T> => {
     // Closing the connection would have ended the outer work too, so an abort during the opening takes effect only now.
     held.signal.throwIfAborted();
     return await scope.run(() => plan.work(txOf(scope), scope));
   };
+  const reportUndone = (): void => {
+    const advice = "give an inner lock tx as db, and wrap the callback of a shared queue in AsyncResource.bind";
+    reportAfter(use.site.finding("undone-join", { name: held.locks[0].name, advice }));
+  };
   parent.child = scope;
   try {
-    const opened = await open(transaction, grant);
+    const opened = await open(transaction, grant, outer.isFresh ? "open_fresh" : "open");
     const outcome: Outcome<T> =
       opened.kind === "done"
         ? { ran: false, record: opened.text }
         : { ran: true, value: await complete(transaction, plan, work) };
-    outer.add(transaction);
+    outer.add(transaction, use.owner ? undefined : reportUndone);
     return outcome;
   } catch (error) {
     undoJoined();
@@ -197,6 +224,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
     throw error;
   } finally {
     parent.child = undefined;
+    outer.isFresh = false;
   }
 }
 

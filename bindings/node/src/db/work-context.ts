@@ -4,12 +4,18 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { captureLockScopes, outsideLockScopes } from "../identity";
 
-const storage = new AsyncLocalStorage<object | undefined>();
+/** @internal */
+export interface WorkInContext {
+  /** Returns the engine's transactions of this work and of all work around it, as far as that is still running. */
+  openTransactions(): number[];
+}
+
+const storage = new AsyncLocalStorage<WorkInContext | undefined>();
 /** The number of pieces of work that need the storage. While it is enabled, it slows down every promise of the process. */
 let users = 0;
 
 /** @internal */
-export function currentWork(): object | undefined {
+export function currentWork(): WorkInContext | undefined {
   return storage.getStore();
 }
 
@@ -30,7 +36,7 @@ export function trackWork(): () => void {
  * Runs code as a part of this work. It needs `trackWork`.
  * @internal
  */
-export function inWork<T>(work: object | undefined, callback: () => T): T {
+export function inWork<T>(work: WorkInContext | undefined, callback: () => T): T {
   return users === 0 || storage.getStore() === work ? callback() : storage.run(work, callback);
 }
 

@@ -1,11 +1,12 @@
 // The application on Drizzle.
 
 import { drizzle } from "drizzle-orm/node-postgres";
-import { integer, pgTable, serial, text } from "drizzle-orm/pg-core";
+import { integer, pgTable } from "drizzle-orm/pg-core";
 
 import { settings } from "./shared.js";
 
+export { eq } from "drizzle-orm";
 export { client } from "./shared.js";
-export const payment = pgTable("payment", { id: serial(), invoice: text(), cents: integer() });
-export const db = drizzle({ connection: settings().login, schema: { payment } });
+export const accounts = pgTable("account", { id: integer().primaryKey(), cents: integer().notNull() });
+export const db = drizzle({ connection: settings().login, schema: { accounts } });
 export const close = () => db.$client.end();

@@ -1,12 +1,12 @@
 // The application on Kysely.
 
-import { type Generated, Kysely, PostgresDialect } from "kysely";
+import { Kysely, PostgresDialect } from "kysely";
 import { Pool } from "pg";
 
 import { settings } from "./shared.js";
 
 export interface Tables {
-  payment: { id: Generated<number>; invoice: string; cents: number };
+  account: { id: number; cents: number };
 }
 
 export { client } from "./shared.js";

@@ -2,7 +2,7 @@
 
 import { connect } from "leasehold";
 
-export const client = connect("memory:");
+export const client = connect("memory:", { strict: true });
 
 /** Returns the connection's settings, which each test sets before it imports its ORM's module. */
 export function settings(): { login: { connectionString: string }; schema: string } {

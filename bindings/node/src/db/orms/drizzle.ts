@@ -35,6 +35,10 @@ function attach(dialect: Dialect, { session }: Internals, gate: Gate): Attachmen
   const { client } = session;
   const get = (_: object, name: string | symbol): unknown => {
     const member: unknown = Reflect.get(client, name);
+    if (name === "connection" && dialect === "mysql") {
+      // Drizzle's `iterator` sends its query on this object.
+      gate.admit("")();
+    }
     if (typeof member !== "function" || !SENDING.has(name)) {
       return member;
     }

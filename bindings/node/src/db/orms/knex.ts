@@ -8,6 +8,7 @@ import {
   executeOn,
   type Gate,
   hasMethods,
+  keepPending,
   openTransaction,
   sendThrough,
   withHooks,
@@ -18,7 +19,7 @@ import { wireOf } from "../drivers";
 import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
-import { wrap } from "../wrap";
+import { Patches } from "../wrap";
 
 /** What `knex()` returns. */
 export interface KnexLike<Tx> {
@@ -46,20 +47,26 @@ const DIALECTS = new Map<string, Dialect>([
 
 const clientOf = (knex: unknown): KnexClient => (knex as { client: KnexClient }).client;
 
-async function attach(dialect: Dialect, tx: object, gate: Gate): Promise<Attachment> {
+async function attach(dialect: Dialect, patches: Patches, tx: object, gate: Gate): Promise<Attachment> {
   const client = clientOf(tx);
   // Knex emits this before it sends a query, also in a nested transaction. If a listener throws, the query fails.
   client.prependListener("query", (query: unknown) => {
-    gate.admit(sqlOf(query));
+    gate.admit(sqlOf(query))();
   });
+  // No event reliably tells that a query has settled. A nested transaction has a client of its own.
+  patches.wrap(client, "query", (_, proceed) => keepPending(gate, proceed));
+  patches.wrap(tx, "transaction", ([work], proceed) =>
+    typeof work === "function" ? keepPending(gate, proceed) : proceed(),
+  );
   client.on("query-error", (error: unknown) => {
     gate.noticeFailure(error);
   });
   // If only their statements failed, Knex would give the connection back with its transaction open.
   for (const name of ["commit", "rollback"]) {
-    wrap(tx, name, (_, proceed) => sendThrough(gate, name, proceed));
+    patches.wrap(tx, name, (_, proceed) => sendThrough(gate, name, proceed));
   }
   const connection = await client.acquireConnection();
+  patches.require(connection, "__knexUid");
   return { sender: connection.__knexUid, wire: wireOf(dialect, connection) };
 }
 
@@ -82,6 +89,7 @@ export function fromKnex<Tx>(knex: KnexLike<Tx>): Adapter<Tx> {
   }
   // `withUserParams` copies the client, but not its pool.
   const core = client.pool ?? client;
+  const patches = Patches.of("Knex", core);
   if (startWatching(client)) {
     client.on("query", (query: Identified) => {
       noticeStatement(client.pool ?? client, query.__knexUid, sqlOf(query));
@@ -94,6 +102,11 @@ export function fromKnex<Tx>(knex: KnexLike<Tx>): Adapter<Tx> {
       transaction: (work) => knex.transaction(work),
       execute: async (tx, statement) => executeOn(wireOf(dialect, await clientOf(tx).acquireConnection()), statement),
     },
-    { core, attach: (tx, gate) => attach(dialect, tx as object, gate), hasQueue: () => hasQueue(client) },
+    {
+      core,
+      patches,
+      attach: (tx, gate) => attach(dialect, patches, tx as object, gate),
+      hasQueue: () => hasQueue(client),
+    },
   );
 }

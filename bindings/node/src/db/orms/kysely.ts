@@ -16,7 +16,7 @@ import {
 import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
-import { wrap } from "../wrap";
+import { Patches } from "../wrap";
 
 /** An instance of `Kysely`. */
 export interface KyselyLike<Tx> {
@@ -63,35 +63,49 @@ async function connectionOf(tx: object): Promise<Connection> {
   return connection;
 }
 
-function watchConnection(core: object, connection: Connection): void {
+/** An open stream counts as one statement, because its reads pass no hook. */
+async function* streamThrough(gate: Gate | undefined, sql: string, stream: () => unknown): AsyncGenerator {
+  const settle = gate?.admit(sql);
+  try {
+    yield* stream() as AsyncIterable<unknown>;
+  } finally {
+    settle?.();
+  }
+}
+
+function watchConnection(patches: Patches, core: object, connection: Connection): void {
   if (startWatching(connection)) {
-    wrap(connection, "executeQuery", ([query], proceed) => {
+    patches.wrap(connection, "executeQuery", ([query], proceed) => {
       noticeStatement(core, connection, sqlOf(query));
       return sendThrough(gates.get(connection), sqlOf(query), proceed);
+    });
+    patches.wrap(connection, "streamQuery", ([query], proceed) => {
+      noticeStatement(core, connection, sqlOf(query));
+      return streamThrough(gates.get(connection), sqlOf(query), proceed);
     });
   }
 }
 
-function watch(executor: Executor): void {
+function watch(patches: Patches, executor: Executor): void {
   // This warns at once, even if no connection is free.
-  wrap(executor, "executeQuery", ([query], proceed) => {
+  patches.wrap(executor, "executeQuery", ([query], proceed) => {
     noticeStatement(executor.adapter, executor, sqlOf(query));
     return proceed();
   });
-  wrap(executor, "provideConnection", ([consumer, ...others], proceed) => {
+  patches.wrap(executor, "provideConnection", ([consumer, ...others], proceed) => {
     const watching = (connection: Connection): unknown => {
-      watchConnection(executor.adapter, connection);
+      watchConnection(patches, executor.adapter, connection);
       return (consumer as (connection: Connection) => unknown)(connection);
     };
     return proceed([watching, ...others]);
   });
 }
 
-async function attach(tx: object, gate: Gate): Promise<Attachment> {
+async function attach(patches: Patches, tx: object, gate: Gate): Promise<Attachment> {
   const connection = await connectionOf(tx);
   gates.set(connection, gate);
   // Older versions let a transaction use its connection after giving that back to the pool.
-  wrap(executorOf(tx), "executeQuery", (_, proceed) => sendThrough(gate, "", proceed));
+  patches.wrap(executorOf(tx), "executeQuery", (_, proceed) => sendThrough(gate, "", proceed));
   return {
     sender: connection,
     detach(): void {
@@ -119,8 +133,8 @@ async function execute(dialect: Dialect, tx: object, statement: AdapterStatement
 /**
  * Returns the `db` for Kysely on PostgreSQL or MySQL. The work gets Kysely's `Transaction`.
  *
- * Kysely hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` does not
- * abort. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ * Kysely hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` aborts
+ * only after `maxIdle`. A call may wait 10 s for a full pool even if its `wait` is shorter.
  *
  * With `pg`, give each connection a listener for `error`. Otherwise the process ends if the server closes a connection
  * that Kysely is using, as it does after `maxIdle`.
@@ -137,8 +151,9 @@ export function fromKysely<Tx>(db: KyselyLike<Tx>): Adapter<Tx> {
   if (dialect === undefined) {
     throw wrongDriver("fromKysely", "PostgresDialect and MysqlDialect");
   }
+  const patches = Patches.of("Kysely", executor.adapter);
   if (startWatching(executor)) {
-    watch(executor);
+    watch(patches, executor);
   }
   return withHooks<Tx>(
     {
@@ -147,6 +162,6 @@ export function fromKysely<Tx>(db: KyselyLike<Tx>): Adapter<Tx> {
       transaction: (work) => db.transaction().execute(work),
       execute: (tx, statement) => execute(dialect, tx as object, statement),
     },
-    { core: executor.adapter, attach: (tx, gate) => attach(tx as object, gate) },
+    { core: executor.adapter, patches, attach: (tx, gate) => attach(patches, tx as object, gate) },
   );
 }

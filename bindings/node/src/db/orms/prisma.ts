@@ -9,6 +9,7 @@ import {
   type Attachment,
   type Gate,
   hasMethods,
+  keepPending,
   openTransaction,
   sendThrough,
   withHooks,
@@ -19,7 +20,7 @@ import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { serverCode } from "../server-error";
 import { sqlOf } from "../statement";
-import { wrap } from "../wrap";
+import { Patches } from "../wrap";
 
 /** A `PrismaClient`, with or without extensions. */
 export interface PrismaLike<Tx> {
@@ -38,13 +39,18 @@ interface Internals {
 interface PrismaTransaction {
   $queryRawUnsafe(sql: string, ...params: string[]): Promise<object[]>;
   $executeRawUnsafe(sql: string, ...params: string[]): Promise<number>;
-  _createPrismaPromise(run: (transaction: { id: string }) => Promise<string>): Promise<string>;
+  _createPrismaPromise(run: (transaction?: { id: string }) => Promise<void>): PromiseLike<void>;
 }
 
+/** Has the id of the transaction whose client has made a request. Prisma's copies of the request keep it. */
+const MADE_IN = Symbol("leasehold.madeIn");
+
 interface PrismaRequest {
+  readonly [MADE_IN]?: unknown;
   readonly action: string;
+  readonly model?: string;
   readonly args: unknown;
-  readonly transaction?: { readonly id: unknown };
+  readonly transaction?: { readonly kind: string; readonly id: unknown };
 }
 
 const LEAST_VERSION = "6.19";
@@ -55,31 +61,62 @@ const DIALECTS = new Map<string, Dialect>([
 /** `wait` and `maxIdle` replace Prisma's limits of 2 s for a connection and 5 s for a transaction. */
 const NO_LIMITS = { maxWait: MAX_TIMER_MILLIS, timeout: MAX_TIMER_MILLIS };
 const WRITING_ACTION = /^(?:create|update|upsert|delete)/;
+const ESCAPE = "Prisma runs the queries of $transaction([...]) on another connection, also in an extension";
 const CANNOT_BE_PREPARED = "1295";
 
 /** By the id of their transaction, which its nested transactions share. */
 const gates = new Map<unknown, Gate>();
 
-/** A request on a model has no SQL yet, so it gets a word that says whether it writes. */
-function sqlOfRequest({ action, args }: PrismaRequest): string {
+/** A request on a model has no SQL yet, so it gets a statement that says whether it writes. */
+function sqlOfRequest({ action, args, model = "" }: PrismaRequest, dialect: Dialect): string {
   if (action.endsWith("Raw")) {
     return sqlOf(Array.isArray(args) ? args[0] : args);
   }
-  return WRITING_ACTION.test(action) ? "UPDATE" : "SELECT";
+  const table = dialect === "postgres" ? `"${model}"` : `\`${model}\``;
+  return WRITING_ACTION.test(action) ? `UPDATE ${table}` : `SELECT * FROM ${table}`;
 }
 
-function watch(client: object): void {
-  wrap(client, "_request", (args, proceed) => {
+/** Returns the id of the interactive transaction that a client belongs to. */
+function transactionOf(client: unknown): string | undefined {
+  let id: string | undefined;
+  const note = (transaction?: { id: string }): Promise<void> => {
+    id = transaction?.id;
+    return Promise.resolve();
+  };
+  // `then` calls the function at once.
+  void (client as PrismaTransaction)._createPrismaPromise(note).then();
+  return id;
+}
+
+/** Prisma runs a request's extensions between these two methods, and they may move it to another transaction. */
+function watch(patches: Patches, client: object, dialect: Dialect): void {
+  patches.wrap(client, "_request", ([given, ...others], proceed, caller) => {
+    const request = given as PrismaRequest;
+    const isBatch = request.transaction?.kind === "batch";
+    const id = isBatch ? transactionOf(caller) : request.transaction?.id;
+    const gate = gates.get(id);
+    if (gate === undefined) {
+      return proceed();
+    }
+    const send = (): unknown => proceed([{ ...request, [MADE_IN]: id }, ...others]);
+    // A request never settles if another of its batch fails to start.
+    return isBatch ? send() : keepPending(gate, send);
+  });
+  patches.wrap(client, "_executeRequest", async (args, proceed) => {
     const request = args[0] as PrismaRequest;
     const id = request.transaction?.id;
-    const sql = sqlOfRequest(request);
-    noticeStatement(client, id, sql);
-    return gates.has(id) ? sendThrough(gates.get(id), sql, proceed) : proceed();
+    const sql = sqlOfRequest(request, dialect);
+    const madeIn = request[MADE_IN] ?? id;
+    noticeStatement(client, id, sql, madeIn === id ? undefined : ESCAPE);
+    return await sendThrough(gates.get(id), sql, proceed);
   });
 }
 
-async function attach(tx: unknown, gate: Gate): Promise<Attachment> {
-  const id = await (tx as PrismaTransaction)._createPrismaPromise((transaction) => Promise.resolve(transaction.id));
+function attach(tx: unknown, gate: Gate): Attachment {
+  const id = transactionOf(tx);
+  if (id === undefined) {
+    throw databaseError("the adapter's work was not given an interactive transaction of Prisma", "pass it that client");
+  }
   gates.set(id, gate);
   return { sender: id, detach: () => gates.delete(id) };
 }
@@ -101,8 +138,8 @@ async function execute(given: unknown, { sql, params, returnsRows }: AdapterStat
  * Returns the `db` for a `PrismaClient`. The work gets the client of an interactive transaction. Prisma's `timeout` of
  * 5 s and `maxWait` of 2 s do not apply: `maxIdle` and `wait` take their place.
  *
- * Prisma hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` does not
- * abort. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ * Prisma hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` aborts
+ * only after `maxIdle`. A call may wait 10 s for a full pool even if its `wait` is shorter.
  *
  * Prisma 6's drivers have two faults that 7.10 does not: the pool does not replace a connection to PostgreSQL that dies
  * in a transaction, and MySQL's `NO_BACKSLASH_ESCAPES` breaks values with quotes.
@@ -125,11 +162,12 @@ export function fromPrisma<Tx>(prisma: PrismaLike<Tx>): Adapter<Tx> {
   if (dialect === undefined) {
     throw wrongDriver("fromPrisma", "the providers postgresql and mysql");
   }
+  const patches = Patches.of("Prisma", core);
   if (startWatching(core)) {
-    watch(core);
+    watch(patches, core, dialect);
   }
   return withHooks<Tx>(
     { dialect, orm: prisma, transaction: (work) => prisma.$transaction(work, NO_LIMITS), execute },
-    { core, attach },
+    { core, patches, attach },
   );
 }

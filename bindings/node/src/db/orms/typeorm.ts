@@ -17,7 +17,7 @@ import { driverPool, wireOf } from "../drivers";
 import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { sqlOf } from "../statement";
-import { wrap } from "../wrap";
+import { Patches } from "../wrap";
 
 /** A `DataSource`. */
 export interface TypeOrmLike<Tx> {
@@ -44,10 +44,10 @@ const DIALECTS = new Map<string, Dialect>([
 const runnerOf = (manager: unknown): QueryRunner => (manager as { queryRunner: QueryRunner }).queryRunner;
 
 /** Every query goes through a runner. */
-function watch(dataSource: object): void {
-  wrap(dataSource, "createQueryRunner", (_, create) => {
+function watch(patches: Patches, dataSource: object): void {
+  patches.wrap(dataSource, "createQueryRunner", (_, create) => {
     const runner = create() as object;
-    wrap(runner, "query", ([sql], proceed) => {
+    patches.wrap(runner, "query", ([sql], proceed) => {
       noticeStatement(dataSource, runner, sqlOf(sql));
       return proceed();
     });
@@ -64,16 +64,18 @@ function refuseOpenSavepoints(runner: QueryRunner): void {
   }
 }
 
-async function attach(dialect: Dialect, runner: QueryRunner, gate: Gate): Promise<Attachment> {
+async function attach(dialect: Dialect, patches: Patches, runner: QueryRunner, gate: Gate): Promise<Attachment> {
   const connection = await runner.connect();
   if (dialect === "mysql" && !hasMethods(connection, "promise")) {
     throw wrongDriver("fromTypeOrm", "the drivers pg and mysql2");
   }
-  wrap(runner, "query", ([sql], proceed) => sendThrough(gate, sqlOf(sql), proceed));
-  wrap(runner, "release", (_, proceed) => sendThrough(gate, "ROLLBACK", proceed));
+  for (const name of ["query", "stream"]) {
+    patches.wrap(runner, name, ([sql], proceed) => sendThrough(gate, sqlOf(sql), proceed));
+  }
+  patches.wrap(runner, "release", (_, proceed) => sendThrough(gate, "ROLLBACK", proceed));
   // Some versions change the depth before they send a statement, so late callers are refused before that.
   for (const name of ["startTransaction", "commitTransaction", "rollbackTransaction"]) {
-    wrap(runner, name, (_, proceed) => sendThrough(gate, "", proceed));
+    patches.wrap(runner, name, (_, proceed) => sendThrough(gate, "", proceed));
   }
   return {
     sender: runner,
@@ -101,8 +103,9 @@ export function fromTypeOrm<Tx>(dataSource: TypeOrmLike<Tx>): Adapter<Tx> {
   if (dialect === undefined) {
     throw wrongDriver("fromTypeOrm", "the types postgres, mysql and mariadb");
   }
+  const patches = Patches.of("TypeORM", dataSource);
   if (startWatching(dataSource)) {
-    watch(dataSource);
+    watch(patches, dataSource);
   }
   return withHooks<Tx>(
     {
@@ -113,7 +116,8 @@ export function fromTypeOrm<Tx>(dataSource: TypeOrmLike<Tx>): Adapter<Tx> {
     },
     {
       core: dataSource,
-      attach: (tx, gate) => attach(dialect, runnerOf(tx), gate),
+      patches,
+      attach: (tx, gate) => attach(dialect, patches, runnerOf(tx), gate),
       hasQueue: () => hasQueue(dataSource.driver),
     },
   );
