@@ -15,7 +15,7 @@ pub(crate) fn get(transaction: Handle) -> Result<Transaction, Lost> {
     TRANSACTIONS.read(transaction, Transaction::clone).ok_or(Lost::new(LostReason::Released))
 }
 
-/// Replies with the handle of a transaction for the lock, job or idempotent call that has this lease.
+/// Replies with the handle of a transaction for the lock, job or idempotent call that has this lease, and with its idle limit.
 pub fn new(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
     let placeholders = db::placeholders(&request.text())?;
@@ -31,7 +31,9 @@ pub fn new(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
         Some(Owner::Call(run)) => Transaction::of_call(run, again, dialect, options),
         None => Transaction::of_lock(&held.names, &held.leases, wait, dialect, options),
     });
-    Ok(Reply::done().number(TRANSACTIONS.add(transaction??)))
+    let transaction = transaction??;
+    let idle_limit = transaction.idle_limit();
+    Ok(Reply::done().number(TRANSACTIONS.add(transaction)).duration(idle_limit))
 }
 
 /// Replies with the handle of a sweep.
@@ -92,9 +94,16 @@ fn describe(step: Step) -> Reply {
     reply.number(number.cast_signed()).text(&result_text)
 }
 
+fn read_failure(request: &mut Request<'_>) -> Failure {
+    Failure::new(request.optional_text(), request.number().try_into().unwrap_or_default(), request.text())
+}
+
 /// Starts a phase, and replies with its first step.
 pub fn start(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let phase = Phase::named(&request.text(), || idempotent::read_value(&mut request))?;
+    let phase = match request.text().as_str() {
+        "diagnose" => Phase::Diagnose(read_failure(&mut request)),
+        name => Phase::named(name, || idempotent::read_value(&mut request))?,
+    };
     get(transaction)?.start(phase).map(describe)
 }
 
@@ -107,11 +116,7 @@ pub fn resume(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
             Ok(db::Reply::Rows((0..count).map(read_row).collect()))
         }
         "changed" => Ok(db::Reply::Changed(request.number().try_into().unwrap_or_default())),
-        _ => Err(Failure::new(
-            request.optional_text(),
-            request.number().try_into().unwrap_or_default(),
-            request.text(),
-        )),
+        _ => Err(read_failure(&mut request)),
     };
     get(transaction)?.resume(result).map(describe)
 }

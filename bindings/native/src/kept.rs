@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex};
 
 use leasehold::bindings::IgnorePoison as _;
-use leasehold::bindings::kept::{self, Answer, BlockId, KeptLocks, TransactionId, Wait};
+use leasehold::bindings::kept::{self, Answer, BlockId, KeptLocks, Review, TransactionId, Wait};
 use leasehold::{Lost, LostReason, Result};
 
 use crate::handles::Table;
@@ -87,10 +87,18 @@ pub fn enter(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
     }
 }
 
-/// Takes a request as `enter` does, and replies with the limit of an acquire that does not enter.
+/// Takes a request as `enter` does. Replies with the limit of an acquire that does not enter, and then with what a block must
+/// do that is waiting in the store: `go_on`, `limit` or `enter_again`.
 pub fn wait_limit(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let kept::Request { around, wait, ttl, .. } = read_request(&mut request);
-    Ok(Reply::done().duration(with(kept, |kept| kept.wait_limit(&around, wait, ttl))?))
+    let block = read_request(&mut request);
+    Ok(with(kept, |kept| {
+        let limit = kept.wait_limit(&block.around, block.wait, block.ttl);
+        Reply::done().duration(limit).text(match kept.review(&block) {
+            Review::GoOn => "go_on",
+            Review::Limit(_) => "limit",
+            Review::EnterAgain => "enter_again",
+        })
+    })?)
 }
 
 /// Takes a block that has got its lease.
@@ -133,9 +141,13 @@ pub fn end(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(leases(with(kept, |kept| kept.end(read_transaction(&mut request)))?))
 }
 
-/// Takes a block, and replies whether it may make only one attempt at its fence.
+/// Takes a block. Replies whether it may make only one attempt at its fence, and with the transactions that have passed that.
 pub fn is_behind_own_fence(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
-    Ok(Reply::done().flag(with(kept, |kept| kept.is_behind_own_fence(read_block(&mut request)))?))
+    let block = read_block(&mut request);
+    Ok(with(kept, |kept| {
+        let reply = Reply::done().flag(kept.is_behind_own_fence(block));
+        reply.list(kept.fenced_in(block), |reply, transaction| reply.number(transaction.0.cast_signed()))
+    })?)
 }
 
 /// Always fails, with the error for a lock of this name whose fence its caller holds on another connection.

@@ -114,8 +114,11 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
     };
     // A block that has taken turns with others adds how long that took, so that a timeout names the whole wait.
-    let earlier = if mode == "CONTINUED" { request.duration() } else { None };
-    let with_whole_wait = move |error| kept::with_whole_wait(error, earlier.unwrap_or_default());
+    // `LIMITED` also says that the limit is the machine's, because the program has set none.
+    let is_default_limit = mode == "LIMITED";
+    let earlier = if is_default_limit || mode == "CONTINUED" { request.duration() } else { None };
+    let with_whole_wait =
+        move |error| kept::with_whole_wait(error, earlier.unwrap_or_default(), is_default_limit);
     let fails_open = request.flag();
     let scope = scope::get(request.number());
     call::start(async move {

@@ -8,9 +8,14 @@ use crate::worker::Handle;
 
 /// Reads a dialect and SQL. Replies with how the SQL begins or ends a transaction (`begin`, `commit`, `rollback`, `other`, or
 /// an empty text if it does neither), and with whether it writes.
-pub fn effects(_: Handle, mut request: Request<'_>) -> Result<Reply> {
+///
+/// With the handle of a transaction, it also reads whether the SQL runs in that. The reply ends with the name of a table that it
+/// writes there after the work has read it on another connection, or with an empty text.
+pub fn effects(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
-    let effects = Effects::of(&request.text(), dialect);
+    let sql = request.text();
+    let effects = Effects::of(&sql, dialect);
+    let table = crate::db::get(transaction).ok().and_then(|work| work.note_statement(&sql, request.flag()));
     let control = match effects.control() {
         Some(Control::Begin) => "begin",
         Some(Control::Commit) => "commit",
@@ -18,7 +23,7 @@ pub fn effects(_: Handle, mut request: Request<'_>) -> Result<Reply> {
         Some(Control::Other) => "other",
         None => "",
     };
-    Ok(Reply::done().text(control).flag(effects.writes()))
+    Ok(Reply::done().text(control).flag(effects.writes()).text(&table.unwrap_or_default()))
 }
 
 /// Reads the number of a savepoint. Replies with the statements that stand in for `BEGIN`, `COMMIT` and `ROLLBACK`.

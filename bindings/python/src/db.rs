@@ -10,6 +10,7 @@ use leasehold::bindings::idempotent::Value;
 use leasehold::{Code, Result};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 
 use crate::call::Call;
 use crate::convert::{ToPython, optional_duration, to_exception};
@@ -31,6 +32,11 @@ pub(crate) fn add_constants(module: &Bound<'_, PyModule>) -> PyResult<()> {
 #[pyfunction]
 pub(crate) fn no_connection(py: Python<'_>, name: &str, waited: f64) -> PyErr {
     to_exception(py, &db::no_connection(name, Duration::try_from_secs_f64(waited).unwrap_or_default()))
+}
+
+fn failure(sqlstate: Option<String>, number: i64, message: &Bound<'_, PyString>) -> Failure {
+    // The text of an exception may contain surrogates.
+    Failure::new(sqlstate, number.try_into().unwrap_or_default(), message.to_string_lossy().into_owned())
 }
 
 impl ToPython for db::Transaction {
@@ -121,15 +127,28 @@ impl Transaction {
         py: Python<'_>,
         sqlstate: Option<String>,
         number: i64,
-        message: &Bound<'_, pyo3::types::PyString>,
+        message: &Bound<'_, PyString>,
     ) -> PyResult<Py<PyAny>> {
-        // The text of an exception may contain surrogates.
-        let failure = Failure::new(
-            sqlstate,
-            number.try_into().unwrap_or_default(),
-            message.to_string_lossy().into_owned(),
-        );
-        self.step(py, |transaction| transaction.resume(Err(failure)))
+        self.step(py, |transaction| transaction.resume(Err(failure(sqlstate, number, message))))
+    }
+
+    /// Takes the failure of the caller's own statement in a joined transaction. Returns a note if the idle limit is the cause.
+    fn diagnose(
+        &self,
+        py: Python<'_>,
+        sqlstate: Option<String>,
+        number: i64,
+        message: &Bound<'_, PyString>,
+    ) -> Option<String> {
+        match self.get(py).ok()?.start(Phase::Diagnose(failure(sqlstate, number, message))) {
+            Ok(Step::Ended(note)) => note,
+            _ => None,
+        }
+    }
+
+    /// Returns a table that a statement of this transaction writes, if the work has read it on another connection.
+    fn note_statement(&self, py: Python<'_>, sql: &Bound<'_, PyString>, is_own: bool) -> Option<String> {
+        self.get(py).ok()?.note_statement(&sql.to_string_lossy(), is_own)
     }
 
     /// The result is the next step.

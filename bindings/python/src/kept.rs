@@ -147,7 +147,9 @@ impl Block {
                     description = Arc::new(description.with_names(names));
                 }
                 let wait = if self.is_try { Wait::Try } else { wait.map_or(Wait::Forever, Wait::Within) };
-                let acquire = Acquire { description, wait, waited, in_scope, fails_open: self.fails_open };
+                let is_default_limit = self.request.wait.is_default();
+                let fails_open = self.fails_open;
+                let acquire = Acquire { description, wait, waited, is_default_limit, in_scope, fails_open };
                 lock.start(py, acquire)?.into_py_any(py)
             }
             Answer::TakeTurns(limit) => {

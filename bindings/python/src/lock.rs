@@ -32,13 +32,15 @@ pub(crate) struct Acquire {
     pub(crate) wait: Wait,
     /// How long the caller has waited already, which a timeout includes.
     pub(crate) waited: Duration,
+    /// Whether the limit is that of a transaction, because the program has set none.
+    pub(crate) is_default_limit: bool,
     pub(crate) in_scope: bool,
     pub(crate) fails_open: bool,
 }
 
 impl Lock {
     pub(crate) fn start(&self, py: Python<'_>, acquire: Acquire) -> PyResult<Call> {
-        let Acquire { description, wait, waited: earlier, in_scope, fails_open } = acquire;
+        let Acquire { description, wait, waited: earlier, is_default_limit, in_scope, fails_open } = acquire;
         if fails_open && description.kind() == Kind::All {
             return Err(PyValueError::new_err("a multi-lock cannot fail open"));
         }
@@ -47,7 +49,7 @@ impl Lock {
             Some(scope) if in_scope => Some((scope.get().label.clone(), scope.get().identity(py))),
             Some(_) | None => None,
         };
-        let with_whole_wait = move |error| kept::with_whole_wait(error, earlier);
+        let with_whole_wait = move |error| kept::with_whole_wait(error, earlier, is_default_limit);
         Ok(Call::new(async move {
             let client = connection.client().await?;
             let scope = scope.as_ref().map(|(label, scope)| scope.get_or_init(|| client.scope(label)));
@@ -71,6 +73,7 @@ impl Lock {
             description: self.description.clone(),
             wait: self.wait.map_or(Wait::Forever, Wait::Within),
             waited: Duration::ZERO,
+            is_default_limit: false,
             in_scope: true,
             fails_open: false,
         }
@@ -126,9 +129,14 @@ impl Lock {
         self.wait.map(|wait| wait.as_secs_f64())
     }
 
-    #[pyo3(signature = (wait=None))]
-    fn acquire(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
-        let mut acquire = self.plain_acquire();
+    #[pyo3(signature = (wait=None, is_default_limit=false))]
+    fn acquire(
+        &self,
+        py: Python<'_>,
+        wait: Option<&Bound<'_, PyAny>>,
+        is_default_limit: bool,
+    ) -> PyResult<Call> {
+        let mut acquire = Acquire { is_default_limit, ..self.plain_acquire() };
         if let Some(wait) = optional_duration(wait)? {
             acquire.wait = Wait::Within(wait);
         }

@@ -27,7 +27,7 @@ pub enum Error {
     #[error("{0}")]
     Busy(Box<Busy>),
     /// The lock was still unavailable when the wait timed out.
-    #[error("still busy after {waited:.1?}: {busy}")]
+    #[error("still busy after {waited:.1?}: {busy}{}", .busy.timeout_remedy())]
     TimedOut {
         /// How long the caller waited.
         waited: Duration,

@@ -1,7 +1,7 @@
 //! Properties of the reader of the application's SQL that hold for any input. A violation panics. The fuzzer and the test
 //! below call this.
 
-use crate::work::{Dialect, Effects};
+use crate::work::{Dialect, Effects, ReadsElsewhere};
 
 /// Checks that the answers about a text agree, and that neither its case nor what stands before it changes them.
 pub fn statements(input: &[u8]) {
@@ -13,6 +13,10 @@ pub fn statements(input: &[u8]) {
             assert!(!effects.only_reads() && !effects.leaves_nothing());
         }
         assert_eq!(Effects::of(&format!("/* ' */ ; -- COMMIT\n{sql}"), dialect), effects);
+        let mut reads = ReadsElsewhere::default();
+        reads.note(&sql, dialect);
+        assert_eq!(reads.written_by("SELECT 1 FROM account", dialect), None);
+        assert_eq!(reads.written_by(&format!("/* ' */ ; {sql}"), dialect), reads.written_by(&sql, dialect));
         // The tag of a dollar quote has a case, and so has MariaDB's `/*M!`.
         if dialect == Dialect::Sqlite {
             assert_eq!(Effects::of(&sql.to_ascii_uppercase(), dialect), effects);

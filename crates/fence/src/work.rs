@@ -9,6 +9,7 @@
 mod effects;
 mod lookup;
 mod sweep;
+mod tables;
 
 mod transaction;
 
@@ -20,6 +21,7 @@ mod fence;
 mod limits;
 
 mod fate;
+mod schema;
 mod sqlite_file;
 
 mod session;
@@ -36,8 +38,10 @@ pub use self::effects::{Control, Effects, InnerTransaction, SavepointUse};
 pub use self::failure::Stop;
 pub use self::fence::Fence;
 pub use self::limits::{Limits, restore_limits};
-pub use self::lookup::RowAccess;
+pub use self::lookup::{OwnTable, RowAccess, probe};
 pub use self::plan::{Holder, Plan};
+pub use self::schema::Schema;
 pub use self::sql::{POSTGRES_PROCESS, Placeholders, blockers, done_table, fence_table, show_token};
 pub use self::sweep::sweep;
+pub use self::tables::ReadsElsewhere;
 pub use self::transaction::{Closed, Opened, Transaction};

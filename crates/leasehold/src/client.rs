@@ -41,6 +41,7 @@ use crate::engine::shared::paths::Paths;
 use crate::engine::shared::waiter::Waiter;
 use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, thread};
+use crate::mistakes::tenants::Tenants;
 use crate::mistakes::{Mistake, Situation, Warned};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
@@ -105,6 +106,7 @@ pub(crate) struct Client {
     pub(crate) has_kept_lease: AtomicBool,
     /// The mistakes that get one warning for each client.
     pub(crate) warned: Warned<1>,
+    pub(crate) tenants: Tenants,
     process: Process,
 }
 
@@ -131,6 +133,7 @@ impl Client {
             schedulers: Schedulers::default(),
             has_kept_lease: AtomicBool::new(false),
             warned: Warned::new(),
+            tenants: Tenants::default(),
             process: Process::this(),
         })
     }

@@ -20,6 +20,8 @@ pub(crate) mod guard;
 
 mod holder;
 
+mod tenant;
+
 pub use leasehold_fence::work::{
     Database, Dialect, Failure, Reply, Statement, StatementKind, done_table, fence_table,
 };

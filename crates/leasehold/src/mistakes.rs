@@ -5,6 +5,7 @@
 mod catalogue;
 pub mod keys;
 mod strict;
+pub(crate) mod tenants;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -104,9 +105,10 @@ impl Mistake {
 
     /// Returns the message of the warning and of the error.
     pub(crate) fn text(self, details: &[(&str, &str)]) -> String {
-        let template = self.template();
-        let prefix = if template.contains("{at}") { String::new() } else { render("[{at}: ]", details) };
-        format!("{prefix}{} ({})", render(template, details), self.code())
+        let text = render(self.template(), details);
+        let line = details.iter().find(|(name, line)| *name == "at" && !text.contains(line));
+        let prefix = line.map(|(_, line)| format!("{line}: ")).unwrap_or_default();
+        format!("{prefix}{text} ({})", self.code())
     }
 }
 

@@ -59,6 +59,8 @@ pub struct Busy {
     pub closed: Option<Cooldown>,
     /// Whether the lease was granted, but another caller's open transaction has blocked the work in the user's database.
     pub is_open_transaction: bool,
+    /// Whether the program has set no wait, and so had the limit of two TTLs that applies inside a transaction.
+    pub is_default_limit: bool,
 }
 
 impl Busy {
@@ -74,10 +76,19 @@ impl Busy {
         }
     }
 
+    /// Returns what the message of a timeout adds. A traceback does not show the [advice](Self::help).
+    pub(super) fn timeout_remedy(&self) -> &'static str {
+        if self.is_default_limit {
+            "; inside a transaction, a wait ends after two TTLs by default, so set `wait` to wait longer"
+        } else {
+            ""
+        }
+    }
+
     /// Creates the details for a lock whose holder could not be looked up.
     #[must_use]
     pub fn unknown(name: LockName, ahead: Option<u32>) -> Self {
-        Self { name, holder: None, ahead, closed: None, is_open_transaction: false }
+        Self { name, holder: None, ahead, closed: None, is_open_transaction: false, is_default_limit: false }
     }
 }
 

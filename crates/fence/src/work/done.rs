@@ -8,6 +8,7 @@ use leasehold_core::fault;
 use super::database::{Database, Dialect};
 use super::fate::{Fate, Writer, writer_of_row};
 use super::limits::{Limits, MYSQL_HAS_OWN_WAIT};
+use super::schema::{MYSQL_DATABASE, POSTGRES_SCHEMA, Schema};
 use super::session::{Cells, Outcome, Session};
 
 const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
@@ -38,7 +39,7 @@ ON CONFLICT (name, slot) DO UPDATE SET run = EXCLUDED.run, result = NULL, expire
 const POSTGRES_STORE: &str = "\
 SELECT {text}, {text}, '', NULL, 0 WHERE txid_status({number}) <> 'aborted' \
 ON CONFLICT (name, slot) DO UPDATE SET result = {text}, expires_ms = {now} + {number} WHERE leasehold_done.run = {text} \
-RETURNING CAST(result IS NOT NULL AS text), txid_status({number})";
+RETURNING CAST(result IS NOT NULL AS text), txid_status({number}), CAST(current_schema() AS text) AS selected";
 
 /// Identifies the row of some work. Both texts are ASCII, of at most 200 bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +63,8 @@ pub struct Row {
     pub result: String,
     /// The time until it expires.
     pub left: Duration,
+    /// The schema from which a read without a claim has found the row, on PostgreSQL.
+    pub schema: Option<Schema>,
 }
 
 /// The result must not reach a log.
@@ -95,6 +98,8 @@ pub(super) struct Claimed {
     pub(super) writer: Option<Writer>,
     /// Whether a session of MySQL is known to wait for locks as long as it would without our limits.
     pub(super) has_own_wait: bool,
+    /// SQLite has none.
+    pub(super) schema: Option<Schema>,
 }
 
 /// What a claim has found.
@@ -134,6 +139,10 @@ pub(super) struct Stored {
     /// What had become of the claim.
     pub(super) fate: Fate,
     pub(super) writer: Writer,
+    /// False if the statement has reached a table without the claim's row.
+    pub(super) has_result: bool,
+    /// The name of the current schema.
+    pub(super) schema: Option<String>,
 }
 
 impl RowKey {
@@ -155,15 +164,20 @@ impl RowKey {
         let count = session.change(&claim, &[&self.name, &self.slot, run, &self.keep_ms()]).await?;
         if fault!("db_trusts_row_count") && count == 1 {
             let writer = self.take(session, claimant, limits).await?;
-            return Ok(Claimed { found: Found::Own, writer, has_own_wait: false });
+            return Ok(Claimed { found: Found::Own, writer, has_own_wait: false, schema: None });
         }
-        let own_wait = if session.dialect() == Dialect::MySql { MYSQL_HAS_OWN_WAIT } else { "'0'" };
+        let (own_wait, database) = match session.dialect() {
+            Dialect::MySql => (MYSQL_HAS_OWN_WAIT, MYSQL_DATABASE),
+            Dialect::Postgres | Dialect::Sqlite => ("'0'", "''"),
+        };
+        let lock = read_lock(session.dialect());
         let read =
-            format!("SELECT {COLUMNS}, {own_wait} AS own_wait {FROM_ROW}{}", read_lock(session.dialect()));
+            format!("SELECT {COLUMNS}, {own_wait} AS own_wait, {database} AS selected {FROM_ROW}{lock}");
         let mut cells = session.rows(&read, &[&self.name, &self.slot]).await?.pop().unwrap_or_default();
+        let schema = cells.pop().flatten().filter(|name| !name.is_empty()).map(Schema::of_mysql);
         let has_own_wait = cells.pop().flatten().as_deref() == Some("1");
         let found = Record::of_cells(cells).map_or(Found::Free, |record| self.meaning(record, run));
-        Ok(Claimed { found, writer: None, has_own_wait })
+        Ok(Claimed { found, writer: None, has_own_wait, schema })
     }
 
     async fn claim_on_postgres<D: Database>(
@@ -178,8 +192,10 @@ impl RowKey {
             "{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_CLEAR} {POSTGRES_LOCK} RETURNING {writer} AS writer"
         );
         let params = [&self.name, &self.slot, run, &self.keep_ms()];
-        let claimed = limits.upsert(session, &claim, &params, POSTGRES_FOUND).await?;
-        let copy = claimed.value.unwrap_or_default();
+        let claimed = limits.upsert(session, &claim, &params, &[POSTGRES_FOUND, POSTGRES_SCHEMA]).await?;
+        let mut values = claimed.values.into_iter();
+        let copy = values.next().flatten().unwrap_or_default();
+        let schema = values.next().flatten().as_deref().and_then(Schema::parse);
         let mut fields = copy.splitn(3, ' ');
         let found = match (fields.next(), fields.next()) {
             (Some(its_run), Some(left_ms)) => {
@@ -188,13 +204,15 @@ impl RowKey {
             _ if claimed.writer.is_some() => Found::Own,
             _ => Found::Free,
         };
-        Ok(Claimed { found, writer: claimed.writer, has_own_wait: false })
+        Ok(Claimed { found, writer: claimed.writer, has_own_wait: false, schema })
     }
 
     fn meaning(&self, record: Record, own: &str) -> Found {
         let Record { run, result, left } = record;
         match (result, left) {
-            (Some(result), Some(left)) => Found::Finished(Row { slot: self.slot.clone(), run, result, left }),
+            (Some(result), Some(left)) => {
+                Found::Finished(Row { slot: self.slot.clone(), run, result, left, schema: None })
+            }
             (None, _) if run == own => Found::Own,
             (None, Some(_)) => Found::Unfinished,
             (_, None) => Found::Free,
@@ -203,8 +221,8 @@ impl RowKey {
 
     /// Reads the row on MySQL or SQLite.
     pub(super) async fn read<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<Option<Record>, D> {
-        let lock = read_lock(session.dialect());
-        self.select(session, lock).await
+        let read = format!("SELECT {COLUMNS} {FROM_ROW}{}", read_lock(session.dialect()));
+        Ok(session.rows(&read, &[&self.name, &self.slot]).await?.pop().and_then(Record::of_cells))
     }
 
     /// Returns the row if its work has finished and it has not expired. `lock` is the query's locking clause.
@@ -213,20 +231,14 @@ impl RowKey {
         session: &mut Session<'_, D>,
         lock: &str,
     ) -> Outcome<Option<Row>, D> {
-        let Some(Record { run, result: Some(result), left: Some(left) }) = self.select(session, lock).await?
-        else {
+        let schema = if session.dialect() == Dialect::Postgres { POSTGRES_SCHEMA } else { "''" };
+        let read = format!("SELECT {COLUMNS}, {schema} AS selected {FROM_ROW}{lock}");
+        let mut cells = session.rows(&read, &[&self.name, &self.slot]).await?.pop().unwrap_or_default();
+        let schema = cells.pop().flatten().as_deref().and_then(Schema::parse);
+        let Some(Record { run, result: Some(result), left: Some(left) }) = Record::of_cells(cells) else {
             return Ok(None);
         };
-        Ok(Some(Row { slot: self.slot.clone(), run, result, left }))
-    }
-
-    async fn select<D: Database>(
-        &self,
-        session: &mut Session<'_, D>,
-        lock: &str,
-    ) -> Outcome<Option<Record>, D> {
-        let read = format!("SELECT {COLUMNS} {FROM_ROW}{lock}");
-        Ok(session.rows(&read, &[&self.name, &self.slot]).await?.pop().and_then(Record::of_cells))
+        Ok(Some(Row { slot: self.slot.clone(), run, result, left, schema }))
     }
 
     /// Makes a claimed row that of the claimant.
@@ -245,7 +257,7 @@ impl RowKey {
         let take =
             format!("{INSERT} SELECT {CLAIMED} FROM limits {POSTGRES_TAKE} RETURNING {writer} AS writer");
         let params = [&self.name, &self.slot, run, &self.keep_ms()];
-        Ok(limits.upsert(session, &take, &params, "CAST(NULL AS text)").await?.writer)
+        Ok(limits.upsert(session, &take, &params, &[]).await?.writer)
     }
 
     /// Stores a JSON document on MySQL or SQLite, and returns whether the row still is that of `run`.
@@ -273,14 +285,13 @@ impl RowKey {
         let writer = writer_of_row(is_joined);
         let cells =
             session.rows(&format!("{INSERT} {POSTGRES_STORE}, {writer} AS writer"), &params).await?.pop();
-        let Ok([Some(has_result), status, Some(writer)]) = <[_; 3]>::try_from(cells.unwrap_or_default())
+        let Ok([Some(has_result), status, schema, Some(writer)]) =
+            <[_; 4]>::try_from(cells.unwrap_or_default())
         else {
             return Ok(None);
         };
-        if has_result != "true" {
-            return Ok(None);
-        }
-        Ok(Some(Stored { fate: Fate::of_status(status.as_deref()), writer: Writer(writer) }))
+        let fate = Fate::of_status(status.as_deref());
+        Ok(Some(Stored { fate, writer: Writer(writer), has_result: has_result == "true", schema }))
     }
 
     fn keep_ms(&self) -> String {

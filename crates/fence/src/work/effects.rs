@@ -247,12 +247,7 @@ fn first_option<'a>(rest: &mut impl Iterator<Item = Token<'a>>) -> Option<Token<
 
 /// The name ends the statement, and may follow the word `SAVEPOINT`.
 fn savepoint_name<'a>(rest: impl Iterator<Item = Token<'a>>) -> String {
-    match rest.last() {
-        Some(Token::Word(name) | Token::Quoted(name)) => {
-            name.trim_matches(['"', '`', '\'', '[', ']']).to_lowercase()
-        }
-        _ => String::new(),
-    }
+    rest.last().and_then(Token::name).unwrap_or_default()
 }
 
 /// Tells `COPY orders (id) FROM ..` from `COPY orders TO ..` and `COPY (SELECT .. FROM ..) TO ..`.

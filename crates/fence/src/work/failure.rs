@@ -52,6 +52,8 @@ pub(super) enum Cause {
     Blocked,
     /// The server has ended the session, because its transaction was idle.
     Idle,
+    /// The connection is closed. Most drivers say no more than that after the server has ended an idle session.
+    Closed,
     MissingSavepoint,
     /// The statement needs an open transaction, and there is none.
     NoTransaction,
@@ -61,8 +63,10 @@ pub(super) enum Cause {
 impl Cause {
     pub(super) fn of(failure: &Failure, dialect: Dialect) -> Self {
         let says = |text| failure.message.contains(text);
+        let sqlstate = failure.sqlstate.as_deref().unwrap_or_default();
         match dialect {
-            Dialect::Postgres => match failure.sqlstate.as_deref().unwrap_or_default() {
+            Dialect::Postgres | Dialect::MySql if sqlstate.starts_with("08") => Self::Closed,
+            Dialect::Postgres => match sqlstate {
                 "42P01" => Self::MissingTable,
                 "42501" => Self::Denied,
                 "25006" => Self::ReadOnly,
@@ -70,6 +74,7 @@ impl Cause {
                 "40001" | "40P01" => Self::Conflict,
                 "55P03" => Self::Blocked,
                 "25P03" => Self::Idle,
+                "" => Self::Closed,
                 "3B001" => Self::MissingSavepoint,
                 "25P01" => Self::NoTransaction,
                 _ => Self::Other,
@@ -82,6 +87,8 @@ impl Cause {
                 1020 | 1213 => Self::Conflict,
                 1205 => Self::Blocked,
                 4031 => Self::Idle,
+                // The client's own errors have these numbers, or none.
+                0 | 2006 | 2013 | 2055 => Self::Closed,
                 1305 => Self::MissingSavepoint,
                 _ => Self::Other,
             },
@@ -92,6 +99,11 @@ impl Cause {
             Dialect::Sqlite if says("no transaction is active") => Self::NoTransaction,
             Dialect::Sqlite => Self::Other,
         }
+    }
+
+    /// Returns whether the server has merely refused a statement, so that the connection still works.
+    pub(super) fn is_refusal(self) -> bool {
+        !matches!(self, Self::Idle | Self::Closed | Self::Other)
     }
 
     /// Returns Leasehold's error for a statement that has failed in this way, if the user can remove the cause.
@@ -125,6 +137,7 @@ impl Cause {
             Self::Conflict
             | Self::Blocked
             | Self::Idle
+            | Self::Closed
             | Self::MissingSavepoint
             | Self::NoTransaction
             | Self::Other => {

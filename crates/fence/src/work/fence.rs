@@ -36,8 +36,7 @@ impl Fence {
                 let record =
                     postgres::SHOW_TOKEN.replace("VALUES ($1, $2)", "SELECT {text}, {number} FROM limits");
                 let record = format!("{record} RETURNING {WRITER} AS writer");
-                writer =
-                    limits.upsert(session, &record, &[resource, &token], "CAST(NULL AS text)").await?.writer;
+                writer = limits.upsert(session, &record, &[resource, &token], &[]).await?.writer;
                 writer.is_some()
             }
             Dialect::Sqlite => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::database::{Database, Dialect};
 use super::fate::Writer;
-use super::session::{Outcome, Session};
+use super::session::{Cells, Outcome, Session};
 
 /// The most that both servers accept: 2^31 milliseconds, in whole days.
 const MAX_LIMIT: Duration = Duration::from_secs(24 * 24 * 3600);
@@ -25,8 +25,9 @@ const MYSQL_SAVE: &str = "\
 SET @leasehold_wait = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED), \
 @leasehold_idle = CAST(COALESCE(@leasehold_idle, @@SESSION.wait_timeout) AS UNSIGNED)";
 /// Is 1 if the session's own wait was within our limit, as it is by default. That leaves nothing for [`restore_wait`] to do.
-pub(super) const MYSQL_HAS_OWN_WAIT: &str =
-    "CAST(@leasehold_wait = @@SESSION.innodb_lock_wait_timeout AS CHAR)";
+///
+/// The variable is the session's without the prefix `SESSION.`, which Druid's `wall` filter rejects inside a query's expression.
+pub(super) const MYSQL_HAS_OWN_WAIT: &str = "CAST(@leasehold_wait = @@innodb_lock_wait_timeout AS CHAR)";
 const MYSQL_RESTORE_WAIT: &str = "\
 SESSION innodb_lock_wait_timeout = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED)";
 const MYSQL_RESTORE_IDLE: &str = "\
@@ -46,12 +47,18 @@ pub struct Limits {
 pub(super) struct Upserted {
     /// It is set if a row was inserted or updated.
     pub(super) writer: Option<Writer>,
-    /// The value of the expression that was asked for.
-    pub(super) value: Option<String>,
+    /// The values of the expressions that were asked for.
+    pub(super) values: Cells,
 }
 
 impl Limits {
-    /// Runs an upsert on PostgreSQL under both limits, and then evaluates the expression `value`, all in one statement.
+    /// Returns the idle limit that the server is given, if it can have one.
+    #[must_use]
+    pub fn idle_limit(self, dialect: Dialect) -> Option<Duration> {
+        if dialect == Dialect::Sqlite { None } else { Some(self.max_idle.clamp(MIN_LIMIT, MAX_LIMIT)) }
+    }
+
+    /// Runs an upsert on PostgreSQL under both limits, and then evaluates the expressions `values`, all in one statement.
     ///
     /// The upsert must select `FROM limits`, so that those are set before it waits, and return its [`Writer`] as `writer`.
     /// The aggregate makes it end before the user's own `lock_timeout` is restored.
@@ -60,11 +67,12 @@ impl Limits {
         session: &mut Session<'_, D>,
         upsert: &str,
         params: &[&str],
-        value: &str,
+        values: &[&str],
     ) -> Outcome<Upserted, D> {
+        let columns = [&["writer"], values].concat().join(", ");
         let sql = format!(
             "WITH limits AS ({POSTGRES_SET}), upserted AS ({upsert}) \
-             SELECT writer, {value}, set_config('lock_timeout', wait, true) \
+             SELECT {columns}, set_config('lock_timeout', wait, true) \
              FROM limits, (SELECT max(writer) AS writer FROM upserted) AS finished"
         );
         let wait = millis(self.wait).to_string();
@@ -72,7 +80,7 @@ impl Limits {
         let params = [&[wait.as_str(), idle.as_str()], params].concat();
         let mut cells = session.rows(&sql, &params).await?.into_iter().flatten();
         let writer = cells.next().flatten().map(Writer);
-        Ok(Upserted { writer, value: cells.next().flatten() })
+        Ok(Upserted { writer, values: cells.take(values.len()).collect() })
     }
 
     /// Applies both limits to a session of MySQL.

@@ -1,4 +1,4 @@
-//! Reads or expires the row of an idempotent call without claiming it.
+//! Reads or expires the row of an idempotent call without claiming it, and tests that a table can be read.
 
 use super::database::{Database, Dialect, StatementKind};
 use super::done::{Row, RowKey};
@@ -100,7 +100,30 @@ impl RowAccess {
     }
 }
 
+/// One of the two tables that `db` needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OwnTable {
+    /// `leasehold_done`.
+    Done,
+    /// `leasehold_fence`.
+    Fence,
+}
+
+/// Looks up a key that no row has, for a health check. It begins no transaction.
+///
+/// # Errors
+///
+/// The error that work would get if the table is missing, or if the user may not read it.
+pub async fn probe<D: Database>(database: &mut D, table: OwnTable) -> Result<(), Stop<D::Error>> {
+    let query = match table {
+        OwnTable::Done => "SELECT CAST(run AS {TEXT}) FROM leasehold_done WHERE name = ''",
+        OwnTable::Fence => "SELECT CAST(token AS {TEXT}) FROM leasehold_fence WHERE resource = ''",
+    };
+    let session = &mut Session { placeholders: Placeholders::native(database.dialect()), database };
+    session.rows(query, &[]).await.map(drop).map_err(Fault::into_stop)
+}
+
 /// Returns whether the server has merely refused a statement, so that the connection still works.
 fn is_harmless<E>(fault: &Fault<E>) -> bool {
-    !matches!(fault.cause(), Some(Cause::Other | Cause::Idle))
+    fault.cause().is_none_or(Cause::is_refusal)
 }

@@ -7,6 +7,7 @@ use leasehold_core::{BootTime, Error, LockName, Lost};
 use super::done::{Row, RowKey, Verdict};
 use super::fence::Fence;
 use super::limits::Limits;
+use super::schema::Schema;
 use super::sql::Placeholders;
 
 /// What a transaction must protect.
@@ -41,6 +42,16 @@ pub trait Holder: Sync {
 
     /// Fails if a lease is lost that a lock inside the work has handed over, to last until the commit.
     fn check_kept(&self) -> Result<(), Lost> {
+        Ok(())
+    }
+
+    /// Is told the schema from which the row was claimed. An error stops the work before it begins.
+    fn check_schema(&self, _schema: &Schema) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Is told that the work has selected another schema than that of its claim. An error rolls the work back.
+    fn check_schema_change(&self, _first: &str, _second: &str) -> Result<(), Error> {
         Ok(())
     }
 

@@ -21,9 +21,15 @@ impl Token<'_> {
         let Token::Word(word) = self else { return false };
         keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word))
     }
+
+    /// Returns the name that the token may be, in lower case and without quotes.
+    pub(super) fn name(self) -> Option<String> {
+        let (Token::Word(name) | Token::Quoted(name)) = self else { return None };
+        Some(name.trim_matches(['"', '`', '\'', '[', ']']).to_lowercase())
+    }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Tokens<'a> {
     rest: &'a str,
     dialect: Dialect,

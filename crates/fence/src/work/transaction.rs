@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Busy, Error, Lost, fault};
 
-use super::database::{Database, Dialect, StatementKind};
+use super::database::{Database, Dialect, Failure, StatementKind};
 use super::done::{Claimant, Claimed, Found, Row, Verdict};
 use super::failure::{Cause, Fault, Stop, unusable};
 use super::fate::{self, Fate, Writer};
 use super::limits::{self, Limits};
 use super::plan::{Holder, Plan};
+use super::schema::{self, MYSQL_DATABASE};
 use super::session::{Outcome, Session};
 use super::sqlite_file;
 
@@ -34,6 +35,8 @@ pub struct Closed {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Transaction {
     plan: Plan,
+    /// Whether the caller's transaction is known to have read nothing.
+    is_fresh: bool,
     /// Whether there may be something to roll back.
     is_begun: bool,
     /// Whether the session may have our limits.
@@ -42,6 +45,8 @@ pub struct Transaction {
     has_own_wait: bool,
     /// Whether a statement has failed that leaves the connection in an unknown state.
     is_damaged: bool,
+    /// Whether the idle limit has ended the transaction, as far as anyone can tell.
+    was_idle: bool,
     /// Whether an earlier run has left its row without a result.
     repeats_part: bool,
     /// Whether the work has ended its transaction in a way that may have committed something, such as a rollback after which
@@ -51,8 +56,10 @@ pub struct Transaction {
     fate: Option<Fate>,
     /// Who has last written one of our rows, on PostgreSQL.
     writer: Option<Writer>,
-    /// A time shortly before the work began.
-    opened_at: Option<BootTime>,
+    /// The schema from which the row was claimed.
+    schema: Option<String>,
+    /// A time shortly before one of our statements. The transaction has not been idle for longer than since then.
+    active_at: Option<BootTime>,
     /// The run whose row must exist for the work to count as done.
     done_by: Option<String>,
 }
@@ -66,15 +73,18 @@ impl Transaction {
     pub fn new(plan: Plan) -> Self {
         Self {
             plan,
+            is_fresh: false,
             is_begun: false,
             is_limited: false,
             has_own_wait: false,
             is_damaged: false,
+            was_idle: false,
             repeats_part: false,
             may_have_committed: false,
             fate: None,
             writer: None,
-            opened_at: None,
+            schema: None,
+            active_at: None,
             done_by: None,
         }
     }
@@ -103,6 +113,19 @@ impl Transaction {
     #[must_use]
     pub fn repeats_part(&self) -> bool {
         self.repeats_part
+    }
+
+    /// Returns whether the idle limit has probably ended the transaction.
+    #[must_use]
+    pub fn was_idle(&self) -> bool {
+        self.was_idle
+    }
+
+    /// Notes that the joined transaction has read nothing so far, so that [`open`](Self::open) need not check MySQL's snapshot.
+    ///
+    /// That check is a read, and would itself start the snapshot. A lock inside the work would then see old data.
+    pub fn note_fresh(&mut self) {
+        self.is_fresh = true;
     }
 
     /// Begins, claims the row and passes the fences. A transaction of its own is retried after a conflict.
@@ -146,7 +169,7 @@ impl Transaction {
     ) -> Outcome<Opened, D> {
         self.begin(session).await?;
         // The server counts from its last reply, so this must not be later than that.
-        self.opened_at = Some(holder.now());
+        self.active_at = Some(holder.now());
         match session.dialect() {
             // Its upserts set the limits themselves.
             Dialect::Postgres => {}
@@ -184,7 +207,12 @@ impl Transaction {
         let Some(key) = &mut self.plan.row else { return Ok(None) };
         let claimant = Claimant { run: &self.plan.run, is_joined: self.plan.is_joined };
         loop {
-            let Claimed { found, writer, has_own_wait } = key.claim(session, claimant, limits).await?;
+            let Claimed { found, writer, has_own_wait, schema } =
+                key.claim(session, claimant, limits).await?;
+            if let Some(schema) = schema {
+                holder.check_schema(&schema)?;
+                self.schema = Some(schema.name);
+            }
             self.has_own_wait = has_own_wait;
             self.writer = writer;
             self.repeats_part = matches!(found, Found::Unfinished);
@@ -208,7 +236,7 @@ impl Transaction {
     }
 
     async fn check_snapshot<D: Database>(&self, session: &mut Session<'_, D>) -> Outcome<(), D> {
-        if self.plan.is_joined && session.dialect() == Dialect::MySql {
+        if self.plan.is_joined && !self.is_fresh && session.dialect() == Dialect::MySql {
             // The first plain read starts the snapshot, so every wait must be over by then.
             for fence in &self.plan.fences {
                 fence.lock_row(session).await?;
@@ -248,23 +276,22 @@ impl Transaction {
         holder: &impl Holder,
         result: &str,
     ) -> Result<Closed, Stop<D::Error>> {
+        if self.was_idle {
+            return Err(Stop::Refused(self.idle_error()));
+        }
         let session = &mut Session { database, placeholders: self.plan.placeholders };
         let closed = match self.prepare(session, holder, result).await {
             Ok(closed) => closed,
             Err(fault) => {
                 self.undo(session).await;
-                let was_idle = match fault.cause() {
-                    Some(Cause::Idle) => true,
-                    Some(Cause::Other) => self.may_have_been_idle(session, holder),
-                    _ => false,
-                };
-                if !was_idle {
+                if !self.note_failure(fault.cause(), session.dialect(), holder) {
                     return Err(fault.into_stop());
                 }
                 // A process that was frozen has lost its lease too, and may simply try again.
                 return Err(Stop::Refused(holder.check().map_or_else(Error::from, |()| self.idle_error())));
             }
         };
+        self.active_at = Some(holder.now());
         if let Err(fault) = self.commit(session).await {
             self.roll_back(session).await;
             return Err(fault.into_stop());
@@ -281,7 +308,7 @@ impl Transaction {
     ) -> Outcome<Closed, D> {
         self.check(holder)?;
         holder.check_kept()?;
-        let was_split = self.store(session, result).await? == Fate::Committed;
+        let was_split = self.store(session, holder, result).await? == Fate::Committed;
         // The commit has unlocked the fences, which may have let a newer holder in.
         if was_split && !fault!("db_without_closing_fence") {
             self.pass_fences(session, self.plan.limits).await?;
@@ -294,11 +321,26 @@ impl Transaction {
     /// Stores the result, if there is a row. Fails if the transaction is aborted, or was rolled back.
     ///
     /// Work that has committed by itself still gets its result stored, because a retry would repeat it otherwise.
-    async fn store<D: Database>(&mut self, session: &mut Session<'_, D>, result: &str) -> Outcome<Fate, D> {
+    async fn store<D: Database>(
+        &mut self,
+        session: &mut Session<'_, D>,
+        holder: &impl Holder,
+        result: &str,
+    ) -> Outcome<Fate, D> {
         if let (Some(key), Some(writer)) = (&self.plan.row, &self.writer) {
             let claimant = Claimant { run: &self.plan.run, is_joined: self.plan.is_joined };
             let stored = key.store_on_postgres(session, claimant, result, writer).await?;
             let Some(stored) = stored else { return Err(rolled_back()) };
+            let change = self.schema_change(stored.schema.as_deref());
+            if !stored.has_result {
+                return Err(missing_row(change));
+            }
+            // Refusing work of which a part has committed would repeat that part.
+            if let Some((first, second)) = change
+                && stored.fate == Fate::Open
+            {
+                holder.check_schema_change(first, second)?;
+            }
             self.fate = Some(stored.fate);
             self.writer = Some(stored.writer);
             return Ok(stored.fate);
@@ -310,9 +352,24 @@ impl Transaction {
         if let Some(key) = &self.plan.row
             && !key.store(session, &self.plan.run, result).await?
         {
-            return Err(rolled_back());
+            let mut database = None;
+            if session.dialect() == Dialect::MySql {
+                database = session.value(&format!("SELECT {MYSQL_DATABASE}"), &[]).await?;
+            }
+            return Err(missing_row(self.schema_change(database.as_deref())));
         }
         Ok(fate)
+    }
+
+    /// Returns the schema of the claim and the `current` one, if they differ.
+    fn schema_change<'a>(&'a self, current: Option<&'a str>) -> Option<(&'a str, &'a str)> {
+        self.schema.as_deref().zip(current).filter(|(first, second)| first != second)
+    }
+
+    /// Returns whether the work has committed a part by itself, which a rollback would make a retry repeat.
+    pub async fn has_committed<D: Database>(&mut self, database: &mut D) -> bool {
+        let session = &mut Session { database, placeholders: self.plan.placeholders };
+        !self.was_idle && matches!(self.learn_fate(session).await, Ok(Fate::Committed))
     }
 
     /// Finds out what the work has done to its transaction. It asks only once, because that uses up the savepoint.
@@ -344,12 +401,34 @@ impl Transaction {
     /// Undoes work that has failed. Returns what its caller must know: that a part of it has committed by itself, or that
     /// the server has probably ended the transaction because it was idle.
     pub async fn abort<D: Database>(&mut self, database: &mut D, holder: &impl Holder) -> Option<Error> {
+        if self.was_idle {
+            return Some(self.idle_error());
+        }
         let session = &mut Session { database, placeholders: self.plan.placeholders };
         self.undo(session).await;
         if self.was_split() {
             return Some(self.split_error());
         }
-        self.may_have_been_idle(session, holder).then(|| self.idle_error())
+        if self.is_damaged && self.note_failure(Some(Cause::Closed), session.dialect(), holder) {
+            return Some(self.idle_error());
+        }
+        None
+    }
+
+    /// Takes the failure of a statement that the caller has sent in its joined transaction. Returns the explanation, if the
+    /// idle limit has probably ended that transaction. Our limit stays on it after the work has returned.
+    pub fn diagnose(&mut self, failure: &Failure, dialect: Dialect, holder: &impl Holder) -> Option<Error> {
+        if self.note_failure(Some(Cause::of(failure, dialect)), dialect, holder) {
+            return Some(self.idle_error());
+        }
+        None
+    }
+
+    /// Notes that the client has enforced the idle limit itself, and is ending the transaction. Returns the error for the work.
+    pub fn end_as_idle(&mut self) -> Error {
+        self.was_idle = true;
+        self.is_damaged = true;
+        self.idle_error()
     }
 
     /// Rolls the work back, and notes whether a part of it is beyond that.
@@ -385,7 +464,11 @@ impl Transaction {
         holder: &impl Holder,
     ) -> Result<(), Stop<D::Error>> {
         let session = &mut Session { database, placeholders: self.plan.placeholders };
-        self.try_verify(session, holder).await.map_err(Fault::into_stop)
+        let Err(fault) = self.try_verify(session, holder).await else { return Ok(()) };
+        if self.note_failure(fault.cause(), session.dialect(), holder) {
+            return Err(Stop::Refused(self.idle_error()));
+        }
+        Err(fault.into_stop())
     }
 
     async fn try_verify<D: Database>(
@@ -456,7 +539,7 @@ impl Transaction {
         self.is_begun = true;
         let begun = self.control(session, StatementKind::Begin, &sql).await;
         self.is_begun = begun.is_ok();
-        self.is_damaged |= matches!(begun, Err(Fault::Driver(_, Cause::Other | Cause::Idle)));
+        self.is_damaged |= matches!(begun, Err(Fault::Driver(_, cause)) if !cause.is_refusal());
         begun
     }
 
@@ -518,10 +601,21 @@ impl Transaction {
         format!("leasehold_{purpose}_{}", self.plan.run)
     }
 
-    /// A driver may report only that its connection is closed.
-    fn may_have_been_idle<D: Database>(&self, session: &Session<'_, D>, holder: &impl Holder) -> bool {
-        let took = self.opened_at.map(|opened_at| holder.now().since(opened_at));
-        self.is_damaged && session.dialect() != Dialect::Sqlite && took >= Some(self.plan.limits.max_idle)
+    /// Notes why a statement has failed, and returns whether the idle limit has ended the transaction.
+    ///
+    /// A driver may report only that its connection is closed. That counts if the limit has had the time to pass.
+    fn note_failure(&mut self, cause: Option<Cause>, dialect: Dialect, holder: &impl Holder) -> bool {
+        let may_have_passed = match (self.active_at, self.plan.limits.idle_limit(dialect)) {
+            (Some(active_at), Some(limit)) => holder.now().since(active_at) >= limit,
+            _ => false,
+        };
+        self.was_idle |= match cause {
+            Some(Cause::Idle) => true,
+            Some(Cause::Closed) => may_have_passed,
+            Some(Cause::Other) => may_have_passed && self.is_damaged,
+            _ => false,
+        };
+        self.was_idle
     }
 
     fn idle_error(&self) -> Error {
@@ -554,6 +648,11 @@ impl Transaction {
         busy.is_open_transaction = true;
         Error::Busy(Box::new(busy))
     }
+}
+
+/// Explains why the claimed row is gone. `change` has the schemas at the claim and now, if they differ.
+fn missing_row<E>(change: Option<(&str, &str)>) -> Fault<E> {
+    change.map_or_else(rolled_back, |(first, second)| schema::left_behind(first, second).into())
 }
 
 fn rolled_back<E>() -> Fault<E> {

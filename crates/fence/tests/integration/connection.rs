@@ -80,6 +80,12 @@ impl Place {
         }
     }
 
+    /// Runs statements as the administrator of MySQL.
+    pub(crate) fn administer(&self, sql: &str) {
+        let Self::Innodb(server) = self else { panic!("the database is not MySQL") };
+        mysql::query(server, sql).unwrap();
+    }
+
     pub(crate) async fn connect(&self, isolation: Isolation) -> Connection {
         let level = match isolation {
             Isolation::ReadCommitted => "ISOLATION LEVEL READ COMMITTED",
@@ -227,11 +233,17 @@ fn bound<'a>(
 }
 
 fn of_postgres(error: &tokio_postgres::Error) -> Failure {
+    if error.is_closed() {
+        return Failure::default();
+    }
     let error = error.as_db_error().unwrap_or_else(|| panic!("{error:?}"));
     Failure::new(Some(error.code().code().to_owned()), 0, error.message().to_owned())
 }
 
 fn of_mysql(error: &sqlx::Error) -> Failure {
+    if matches!(error, sqlx::Error::Io(_)) {
+        return Failure::default();
+    }
     let error: &MySqlDatabaseError =
         error.as_database_error().unwrap_or_else(|| panic!("{error:?}")).downcast_ref();
     Failure::new(error.code().map(str::to_owned), error.number().into(), error.message().to_owned())

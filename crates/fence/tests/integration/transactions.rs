@@ -2,14 +2,18 @@
 
 mod call;
 mod endings;
+mod idle;
 mod neighbours;
+mod schemas;
+mod snapshots;
 mod verifying;
 
 use std::time::Duration;
 
 use leasehold_core::Error;
 use leasehold_fence::work::{
-    Database, Dialect, Failure, Opened, Placeholders, Reply, Statement, Stop, done_table, sweep,
+    Database, Dialect, Failure, Opened, OwnTable, Placeholders, Reply, Statement, Stop, done_table, probe,
+    sweep,
 };
 use leasehold_testbed::servers::mysql::Flavor;
 
@@ -27,7 +31,12 @@ async fn check_any_database(place: &Place, keys: &mut Keys) {
     verifying::work_is_verified_until_it_is_undone(place, keys).await;
     verifying::replay_of_uncommitted_work_is_undone_with_it(place, keys).await;
     verifying::lost_lease_stops_the_commit(place, keys).await;
+    for table in [OwnTable::Done, OwnTable::Fence] {
+        probe(&mut Db::connect(place).await, table).await.unwrap();
+    }
     if place.dialect() != Dialect::Sqlite {
+        idle::connection_that_closes_before_the_limit_is_not_blamed_on_it(place, keys).await;
+        idle::work_that_the_client_has_ended_sends_nothing_more(place, keys).await;
         neighbours::unrelated_keys_do_not_conflict(place, keys).await;
         wait_for_an_open_transaction_is_limited(place, keys).await;
     }
@@ -45,6 +54,8 @@ async fn postgres() {
     verifying::aborted_transaction_is_refused(place, keys).await;
     verifying::later_settings_do_not_hide_the_work(place, keys).await;
     neighbours::repeats_do_not_conflict(place, keys).await;
+    schemas::holder_learns_the_schema_and_its_table(place, keys).await;
+    idle::limit_is_named_after_joined_work_has_returned(place, keys).await;
     sweep_deletes_in_batches_and_passes_over_a_locked_row(place).await;
     sweep_needs_only_select_and_delete(place).await;
 }
@@ -70,6 +81,10 @@ async fn check_innodb(place: &Place) {
     check_any_database(place, keys).await;
     first_run_takes_round_trips(place, keys, [(Kind::Call, 10), (Kind::Lock, 10), (Kind::Job, 12)]).await;
     work_has_the_callers_wait_on_innodb(place, keys).await;
+    snapshots::inner_lock_sees_its_last_holder_if_the_outer_work_was_fresh(place, keys).await;
+    snapshots::fresh_work_is_still_fenced(place, keys).await;
+    schemas::work_that_uses_another_database_is_refused(place, keys).await;
+    idle::limit_is_named_after_joined_work_has_returned(place, keys).await;
 }
 
 #[tokio::test]

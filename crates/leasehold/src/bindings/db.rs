@@ -19,7 +19,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Error, LockName, Result};
-use leasehold_fence::work::{self, Row, RowAccess, Stop};
+use leasehold_fence::work::{self, Database as _, OwnTable, ReadsElsewhere, Row, RowAccess, Stop};
 pub use leasehold_fence::work::{
     Control, Dialect, Effects, Failure, InnerTransaction, POSTGRES_PROCESS, Placeholders, Reply,
     SavepointUse, Statement, StatementKind, blockers, done_table, fence_table, restore_limits,
@@ -42,6 +42,8 @@ use crate::primitives::kept::Kept;
 pub enum Phase {
     /// Before the work. It ends with [`Step::Work`], [`Step::Replay`] or [`Step::Skip`].
     Open,
+    /// In place of [`Open`](Self::Open), if the joined transaction is known to have read nothing.
+    OpenFresh,
     /// After work that has succeeded, with the result of an idempotent call.
     Close(Option<Value>),
     /// After work that has failed. It never fails.
@@ -55,6 +57,14 @@ pub enum Phase {
     Committed,
     /// After a joined transaction has rolled back.
     RolledBack,
+    /// After a statement of the caller has failed in a joined transaction. It runs no statement and never fails, and ends with
+    /// a note if the idle limit is the cause.
+    Diagnose(Failure),
+    /// When the binding has found the transaction idle for its [limit](Transaction::idle_limit), and is about to end it. It runs
+    /// no statement, and fails with the error for the work.
+    Idle,
+    /// In place of a sweep, tests that a table can be read. It begins no transaction.
+    Probe(OwnTable),
     /// The only phase of a [sweep](Transaction::sweep).
     Sweep,
     /// The only phase of a [lookup](Transaction::of_lookup). It begins no transaction.
@@ -68,12 +78,16 @@ impl Phase {
     pub fn named(name: &str, value: impl FnOnce() -> Option<Value>) -> Result<Self> {
         Ok(match name {
             "open" => Self::Open,
+            "open_fresh" => Self::OpenFresh,
             "close" => Self::Close(value()),
             "abort" => Self::Abort,
             "verify" => Self::Verify,
             "confirm" => Self::Confirm,
             "committed" => Self::Committed,
             "rolled_back" => Self::RolledBack,
+            "idle" => Self::Idle,
+            "probe_done" => Self::Probe(OwnTable::Done),
+            "probe_fence" => Self::Probe(OwnTable::Fence),
             "sweep" => Self::Sweep,
             "look" => Self::Look,
             "forget" => Self::Forget,
@@ -95,7 +109,7 @@ pub enum Step {
     Replay(Replay),
     /// An earlier run has committed the job. This is the id of the client that marks it as done.
     Skip(String),
-    /// The phase has ended. After an abort, this may say why the work has failed.
+    /// The phase has ended. After an abort or a diagnosis, this may say why the work has failed.
     Ended(Option<String>),
     /// A sweep has deleted this many rows.
     Swept(u64),
@@ -209,6 +223,9 @@ struct Inner {
     /// A phase locks it while it runs.
     subject: Arc<tokio::sync::Mutex<Subject>>,
     kept: Arc<Kept>,
+    /// Only work under a lock has this, because other work is not promised current data.
+    reads: Option<Mutex<ReadsElsewhere>>,
+    idle_limit: Option<Duration>,
     phase: Mutex<Option<BoxFuture<'static, Result<Step>>>>,
 }
 
@@ -228,8 +245,18 @@ impl std::fmt::Debug for Transaction {
 
 impl Transaction {
     fn new(dialect: Dialect, subject: Subject, kept: Arc<Kept>) -> Self {
+        let guard = if let Subject::Work(guard) = &subject { Some(guard) } else { None };
+        let reads = if guard.is_some_and(|guard| guard.has_fence()) { Some(Mutex::default()) } else { None };
+        let idle_limit = guard.and_then(|guard| guard.idle_limit(dialect));
         let subject = Arc::new(tokio::sync::Mutex::new(subject));
-        Self(Arc::new(Inner { relay: Relay::new(dialect), subject, kept, phase: Mutex::default() }))
+        Self(Arc::new(Inner {
+            relay: Relay::new(dialect),
+            subject,
+            kept,
+            reads,
+            idle_limit,
+            phase: Mutex::default(),
+        }))
     }
 
     fn of_work(dialect: Dialect, guard: Guard) -> Self {
@@ -327,9 +354,28 @@ impl Transaction {
         &self.0.kept.veto
     }
 
+    /// Returns how long the transaction may be idle, if the database has such a limit.
+    #[must_use]
+    pub fn idle_limit(&self) -> Option<Duration> {
+        self.0.idle_limit
+    }
+
+    /// Notes a statement of the work, which `is_own` if it runs in this transaction. Returns the name of a table that such a
+    /// statement writes, if the work has read that on another connection.
+    #[must_use]
+    pub fn note_statement(&self, sql: &str, is_own: bool) -> Option<String> {
+        let mut reads = self.0.reads.as_ref()?.lock().ignore_poison();
+        let dialect = self.0.relay.dialect();
+        if is_own {
+            return reads.written_by(sql, dialect);
+        }
+        reads.note(sql, dialect);
+        None
+    }
+
     /// Starts a phase, and gives up one that has not ended.
     pub fn start(&self, phase: Phase) -> Result<Step> {
-        let Inner { relay, subject, kept: _, phase: current } = &*self.0;
+        let Inner { relay, subject, kept: _, reads: _, idle_limit: _, phase: current } = &*self.0;
         drop(current.lock().ignore_poison().take());
         let mut relay = relay.cleared();
         let Ok(mut subject) = subject.clone().try_lock_owned() else {
@@ -389,6 +435,9 @@ async fn run(subject: &mut Subject, relay: &mut Relay, phase: Phase) -> Result<S
         (Subject::Sweep(placeholders), Phase::Sweep) => {
             work::sweep(relay, *placeholders).await.map(Step::Swept)
         }
+        (Subject::Sweep(_), Phase::Probe(table)) => {
+            work::probe(relay, table).await.map(|()| Step::Ended(None))
+        }
         (Subject::Lookup { access, found }, Phase::Look) => {
             drop(found.set(access.read(relay).await?));
             Ok(Step::Ended(None))
@@ -406,7 +455,10 @@ fn wrong_phase() -> Stop<DriverError> {
 
 async fn run_work(guard: &mut Guard, relay: &mut Relay, phase: Phase) -> Result<Step, Stop<DriverError>> {
     match phase {
-        Phase::Open => {
+        Phase::Open | Phase::OpenFresh => {
+            if matches!(phase, Phase::OpenFresh) {
+                guard.note_fresh();
+            }
             return Ok(match guard.open(relay).await? {
                 Start::Work => Step::Work,
                 Start::Done(Some(replay)) => Step::Replay(replay),
@@ -419,7 +471,9 @@ async fn run_work(guard: &mut Guard, relay: &mut Relay, phase: Phase) -> Result<
         Phase::Confirm => guard.confirm(relay).await,
         Phase::Committed => guard.end_joined(relay, true).await,
         Phase::RolledBack => guard.end_joined(relay, false).await,
-        Phase::Sweep | Phase::Look | Phase::Forget => return Err(wrong_phase()),
+        Phase::Diagnose(failure) => return Ok(Step::Ended(guard.diagnose(&failure, relay.dialect()))),
+        Phase::Idle => return Err(Stop::Refused(guard.end_as_idle())),
+        Phase::Probe(_) | Phase::Sweep | Phase::Look | Phase::Forget => return Err(wrong_phase()),
     }
     Ok(Step::Ended(None))
 }

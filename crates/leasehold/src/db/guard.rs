@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, Result};
 use leasehold_fence::work::{
-    Database, Dialect, Fence, Limits, Opened, Placeholders, Plan, Stop, Transaction,
+    Database, Dialect, Failure, Fence, Limits, Opened, Placeholders, Plan, Stop, Transaction,
 };
 
 use super::holder::{Holder, Run};
@@ -50,6 +50,7 @@ pub(crate) struct Guard {
     /// What is done if the caller's transaction commits.
     pending: Option<Committed>,
     is_confirmed: bool,
+    has_reported_idle: bool,
 }
 
 impl Guard {
@@ -112,7 +113,13 @@ impl Guard {
         let name = holder.lease().name().clone();
         let plan =
             Plan { name, row: holder.row_key()?, fences, run: random_id()?, is_joined, limits, placeholders };
-        Ok(Self { transaction: Transaction::new(plan), holder, pending: None, is_confirmed: false })
+        Ok(Self {
+            transaction: Transaction::new(plan),
+            holder,
+            pending: None,
+            is_confirmed: false,
+            has_reported_idle: false,
+        })
     }
 
     /// Makes its commit depend on these leases, and on the mistakes of their transaction's work.
@@ -153,6 +160,21 @@ impl Guard {
         self.holder.lease().owner_id()
     }
 
+    /// Returns how long the transaction may be idle, if the database has such a limit.
+    pub(crate) fn idle_limit(&self, dialect: Dialect) -> Option<Duration> {
+        self.transaction.plan().limits.idle_limit(dialect)
+    }
+
+    /// Returns whether the work is that of a lock or a job.
+    pub(crate) fn has_fence(&self) -> bool {
+        !self.transaction.plan().fences.is_empty()
+    }
+
+    /// Notes that the caller's transaction has read nothing so far.
+    pub(crate) fn note_fresh(&mut self) {
+        self.transaction.note_fresh();
+    }
+
     /// Begins the transaction. After an error, it is rolled back.
     pub(crate) async fn open<D: Database>(&mut self, database: &mut D) -> Result<Start, Stop<D::Error>> {
         let opened = self.transaction.open(database, &self.holder).await;
@@ -180,8 +202,12 @@ impl Guard {
         value: Option<Value>,
     ) -> Result<(), Stop<D::Error>> {
         if let Err(error) = self.check_mistakes(value.as_ref()) {
-            self.abort(database).await;
-            return Err(Stop::Refused(error.into()));
+            if !self.transaction.has_committed(database).await {
+                self.abort(database).await;
+                return Err(Stop::Refused(error.into()));
+            }
+            // An error would make the caller repeat the part that has committed.
+            tracing::warn!(target: "leasehold::db", name = %self.holder.lease().name(), "{error}");
         }
         let remembered = self.holder.remembered(value);
         let result = match self.holder.result(remembered.clone()) {
@@ -194,6 +220,7 @@ impl Guard {
         let closed = self.transaction.close(database, &self.holder, &result).await;
         if closed.is_err() {
             self.report_split_failure();
+            self.report_idle();
         }
         if closed?.was_split {
             self.report_split_success(database.dialect());
@@ -222,12 +249,35 @@ impl Guard {
     /// Rolls back work that has failed. Returns what may have caused that.
     pub(crate) async fn abort<D: Database>(&mut self, database: &mut D) -> Option<String> {
         let cause = self.transaction.abort(database, &self.holder).await.map(|cause| cause.to_string());
-        if self.transaction.was_split() {
-            self.report_split_failure();
-        } else if let Some(cause) = &cause {
-            tracing::warn!(target: "leasehold::db", "{cause}");
-        }
+        self.report_split_failure();
+        self.report_idle();
         cause
+    }
+
+    /// Takes the failure of a statement of the caller's transaction. Returns a note if the idle limit has caused that.
+    pub(crate) fn diagnose(&mut self, failure: &Failure, dialect: Dialect) -> Option<String> {
+        let cause = self.transaction.diagnose(failure, dialect, &self.holder);
+        self.report_idle();
+        cause.map(|cause| cause.to_string())
+    }
+
+    /// Notes that the binding is ending the transaction because it is idle. Returns the error for the work.
+    pub(crate) fn end_as_idle(&mut self) -> Error {
+        let error = self.transaction.end_as_idle();
+        self.report_idle();
+        error
+    }
+
+    /// Logs once that the idle limit has ended the transaction. The error may reach nobody, as after a response was sent.
+    fn report_idle(&mut self) {
+        if !self.transaction.was_idle() || self.has_reported_idle {
+            return;
+        }
+        self.has_reported_idle = true;
+        let Plan { name, limits, .. } = self.transaction.plan();
+        let limit = format!("{:?}", limits.max_idle);
+        let text = Mistake::IdleLimit.text(&[("name", name.as_str()), ("limit", &limit)]);
+        tracing::warn!(target: "leasehold::db", %name, "{text}");
     }
 
     /// Logs an error if work that has failed has ended its transaction by itself.
@@ -250,8 +300,12 @@ impl Guard {
     /// Fails unless the caller's transaction, which is about to commit, can commit the joined work.
     pub(crate) async fn verify<D: Database>(&mut self, database: &mut D) -> Result<(), Stop<D::Error>> {
         self.is_confirmed = false;
-        self.holder.kept.veto.check().map_err(|error| Stop::Refused(error.into()))?;
-        self.transaction.verify(database, &self.holder).await?;
+        if !self.transaction.was_split() {
+            self.holder.kept.veto.check().map_err(|error| Stop::Refused(error.into()))?;
+        }
+        let verified = self.transaction.verify(database, &self.holder).await;
+        self.report_idle();
+        verified?;
         self.is_confirmed = true;
         Ok(())
     }
@@ -267,6 +321,10 @@ impl Guard {
         self.holder.kept.veto.end();
         self.note_end(is_committed);
         self.transaction.leave(database).await;
+        if !is_committed && !self.is_clean() {
+            // Restoring MySQL's limits has failed, so the connection is closed.
+            self.diagnose(&Failure::default(), database.dialect());
+        }
     }
 
     /// Notes how the caller's transaction has ended.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, LockName, Lost, Result};
-use leasehold_fence::work::{self, Row, RowKey, Verdict};
+use leasehold_fence::work::{self, Row, RowKey, Schema, Verdict};
 
+use super::tenant::Key;
 use crate::client::Leasehold;
 use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
@@ -97,7 +98,7 @@ impl Holder {
 
     /// Describes the work of an earlier run, and logs that it has lost its marker.
     pub(super) fn recover(&self, key: &RowKey, row: Row) -> Committed {
-        let Row { slot, run, result, left } = row;
+        let Row { slot, run, result, left, schema: _ } = row;
         let name = self.lease().name();
         if self.request().is_some() {
             let has_marker = self.run.as_ref().is_some_and(|own| own.spec.overruled_row().is_some());
@@ -120,6 +121,11 @@ impl Holder {
         let remembered =
             if is_marker { fields["remembered"].as_str().map(str::to_owned) } else { Some(result) };
         Committed { row: Some(run), remembered: remembered.map(Remembered), recovered_for: Some(left) }
+    }
+
+    fn key(&self) -> Option<Key<'_>> {
+        let Run { client, spec, .. } = self.run.as_ref()?;
+        Some(Key { client, name: spec.name().as_str(), slot: spec.slot()?.key() })
     }
 
     fn request(&self) -> Option<&Request> {
@@ -151,6 +157,14 @@ impl work::Holder for Holder {
 
     fn check_kept(&self) -> Result<(), Lost> {
         self.kept.check()
+    }
+
+    fn check_schema(&self, schema: &Schema) -> Result<()> {
+        self.key().map_or(Ok(()), |key| key.check_schema(schema))
+    }
+
+    fn check_schema_change(&self, first: &str, second: &str) -> Result<()> {
+        self.key().map_or(Ok(()), |key| key.check_schema_change(&self.kept, self.lease(), first, second))
     }
 
     async fn judge(&self, row: &Row) -> Result<Verdict> {

@@ -20,6 +20,7 @@ use leasehold_fence::work::{Database, Placeholders, Row, RowAccess, RowKey, Stop
 
 use super::guard::connection_wait;
 use super::holder::key_text;
+use super::tenant::Key;
 use crate::jobs::idempotent::stored::Replay;
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
 use crate::jobs::run::hint::{Approach, Hint};
@@ -100,6 +101,11 @@ impl Lookup {
         if let Some(row) = row
             && self.counts(&row).await?
         {
+            if let Some(schema) = &row.schema {
+                let slot = self.call.slot()?;
+                Key { client: self.call.client(), name: self.call.full_name()?.as_str(), slot: slot.key() }
+                    .check_schema(schema)?;
+            }
             return self.call.replay(Some(&row.result)).map(Begun::Replay);
         }
         let Self { call, is_joined, reason, since } = self;

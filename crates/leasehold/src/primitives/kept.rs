@@ -164,7 +164,7 @@ impl Kept {
         let due = self.shared.end(|machine| machine.end(self.id));
         // After a loss the store may be down, so that lease is dropped instead.
         let held = due.into_iter().filter(|lease| !lease.is_lent() && lease.check().is_ok());
-        let release = async |lease: Lease| {
+        let release = |lease: Lease| async move {
             let name = lease.name().clone();
             if let Err(error) = lease.release().await {
                 tracing::warn!(target: "leasehold::db", %name, %error, "the transaction has ended, but this lease could not be released");

@@ -79,7 +79,13 @@ impl Released<'_, '_, '_> {
             [Some(run), None, _] if run == own => return Ok(None),
             [Some(run), Some(result), Some(left)] if !left.starts_with(['-', '0']) => {
                 let left = Duration::from_millis(number(Some(left)));
-                let row = Row { slot: key.slot.clone(), run: run.clone(), result: result.clone(), left };
+                let row = Row {
+                    slot: key.slot.clone(),
+                    run: run.clone(),
+                    result: result.clone(),
+                    left,
+                    schema: None,
+                };
                 if holder.judge(&row).await.unwrap() == Verdict::Done {
                     return Ok(Some(row));
                 }

@@ -1,12 +1,13 @@
 //! A caller whose steps a test takes one at a time.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Code, Error, LockName, Lost, LostReason, Token};
 use leasehold_fence::work::{
     Closed, Database, Dialect, Failure, Fence, Holder, Limits, Opened, Placeholders, Plan, Reply, Row,
-    RowKey, Statement, StatementKind, Stop, Transaction, Verdict,
+    RowKey, Schema, Statement, StatementKind, Stop, Transaction, Verdict,
 };
 
 use crate::connection::{Connection, Isolation, Place, number};
@@ -92,6 +93,10 @@ pub(super) struct Leases {
     pub(super) is_kept_lost: bool,
     /// Whether every earlier run was forgotten.
     pub(super) forgets: bool,
+    /// The schemas of the claims.
+    pub(super) schemas: Mutex<Vec<Schema>>,
+    /// The changes of schema that the work has made.
+    pub(super) changes: Mutex<Vec<String>>,
 }
 
 impl Holder for Leases {
@@ -109,6 +114,16 @@ impl Holder for Leases {
 
     fn check_kept(&self) -> Result<(), Lost> {
         if self.is_kept_lost { Err(Lost::new(LostReason::Expired)) } else { Ok(()) }
+    }
+
+    fn check_schema(&self, schema: &Schema) -> Result<(), Error> {
+        self.schemas.lock().unwrap().push(schema.clone());
+        Ok(())
+    }
+
+    fn check_schema_change(&self, first: &str, second: &str) -> Result<(), Error> {
+        self.changes.lock().unwrap().push(format!("{first} to {second}"));
+        Ok(())
     }
 
     async fn judge(&self, _: &Row) -> Result<Verdict, Error> {

@@ -162,7 +162,7 @@ impl Borrower {
 
     /// Adds the time that the block has taken turns to the store's timeout.
     pub(crate) fn with_whole_wait(&self, error: Error) -> Error {
-        machine::with_whole_wait(error, self.waited)
+        machine::with_whole_wait(error, self.waited, self.request.wait.is_default())
     }
 
     /// Leaves the `acquired` leases of a block to the transaction, and returns one lease for each lock, in the order of their

@@ -53,6 +53,11 @@ impl Wait {
             None => Self::Unset,
         }
     }
+
+    /// Returns whether the program has set no limit, so that any limit is the machine's.
+    pub fn is_default(self) -> bool {
+        matches!(self, Self::Unset | Self::Joined)
+    }
 }
 
 /// What a block asks for. The other numbers are the language's own, and are only compared.
@@ -102,6 +107,18 @@ pub enum Answer {
     Refuse,
 }
 
+/// What a block does after a change, while it is waiting in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Review {
+    /// The block goes on waiting.
+    GoOn,
+    /// The transaction has begun to keep a lease. The block cancels its wait, and starts it again with this limit.
+    Limit(Duration),
+    /// Another block has got one of its names, which the transaction may keep. The block cancels its wait, leaves, and enters
+    /// again.
+    EnterAgain,
+}
+
 /// The number of a client, and the name of one of its locks.
 type Key = (u64, String);
 
@@ -111,9 +128,14 @@ struct Lease {
     keys: Vec<Key>,
     /// False while its first block is asking the store.
     is_acquired: bool,
+    /// Whether that wait has a limit.
+    has_limit: bool,
+    /// The machine's count of grants when the wait began, and later at this lease's own grant.
+    grants: u64,
     blocks: BTreeSet<BlockId>,
     keepers: BTreeSet<TransactionId>,
-    fence: Option<Fence>,
+    /// The last is that of the innermost transaction. There are several only if they are on different databases.
+    fences: Vec<Fence>,
 }
 
 /// The open transaction that has passed a lease's fence, and so has locked the fence's row.
@@ -140,6 +162,8 @@ pub struct KeptLocks {
     by_key: BTreeMap<Key, BlockId>,
     by_keeper: BTreeMap<TransactionId, BTreeSet<BlockId>>,
     ended: BTreeSet<TransactionId>,
+    /// The number of leases that have been acquired.
+    grants: u64,
 }
 
 impl KeptLocks {
@@ -185,12 +209,35 @@ impl KeptLocks {
         }
     }
 
+    /// Decides whether the wait that [`Answer::Acquire`] has begun must change, after other blocks have got their leases.
+    ///
+    /// A reader keeps the limit with which its wait began, as do the locks that never enter the machine.
+    pub fn review(&mut self, request: &Request) -> Review {
+        let Some(own) = self.leases.get(&request.block).filter(|own| !own.is_acquired) else {
+            return Review::GoOn;
+        };
+        let mut others = own.keys.iter().filter_map(|key| self.by_key.get(key)).map(|id| &self.leases[id]);
+        if others.any(|other| other.is_acquired && other.grants > own.grants) {
+            return Review::EnterAgain;
+        }
+        if own.has_limit || !request.is_exclusive {
+            return Review::GoOn;
+        }
+        let Some(limit) = self.wait_limit(&request.around, request.wait, request.ttl) else {
+            return Review::GoOn;
+        };
+        self.leases.entry(request.block).and_modify(|own| own.has_limit = true);
+        Review::Limit(limit)
+    }
+
     /// Notes that the store has granted what [`Answer::Acquire`] named.
     pub fn acquired(&mut self, block: BlockId) {
         let (Some(entered), Some(lease)) = (self.blocks.get(&block), self.leases.get_mut(&block)) else {
             return;
         };
+        self.grants += 1;
         lease.is_acquired = true;
+        lease.grants = self.grants;
         if !entered.request.is_exclusive {
             return;
         }
@@ -227,7 +274,10 @@ impl KeptLocks {
         for id in self.leases_of(block) {
             if let Some(lease) = self.leases.get_mut(&id) {
                 lease.keepers.insert(transaction);
-                lease.fence = fence.or(lease.fence);
+                if let Some(fence) = fence {
+                    lease.fences.retain(|earlier| earlier.transaction != transaction);
+                    lease.fences.push(fence);
+                }
             }
             self.by_keeper.entry(transaction).or_default().insert(id);
         }
@@ -237,7 +287,7 @@ impl KeptLocks {
     /// Notes that the program has released a lease by itself, so that no transaction keeps it.
     pub fn forget(&mut self, id: BlockId) {
         let Some(lease) = self.leases.get_mut(&id) else { return };
-        lease.fence = None;
+        lease.fences.clear();
         for keeper in std::mem::take(&mut lease.keepers) {
             if let Some(kept) = self.by_keeper.get_mut(&keeper) {
                 kept.remove(&id);
@@ -264,7 +314,7 @@ impl KeptLocks {
         for id in &kept {
             if let Some(lease) = self.leases.get_mut(id) {
                 lease.keepers.remove(&transaction);
-                lease.fence.take_if(|fence| fence.transaction == transaction);
+                lease.fences.retain(|fence| fence.transaction != transaction);
             }
         }
         self.remove_unused(kept)
@@ -283,6 +333,13 @@ impl KeptLocks {
     pub fn is_behind_own_fence(&self, block: BlockId) -> bool {
         let Some(Block { request, .. }) = self.blocks.get(&block) else { return false };
         self.find(request).iter().any(|id| is_behind_own_fence(&self.leases[id], request))
+    }
+
+    /// Returns the open transactions that have passed the fence of one of a block's leases. A language that can compare the
+    /// databases of two connections needs no attempt: another of these on the same database means [`other_connection`].
+    pub fn fenced_in(&self, block: BlockId) -> BTreeSet<TransactionId> {
+        let fences = self.leases_of(block).into_iter().flat_map(|id| &self.leases[&id].fences);
+        fences.map(|fence| fence.transaction).collect()
     }
 
     /// Returns the leases that have one of a request's names.
@@ -312,21 +369,24 @@ impl KeptLocks {
         if request.is_exclusive {
             self.by_key.extend(missing.iter().map(|key| (key.clone(), request.block)));
         }
-        let names = self.add_own_lease(request.block, missing);
+        let names = self.add_own_lease(request.block, missing, wait);
         Answer::Acquire { names, wait, in_scope: true }
     }
 
     /// Sends a block to the store although one of its names is taken here, so that its error is the usual one.
     fn ask_for_all(&mut self, request: &Request, wait: Option<Duration>, in_scope: bool) -> Answer {
         self.blocks.insert(request.block, Block { request: request.clone(), leases: Vec::new() });
-        let names = self.add_own_lease(request.block, keys_of(request).collect());
+        let names = self.add_own_lease(request.block, keys_of(request).collect(), wait);
         Answer::Acquire { names, wait, in_scope }
     }
 
     /// Adds the lease that a block is about to acquire, and returns its names.
-    fn add_own_lease(&mut self, block: BlockId, keys: Vec<Key>) -> Vec<String> {
+    fn add_own_lease(&mut self, block: BlockId, keys: Vec<Key>, wait: Option<Duration>) -> Vec<String> {
         let names = keys.iter().map(|(_, name)| name.clone()).collect();
-        self.leases.insert(block, Lease { keys, blocks: [block].into(), ..Lease::default() });
+        let has_limit = wait.is_some();
+        let lease =
+            Lease { keys, has_limit, grants: self.grants, blocks: [block].into(), ..Lease::default() };
+        self.leases.insert(block, lease);
         if let Some(entered) = self.blocks.get_mut(&block) {
             entered.leases.push(block);
         }
@@ -373,13 +433,18 @@ pub fn other_connection(name: &str) -> ConfigError {
         "the caller holds the lock {name} in a transaction on another connection, and would wait for itself"
     ))
     .code(Code::DATABASE)
-    .help("give both locks the same db, or take the inner one after that transaction has ended")
+    .help(
+        "give both locks the same db and let the inner work join that transaction, or do it after the commit",
+    )
 }
 
 /// Adds the time for which a block has taken turns to the store's timeout, so that the error names the whole wait.
-pub fn with_whole_wait(mut error: Error, turns: Duration) -> Error {
-    if let Error::TimedOut { waited, .. } = &mut error {
+///
+/// If the program has set no wait, the limit `is_default`, and the error says how to wait longer.
+pub fn with_whole_wait(mut error: Error, turns: Duration, is_default: bool) -> Error {
+    if let Error::TimedOut { waited, busy } = &mut error {
         *waited += turns;
+        busy.is_default_limit = is_default;
     }
     error
 }
@@ -416,7 +481,7 @@ fn may_borrow(lease: &Lease, request: &Request) -> bool {
 /// Returns the fence of a lease, if a block with `db` would have to wait for it.
 fn other_fence(lease: &Lease, request: &Request) -> Option<Fence> {
     let connection = request.connection?;
-    lease.fence.filter(|fence| fence.connection != connection)
+    lease.fences.last().copied().filter(|fence| fence.connection != connection)
 }
 
 /// Returns whether the transaction that has passed the fence cannot end before this caller goes on.

@@ -50,6 +50,49 @@ fn after(first: &Request, stage: Stage) -> KeptLocks {
 }
 
 #[test]
+fn a_running_wait_gains_a_limit_once_unless_it_has_one_or_reads() {
+    let waiting = || plain(SECOND, &["b"]);
+    for (request, review) in [
+        (waiting(), Review::Limit(TTL * 2)),
+        (Request { is_exclusive: false, ..waiting() }, Review::GoOn),
+        (Request { wait: Wait::Within(TTL), ..waiting() }, Review::GoOn),
+    ] {
+        let mut kept = after(&plain(FIRST, &["a"]), Stage::Asking);
+        kept.enter(&request, Duration::ZERO);
+        assert_eq!(kept.review(&request), Review::GoOn);
+        kept.acquired(FIRST);
+        kept.keep(FIRST, OUTER);
+        assert_eq!(kept.review(&request), review);
+        assert_eq!(kept.review(&request), Review::GoOn);
+    }
+}
+
+#[test]
+fn a_running_wait_ends_only_for_a_lease_that_was_granted_after_it_began() {
+    let reader = Request { is_exclusive: false, caller: Some(2), ..plain(SECOND, &["a"]) };
+    let mut kept = KeptLocks::default();
+    kept.enter(&reader, Duration::ZERO);
+    kept.enter(&plain(FIRST, &["a"]), Duration::ZERO);
+    kept.acquired(FIRST);
+    assert_eq!(kept.review(&reader), Review::EnterAgain);
+
+    let inside_own_block = plain(SECOND, &["a"]);
+    let mut kept = after(&plain(FIRST, &["a"]), Stage::Inside);
+    assert_eq!(kept.enter(&inside_own_block, Duration::ZERO), acquire(&["a"], TWO_TTLS, true));
+    assert_eq!(kept.review(&inside_own_block), Review::GoOn);
+}
+
+#[test]
+fn a_lease_is_fenced_in_each_transaction_until_that_ends() {
+    let mut kept = after(&Request { connection: Some(1), ..plain(FIRST, &["a"]) }, Stage::Inside);
+    kept.keep(FIRST, INNER);
+    assert_eq!(kept.fenced_in(FIRST), [OUTER, INNER].into());
+    kept.end(INNER);
+    assert_eq!(kept.fenced_in(FIRST), [OUTER].into());
+    assert_eq!(after(&plain(FIRST, &["a"]), Stage::Inside).fenced_in(FIRST), BTreeSet::new());
+}
+
+#[test]
 fn a_second_block_gets_the_answer_of_its_row() {
     use Answer::{Borrow, Refuse, TakeTurns};
     use Stage::{Asking, Inside, Left};
