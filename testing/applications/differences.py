@@ -48,6 +48,11 @@ DIFFERENCES = [
         lambda shape, framework: expectations.expected(shape, framework) in (Expected.REFUSAL, Expected.REPORTED),
     ),
     Difference(
+        "Work is refused in psycopg's pipeline mode, where a statement's result comes too late.",
+        "LH0062",
+        lambda shape, _: shape.option("context") == "pipeline",
+    ),
+    Difference(
         "Work fails if it swallows an error that has aborted its transaction, whose commit would do nothing.",
         "LH0062",
         lambda shape, framework: expectations.expected(shape, framework) in (Expected.ERROR, Expected.SUCCESS_OR_ERROR),

@@ -59,7 +59,9 @@ class _Comparison:
                 complaint = f"the {part} with a plain transaction: {expected}; with db: {found}"
                 self._excuse(part, ours, alone, complaint)
         assert outcome.error or outcome.receipt or not _outcome_of(plain).receipt, "the result has lost its receipt"
-        if "call" in self._shape.calls and self._shape.calls[0] != "job" and not outcome.error:
+        # A job is skipped the second time, and so is a call inside it.
+        is_replayed = "call" in self._shape.calls and self._shape.calls[0] != "job"
+        if is_replayed and ours.bookings and not outcome.error:
             self._check_repeat(ours, alone)
         return alone
 

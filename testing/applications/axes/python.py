@@ -10,7 +10,9 @@
 | `set_user`, `show_user` | sets a context variable, or records it |
 | `show_settings` | records the connection's isolation level, timeouts and schema |
 | `listen` | gives the session the listener of the option `listener` |
-| `in_task` | runs `body` in a task of its own |
+| `choose_isolation`, `show_isolation` | sets the `level` of one SQLAlchemy transaction, or records it |
+| `in_task`, `in_pipeline` | runs `body` in a task of its own, or in psycopg's pipeline mode |
+| `cancel` | cancels the running task |
 
 The steps that only Django has are methods of its interpreter, and are named after Django's own features.
 """
@@ -79,6 +81,20 @@ def _keeps_objects(shape: Shape) -> bool:
     return shape.has_transaction or shape.option("session") == "expire_on_commit=False"
 
 
+def _can_choose_isolation(shape: Shape) -> bool:
+    """SQLAlchemy takes the level only before a transaction's first statement."""
+    is_first = shape.before == "transaction" or (shape.before == "nothing" and not shape.option("session"))
+    return (
+        is_first and shape.database != "sqlite" and shape.isolation == "read committed" and not shape.option("binding")
+    )
+
+
+def _can_use_pipeline(shape: Shape) -> bool:
+    """In a pipeline, a statement's error comes at a later one."""
+    is_psycopg = shape.database == "postgres" and shape.option("connection") not in ("psycopg2", "pg8000")
+    return is_psycopg and shape.before == "nothing" and shape.work in ("flushed", "exception", "own transaction")
+
+
 def _is_one_plain_call(shape: Shape) -> bool:
     return len(shape.calls) == 1 and not shape.has_transaction and shape.work in ("flushed", "unflushed")
 
@@ -89,6 +105,8 @@ _CONNECTIONS = [
     Habit("connection", "client-side binding", PSYCOPG, _on("postgres")),
     Habit("connection", "always prepared", PSYCOPG, _on("postgres")),
     Habit("connection", "short timeouts", (*PSYCOPG, "asyncpg", "django"), _on("postgres")),
+    Habit("connection", "raw cursors", ("psycopg-asyncio",)),
+    Habit("connection", "text as bytes", ("dbapi",), _on("mysql", "mariadb", "sqlite")),
     Habit("connection", "psycopg2", ("dbapi",), _on("postgres")),
     Habit("connection", "pg8000", ("dbapi",), _on("postgres")),
     Habit("connection", "unbuffered cursors", ("dbapi",), _on("mysql", "mariadb")),
@@ -124,6 +142,15 @@ _TRANSACTIONS = [
         # The threads of a blocking route would each get another scoped session.
         Habit("FastAPI scope", scope, SQLALCHEMY, lambda shape: shape.has_transaction and not shape.option("binding"))
         for scope in ("request", "function")
+    ),
+    Habit(
+        "isolation",
+        "execution option",
+        SQLALCHEMY,
+        _can_choose_isolation,
+        before=[step("choose_isolation", level="REPEATABLE READ")],
+        first=[step("show_isolation")],
+        only_alone=True,
     ),
     Habit("outer atomic", "durable", DJANGO, lambda shape: shape.has_transaction),
     *(
@@ -216,6 +243,7 @@ _CONTEXTS = [
         after=[step("show_settings")],
     ),
     Habit("context", "task", ASYNC, lambda shape: not shape.option("binding"), around=step("in_task")),
+    Habit("context", "pipeline", PSYCOPG, _can_use_pipeline, around=step("in_pipeline")),
     Habit("context", "time zone", DJANGO, around=step("with_time_zone"), first=[step("show_time_zone")]),
     Habit("context", "execute_wrapper", DJANGO, around=step("with_wrapper")),
     Habit(
@@ -246,6 +274,7 @@ _ENDINGS = [
         lambda shape: shape.work == "exception" and not shape.option("FastAPI scope"),
     ),
     Habit("failure", "duplicate key", BLOCKING, lambda shape: shape.work == "unflushed", last=[_DUPLICATE]),
+    Habit("failure", "cancellation", ASYNC, lambda shape: shape.work == "unflushed", last=[step("cancel")]),
     # With aiosqlite, the garbage collector closes a failed statement's cursor in the event loop. That waits for the
     # connection's next statement, so several callers can hang, also without Leasehold.
     Habit(

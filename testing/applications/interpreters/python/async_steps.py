@@ -123,6 +123,12 @@ class AsyncCaller(BaseCaller, ABC):
     async def show_user(self) -> None:
         await self.mark(user.get())
 
+    async def cancel(self) -> None:
+        task = asyncio.current_task()
+        assert task
+        task.cancel()
+        await asyncio.Event().wait()
+
     async def in_task(self, body: list[Step]) -> object:
         return await asyncio.create_task(self.run(body))
 
@@ -171,7 +177,7 @@ def run_in_tasks(request: Request, new_caller: Callable[[Request], AsyncCaller])
         caller = new_caller(request)
         try:
             await caller.serve(steps)
-        except Exception as error:
+        except (Exception, asyncio.CancelledError) as error:
             return {"error": describe(error), "events": caller.events}
         return {"response": caller.response, "events": caller.events}
 

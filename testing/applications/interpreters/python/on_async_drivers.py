@@ -20,6 +20,7 @@ _PSYCOPG_ARGUMENTS: dict[str | None, dict[str, Any]] = {
     "autocommit": {"autocommit": True},
     "rows as dicts": {"row_factory": psycopg.rows.dict_row},
     "client-side binding": {"cursor_factory": psycopg.AsyncClientCursor},
+    "raw cursors": {"cursor_factory": psycopg.AsyncRawCursor},
     "always prepared": {"prepare_threshold": 0},
     "short timeouts": {"options": "-c lock_timeout=50s -c statement_timeout=70s"},
 }
@@ -139,9 +140,15 @@ class PsycopgCaller(DriverCaller):
                 pool.put_nowait(self.db)
 
     async def execute(self, statement: str, *parameters: object) -> Any:
-        cursor = await self.db.execute(re.sub(r"\$\d", "%s", statement), parameters)
-        rows = await cursor.fetchall() if cursor.description else []
+        if self.option("connection") != "raw cursors":
+            statement = re.sub(r"\$\d", "%s", statement)
+        cursor = await self.db.execute(statement, parameters)
+        rows = await cursor.fetchall() if statement.startswith("SELECT") else []
         return [tuple(row.values()) if isinstance(row, dict) else row for row in rows]
+
+    async def in_pipeline(self, body: list[Step]) -> None:
+        async with self.db.pipeline():
+            await self.run(body)
 
 
 def run_asyncpg(request: Request) -> list[dict[str, Any]]:

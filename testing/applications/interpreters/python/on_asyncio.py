@@ -64,7 +64,7 @@ class SessionCaller(AsyncCaller):
                 await self.session.run_sync(habits.begin_on_sqlite)
                 yield
             await self.session.commit()
-        except Exception:
+        except BaseException:
             await self.session.rollback()
             raise
 
@@ -131,6 +131,12 @@ class SessionCaller(AsyncCaller):
             async with self.session.begin_nested():
                 return await self.run(body)
         return None
+
+    async def choose_isolation(self, level: str) -> None:
+        await self.session.connection(execution_options={"isolation_level": level})
+
+    async def show_isolation(self) -> None:
+        await self.mark(await (await self.session.connection()).get_isolation_level())
 
     async def look_up(self, account: str) -> None:
         self.earlier = await self.session.run_sync(habits.look_up, self.request.options["earlier read"], account)

@@ -21,6 +21,7 @@ _ARGUMENTS: dict[tuple[str, str | None], dict[str, Any]] = {
     ("mysql", "autocommit"): {"autocommit": True},
     ("mysql", "rows as dicts"): {"cursorclass": pymysql.cursors.DictCursor},
     ("mysql", "unbuffered cursors"): {"cursorclass": pymysql.cursors.SSCursor},
+    ("mysql", "text as bytes"): {"use_unicode": False},
     ("mysql", "found rows"): {"client_flag": pymysql.constants.CLIENT.FOUND_ROWS},
     ("postgres", "autocommit"): {"autocommit": True},
     ("postgres", "rows as dicts"): {"row_factory": psycopg.rows.dict_row},
@@ -38,6 +39,8 @@ def _connect(request: Request, kind: str | None = None) -> Any:
         connection = sqlite3.connect(login["database"], timeout=60, check_same_thread=False, **arguments)
         if kind == "rows as dicts":
             connection.row_factory = lambda cursor, row: dict(sqlite3.Row(cursor, row))
+        if kind == "text as bytes":
+            connection.text_factory = bytes
         return connection
     if request.dialect == "mysql":
         set_level = f"SET SESSION TRANSACTION ISOLATION LEVEL {request.isolation}"
@@ -119,8 +122,12 @@ class DbapiCaller(Caller):
             statement = statement.replace("%s", "?")
         with contextlib.closing(self.db.cursor()) as cursor:
             cursor.execute(statement, parameters)
-            rows = cursor.fetchall() if cursor.description else []
+            rows = cursor.fetchall() if statement.startswith(("SELECT", "PRAGMA")) else []
             return [tuple(row.values()) if isinstance(row, dict) else row for row in rows]
+
+    def in_pipeline(self, body: list[Step]) -> None:
+        with self.db.pipeline():
+            self.run(body)
 
     def tenant(self, name: str) -> None:
         self.has_tenant = True

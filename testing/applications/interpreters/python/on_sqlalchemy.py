@@ -131,6 +131,12 @@ class SessionCaller(Caller):
             return self.run(body)
         return None
 
+    def choose_isolation(self, level: str) -> None:
+        self.session.connection(execution_options={"isolation_level": level})
+
+    def show_isolation(self) -> None:
+        self.mark(self.session.connection().get_isolation_level())
+
     def look_up(self, account: str) -> None:
         self.earlier = habits.look_up(self.session, self.request.options["earlier read"], account)
 
