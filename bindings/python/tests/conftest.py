@@ -29,7 +29,6 @@ def isolated(tmp_path, monkeypatch):
 
 @pytest.fixture(autouse=True)
 def repeat_warnings():
-    leasehold._process.warn_once.cache_clear()
     leasehold._native.forget_warnings()
 
 

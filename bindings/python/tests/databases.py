@@ -140,9 +140,9 @@ class Blocking:
             assert time.monotonic() < deadline, "the condition never became true"
             await self.sleep(0.005)
 
-    def client(self, source, host="a"):
+    def client(self, source, host="a", **options):
         """Returns a client of a `Sim` or a URL."""
-        return source.client(host) if not isinstance(source, str) else leasehold.connect(source)
+        return source.client(host) if not isinstance(source, str) else leasehold.connect(source, **options)
 
     async def result(self, value):
         return value
@@ -248,8 +248,8 @@ class AsyncOrm(Session):
     def connect(self):
         return AsyncSession(self.engine)
 
-    def client(self, source, host="a"):
-        return source.aio_client(host) if not isinstance(source, str) else leasehold.aio.Client(source)
+    def client(self, source, host="a", **options):
+        return source.aio_client(host) if not isinstance(source, str) else leasehold.aio.Client(source, **options)
 
     async def result(self, value):
         return await value

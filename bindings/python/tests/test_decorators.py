@@ -199,5 +199,6 @@ def test_a_decorator_above_a_task_or_a_context_manager_warns(client, app, caplog
         yield
 
     session()
-    assert "the task report without its lock: put Leasehold's decorator below" in caplog.text
-    assert "session runs without its lock: take the lock inside it" in caplog.text
+    task, manager = caplog.messages
+    assert task.startswith("report runs without its lock") and "put Leasehold's decorator below" in task
+    assert "session runs without its lock; take the lock inside it" in manager

@@ -1,4 +1,4 @@
-"""Runs the Python samples of each page as one program, and compares their output.
+"""Runs the Python samples of each page as one program under `strict`, and compares their output.
 
 A `text` block that follows a sample after one blank line is its output. That sample must print those lines in order,
 and may print others too.
@@ -21,6 +21,7 @@ SEPARATOR = "--- next sample ---"
 def test_the_samples_run(page, url, tmp_path, monkeypatch):
     # The default store of root is outside its home, and would keep the markers of an earlier run.
     monkeypatch.setenv("LEASEHOLD_STORE", url)
+    monkeypatch.setenv("LEASEHOLD_STRICT", "1")
     samples = SAMPLE.findall((ROOT / page).read_text())
     assert samples
     program = f"\nprint({SEPARATOR!r})\n".join(code for code, _ in samples)

@@ -15,15 +15,9 @@ import redis_servers
 from conftest import TIMEOUT
 
 import leasehold
-from leasehold import _milliseconds
 from leasehold.redis import CompatLock
 
 r, server = redis_servers.r, redis_servers.server
-
-
-@pytest.fixture(autouse=True)
-def forget_reports():
-    _milliseconds._reported.clear()
 
 
 def reported(caplog):
@@ -46,7 +40,7 @@ def test_the_warning_is_visible_by_default_and_is_no_error(url, tmp_path):
     assert (done.returncode, done.stdout.split()) == (0, ["30", "30", "40"])
     assert done.stderr == (
         f"{script}:4: `ttl=30000` means 8.3 hours, because a bare number is in seconds; for milliseconds write "
-        '"30s", and for a time that is really that long write "30000s" or a timedelta\n'
+        '"30s", and for a time that is really that long write "30000s" or a timedelta (LH0586)\n'
     )
 
 

@@ -38,7 +38,7 @@ def test_releasing_the_lease_of_a_job_does_not_repeat_it(url, client, caplog):
     assert client.once("a").run_with_lease(work) == leasehold.Ran("held")
     assert asyncio.run(leasehold.aio.Client(url).once("b").run_with_lease(work_async)) == leasehold.Ran("held")
     assert all(isinstance(client.once(key).run(int), leasehold.AlreadyDone) for key in "ab")
-    assert "does nothing in a job" in caplog.text
+    assert caplog.text.count("LH0582") == 2
 
 
 @pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
@@ -99,8 +99,8 @@ def test_a_lock_or_job_inside_a_django_transaction_warns(python):
                 use()
     """
     text = " ".join(output(python(script)))
-    assert text.startswith("True <string>:10: a lock is released before its transaction commits")
-    assert "<string>:12: a job ends before its transaction commits" in text
+    assert text.startswith("True a lock is released before its transaction commits, at <string>:10")
+    assert "a job ends before its transaction commits" in text and "<string>:12" in text
     assert text.count("put `transaction.atomic()` inside it") == text.count("the option `db`") == 2
 
 

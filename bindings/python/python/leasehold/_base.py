@@ -17,8 +17,9 @@ from leasehold._blocks import Blocks, exit_method
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._keys import KeyUses
 from leasehold._missing_url import MissingUrl, marks_missing_url
+from leasehold._mistakes import report
 from leasehold._names import OfParameters, check_name
-from leasehold._process import logger, start_logging, warn_once
+from leasehold._process import logger, start_logging
 from leasehold.errors import LeaseholdError, LeaseLost
 
 if TYPE_CHECKING:
@@ -82,18 +83,21 @@ class BaseClient:
         namespace: str | None = None,
         timeout: Duration | None = None,
         circuit_breaker: Duration | None = None,
+        strict: bool | None = None,
     ) -> None:
         for what, text in (("url", url), ("namespace", namespace)):
             if text is not None:
                 check_name(text, what)
-        _milliseconds.check("timeout", timeout)
-        _milliseconds.check("circuit_breaker", circuit_breaker)
+        if not isinstance(strict, bool | None):
+            raise TypeError(f"strict must be a bool, not {type(strict).__name__}")
         start_logging()
         _transactions.watch_sessions()
-        if isinstance(url, MissingUrl):
-            self._client = _native.Client(None, namespace, timeout, _program(), circuit_breaker, is_url_missing=True)
-        else:
-            self._client = _native.Client(url, namespace, timeout, _program(), circuit_breaker)
+        is_url_missing = isinstance(url, MissingUrl)
+        self._client = _native.Client(
+            None if is_url_missing else url, namespace, timeout, _program(), circuit_breaker, is_url_missing, strict
+        )
+        _milliseconds.check("timeout", timeout, is_strict=self._client.strict)
+        _milliseconds.check("circuit_breaker", circuit_breaker, is_strict=self._client.strict)
 
     @classmethod
     def _of(cls, native: _native.Client) -> Self:
@@ -103,7 +107,7 @@ class BaseClient:
 
     @cached_property
     def _key_uses(self) -> KeyUses:
-        return KeyUses()
+        return KeyUses(is_strict=self._client.strict)
 
 
 _outside_blocks: dict[weakref.ref[_native.Lease | _native.Term], _native.Client] = {}
@@ -124,14 +128,31 @@ def start_close(client: _native.Client) -> _native.Call[None]:
     return client.close()
 
 
-def end_blocks(leases: list[Held], body_error: BaseException | None) -> list[_native.Lease]:
+def _leave_block(lease: Held) -> list[_native.Lease]:
+    return [lease._native] if lease._block is None else lease._block.leave()
+
+
+def check_entry(lease: Held) -> None:
+    """Under `strict`, refuses an exclusive lock that would be released inside the caller's transaction."""
+    if lease._block is None and lease._native.release_would_free:
+        _transactions.check_outside("released-before-commit")
+
+
+def end_blocks(leases: list[Held], body_error: BaseException | None, *, is_exclusive: bool) -> list[_native.Lease]:
     """Checks the end of a block, and returns the leases to release. A transaction of `db` may keep the others."""
-    due = [each for lease in leases for each in ([lease._native] if lease._block is None else lease._block.leave())]
-    if body_error is None:
-        _check_release(due)
-    elif leases:
+    due = [each for lease in leases for each in _leave_block(lease)]
+    if body_error is not None and leases:
         check_abandoned_thread(body_error)
+    elif is_exclusive:
+        _check_release(due)
     return due
+
+
+def give_up(lease: Held | None) -> None:
+    """Ends a block whose entry or exit has raised, without waiting. A cancelled release continues in the background."""
+    if lease is not None:
+        for native in _leave_block(lease):
+            native.release().cancel()
 
 
 def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
@@ -261,8 +282,7 @@ class JobLease(HeldOne):
         self._run.set_failure_reason(reason)
 
     def _ignore_release(self) -> None:
-        # An error here would come after the work, and make the job run again.
-        warn_once("`release()` does nothing in a job, whose lease ends with its run; remove the call")
+        report("release-in-job", "during", self.name, name=self.name)
 
 
 class HeldMany(Held):
@@ -353,16 +373,13 @@ class BaseScope:
 
     @exit_method
     def __exit__(self, *_: object) -> None:
-        for block in self._blocks.exit():
+        for block in self._blocks.exit(self._blocks.find()):
             block.scope = None
 
 
 def report_unmatched_exit(leases: Iterable[Held | None], body_error: BaseException | None) -> None:
     """Handles the end of a block that may have any of these leases, so that none of them can be released yet."""
-    warn_once(
-        "a shared lock object was left by a call of `__exit__` that matches no `__enter__`, so the release waits for "
-        "its other blocks; use a `with` statement, an ExitStack, or a new `client.lock(...)` for each block"
-    )
+    report("unmatched-exit", "after", "")
     try:
         for lease in filter(None, leases):
             lease._native.check()

@@ -16,10 +16,13 @@ import operator
 import sys
 from collections.abc import Callable
 from types import FrameType
-from typing import Any, Generic, NamedTuple, TypeVar, cast
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., object])
+
+Found: TypeAlias = tuple[int | None, _T | None]
+"""The number and the value of a block, if an exit matches one."""
 
 _DELEGATES = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
 _STACKS = (contextlib.ExitStack, contextlib.AsyncExitStack)
@@ -119,7 +122,7 @@ def exit_method(method: _F) -> _F:
 
 
 class Blocks(Generic[_T]):
-    """The open blocks of one context manager. Its enter and exit methods must call `enter` and `exit` directly.
+    """The open blocks of one context manager. Its enter and exit methods must call `enter` and `find` directly.
 
     It takes no mutex, because a finalizer or a signal handler may leave a block at any point.
     """
@@ -134,16 +137,29 @@ class Blocks(Generic[_T]):
         """Records a block."""
         self._events[_next_event()] = (_callers(sys._getframe(1).f_back), value)
 
-    def exit(self) -> list[_T]:
+    def find(self) -> Found[_T]:
+        """Returns the caller's block. It changes nothing, so it can be repeated after a signal."""
+        events = self._events.copy()
+        key = next(iter(events)) if len(events) == 1 else self._match(events, sys._getframe(1).f_back)
+        block = None if key is None else events[key]
+        return key, None if block is None else block[1]
+
+    def discard(self, found: Found[_T]) -> _T | None:
+        """Makes sure that a block has ended, after an exit that has raised. Returns its value."""
+        key, value = found
+        if key is not None:
+            self._events.pop(key, None)
+        return value
+
+    def exit(self, found: Found[_T]) -> list[_T]:
         """Records an exit, and returns the blocks that are now certain to have ended.
 
         That is the caller's block. An exit that matches no entry ends nothing until each block that it may belong to
         is accounted for.
         """
-        events = self._events.copy()
-        if not events:
+        if not self._events:
             raise RuntimeError("the block was not entered")
-        key = next(iter(events)) if len(events) == 1 else self._match(events, sys._getframe(1).f_back)
+        key, _ = found
         if key is None or (block := self._events.pop(key, None)) is None:
             self._events[_next_event()] = None
             return self._settle()

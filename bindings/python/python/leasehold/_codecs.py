@@ -10,6 +10,7 @@ import enum
 import functools
 import inspect
 import json
+import sys
 import types
 import typing
 import uuid
@@ -17,9 +18,10 @@ from collections import abc
 from collections.abc import Callable
 from typing import Any
 
+from leasehold import _models, _signals
 from leasehold._functions import once_per_function
+from leasehold._mistakes import Moment, report
 from leasehold._names import label
-from leasehold._process import warn_of
 
 _PARSERS: dict[type, Callable[[str], object]] = {
     decimal.Decimal: decimal.Decimal,
@@ -73,7 +75,8 @@ class _Annotation:
         """Returns whether a replay would give this plain data as it is."""
         try:
             return not self.names_class or repr(_from_data(data, self.kind)) == repr(data)
-        except Exception:
+        except Exception as error:
+            _signals.pass_on(error)
             return False
 
 
@@ -99,23 +102,50 @@ class Codec:
     def _type(self) -> Any:
         return self._annotation.kind if self._option is None else self._option
 
-    def encode(self, value: object) -> tuple[object, str | None]:
+    def encode(self, value: object, moment: Moment) -> tuple[object, str | None]:
         """Returns what the first caller gets, and the JSON if there is any. Messages could quote the value."""
         kind = type(value).__name__
         try:
             if not isinstance(self._option, tuple) and (plain := self._encode_plain(value)) is not None:
                 return plain
+            if (declared := self._encode_as_declared(value)) is not None:
+                return declared
             text = self._encode_typed(value)
         except Exception as error:
-            advice = "return plain data, or give its type as a return annotation or as `codec=`"
+            _signals.pass_on(error)
             cause = f"it is not JSON ({type(error).__name__})"
-            warn_of("unencodable-result", None, name=label(self._work), type=kind, cause=cause, advice=advice)
-            return value, None
-        if not self._restores(text, value):
-            name = label(self._work)
-            advice = "correct its return annotation, or pass `codec=`"
-            warn_of("changed-result", f"{name} {kind}", name=name, type=kind, advice=advice)
-        return value, text
+        else:
+            if not self._restores(text, value):
+                name = label(self._work)
+                advice = "correct its return annotation, or pass `codec=`"
+                report("changed-result", moment, f"{name} {kind}", name=name, type=kind, advice=advice)
+            return value, text
+        advice = "return plain data, or give its type as a return annotation or as `codec=`"
+        report("unencodable-result", moment, None, name=label(self._work), type=kind, cause=cause, advice=advice)
+        return value, None
+
+    def after_commit(self, value: object, text: str | None) -> object:
+        """Returns what the first caller gets after the commit of `db`: a copy, if the commit has emptied its object."""
+        if text is None or isinstance(self._option, tuple) or "sqlmodel" not in sys.modules:
+            return value
+        if _models.has_expired_table(value):
+            try:
+                return self._convert(json.loads(text))
+            except Exception as error:
+                # `encode` has reported this.
+                _signals.pass_on(error)
+        return value
+
+    def _encode_as_declared(self, value: object) -> tuple[object, str] | None:
+        """Encodes another object that has the fields of the declared model. Every caller then gets that model."""
+        try:
+            if isinstance(self._option, tuple) or (applied := _models.apply(self._type, value)) is value:
+                return None
+            text = _dumps(_to_data(applied))
+            return self._convert(json.loads(text)), text
+        except Exception as error:
+            _signals.pass_on(error)
+            return None
 
     def _encode_plain(self, value: object) -> tuple[object, str] | None:
         """Returns `None` if the value is not plain data."""
@@ -143,8 +173,13 @@ class Codec:
 
     def _restores(self, text: str, value: object) -> bool:
         try:
-            return bool(self._convert(json.loads(text)) == value)
-        except Exception:
+            restored = self._convert(json.loads(text))
+            if type(restored) is type(value) and type(value).__eq__ is object.__eq__:
+                # No two instances of this class are equal.
+                return self._encode_typed(restored) == text
+            return bool(restored == value)
+        except Exception as error:
+            _signals.pass_on(error)
             return False
 
     def _convert(self, data: object) -> object:
@@ -159,11 +194,12 @@ class Codec:
             return data
         try:
             return self._convert(data)
-        except Exception:
+        except Exception as error:
+            _signals.pass_on(error)
             # An earlier version of the program, or another language, may have stored it.
             if isinstance(data, dict | list | str):
                 name = label(self._work)
-                warn_of("result-of-other-type", name, function=name, declaration="the return annotation")
+                report("result-of-other-type", "after", name, function=name, declaration="the return annotation")
             return data
 
 
@@ -179,7 +215,8 @@ def _annotation_of(work: Any) -> _Annotation:
         if type(work) is types.FunctionType and not vars(work) and "return" not in work.__annotations__:
             return _NO_ANNOTATION
         return _resolve_annotation(work)
-    except Exception:
+    except Exception as error:
+        _signals.pass_on(error)
         return _NO_ANNOTATION
 
 
@@ -201,45 +238,25 @@ def _resolve_annotation(work: Any) -> _Annotation:
     return _NO_ANNOTATION if kind is object else _Annotation(kind)
 
 
-def _is_model(kind: object) -> bool:
-    return hasattr(kind, "model_validate_json")
-
-
-def _has_keys(kind: object) -> bool:
-    """Unlike `typing.is_typeddict`, this knows the class of `typing_extensions`."""
-    return hasattr(kind, "__required_keys__")
-
-
-def _hints(kind: Any) -> dict[str, Any]:
-    """Returns the types of a class's fields, as far as they can be resolved."""
-    try:
-        return typing.get_type_hints(kind, localns={kind.__name__: kind})
-    except NameError:
-        return {}
-
-
 def _names_class(kind: Any, seen: list[object]) -> bool:
     """Returns whether a type has a part that `json.dumps` refuses."""
     if kind in seen:
         return False
     seen.append(kind)
-    kind = _unaliased(kind)
+    kind = _models.unaliased(kind)
     origin = typing.get_origin(kind) or kind
     if not isinstance(origin, type):
         return any(_names_class(each, seen) for each in typing.get_args(kind))
-    if origin in (*_PARSERS, set, frozenset, abc.Set) or dataclasses.is_dataclass(origin) or _is_model(origin):
+    if origin in (*_PARSERS, set, frozenset, abc.Set) or dataclasses.is_dataclass(origin) or _models.is_model(origin):
         return True
     if issubclass(origin, enum.Enum):
         return not issubclass(origin, str | int | float)
-    parts = _hints(origin).values() if _has_keys(origin) or hasattr(origin, "_fields") else typing.get_args(kind)
+    parts = (
+        _models.hints(origin).values()
+        if _models.has_keys(origin) or hasattr(origin, "_fields")
+        else typing.get_args(kind)
+    )
     return any(_names_class(each, seen) for each in parts)
-
-
-def _unaliased(kind: Any) -> Any:
-    """Looks through `NewType` and the `type` statement."""
-    while (inner := getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)) is not None:
-        kind = inner
-    return kind
 
 
 def _to_data(value: Any) -> object:
@@ -253,12 +270,16 @@ def _to_data(value: Any) -> object:
         return {_to_data(key): _to_data(each) for key, each in value.items()}
     if isinstance(value, list | tuple | set | frozenset):
         return [_to_data(each) for each in value]
-    if _is_model(type(value)):
+    if _models.is_model(type(value)):
+        if _models.is_table(value):
+            # Pydantic would leave out what the session has yet to load, such as a default of the server.
+            for name in type(value).model_fields:
+                getattr(value, name)
         # Validation reads aliases, except those that are only for serialization.
         for by_alias in (True, False):
             data = value.model_dump(mode="json", by_alias=by_alias, round_trip=True)
             with contextlib.suppress(ValueError):
-                if value.model_validate_json(_dumps(data)) == value:
+                if _from_class(data, type(value), ()) == value:
                     return data
         return value.model_dump(mode="json", by_alias=True, round_trip=True)
     if dataclasses.is_dataclass(value):
@@ -273,7 +294,7 @@ def _expect(data: Any, *kinds: type) -> Any:
 
 
 def _from_data(data: Any, kind: Any) -> object:
-    kind = _unaliased(kind)
+    kind = _models.unaliased(kind)
     origin = typing.get_origin(kind) or kind
     parts = typing.get_args(kind)
     if origin in (typing.Union, types.UnionType):
@@ -312,12 +333,13 @@ def _from_key(key: str, kind: Any) -> object:
 def _from_class(data: Any, kind: Any, arguments: tuple[Any, ...]) -> object:
     if issubclass(kind, enum.Enum):
         return next((member for member in kind if _to_data(member) == data), None) or kind(data)
-    if _is_model(kind):
-        return kind.model_validate_json(_dumps(data))
-    if not (_has_keys(kind) or hasattr(kind, "_fields") or dataclasses.is_dataclass(kind)):
+    if _models.is_model(kind):
+        # From JSON, SQLModel would build a table's object without converting its fields.
+        return kind.model_validate(data) if _models.is_table(kind) else kind.model_validate_json(_dumps(data))
+    if not (_models.has_keys(kind) or hasattr(kind, "_fields") or dataclasses.is_dataclass(kind)):
         return data
     variables = dict(zip(getattr(kind, "__parameters__", ()), arguments, strict=False))
-    hints = {name: variables.get(hint, hint) for name, hint in _hints(kind).items()}
+    hints = {name: variables.get(hint, hint) for name, hint in _models.hints(kind).items()}
     given = (
         dict(zip(kind._fields, _expect(data, list), strict=True)) if issubclass(kind, tuple) else _expect(data, dict)
     )

@@ -8,7 +8,7 @@ import types
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TypeVar
 
-from leasehold._process import warn_once
+from leasehold._mistakes import Moment, report
 from leasehold._retries import check_before_each_try
 
 _T = TypeVar("_T")
@@ -30,6 +30,7 @@ async def _awaiting() -> AsyncIterator[None]:
 
 
 _GENERATED_MANAGERS = (type(_blocking()), type(_awaiting()))
+_MANAGER_FACTORIES = (_blocking.__code__, _awaiting.__code__)
 _DEFERRED = (*_GENERATED_MANAGERS, types.CoroutineType, types.GeneratorType, types.AsyncGeneratorType)
 
 
@@ -48,14 +49,24 @@ def check_function(function: Callable[..., object], *, is_async: bool) -> None:
         raise TypeError("an `async def` needs a client from `leasehold.aio`")
 
 
-def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
+def check_decorated(function: Callable[..., object], *, is_async: bool, is_strict: bool) -> None:
     """Also rejects a plain function for an async decorator, because its callers would not await the wrapper."""
     if any(kind.__module__.partition(".")[0] in _TASK_QUEUES for kind in type(function).__mro__):
         name = getattr(function, "__name__", type(function).__name__)
-        warn_once(f"workers run the task {name} without its lock: put Leasehold's decorator below the task decorator")
+        cause = "workers find the task by its name"
+        advice = "put Leasehold's decorator below the task decorator"
+        report("work-without-lock", "before", name, is_strict=is_strict, function=name, cause=cause, advice=advice)
+    if getattr(function, "__code__", None) in _MANAGER_FACTORIES:
+        _report_context_manager(function, "before", is_strict=is_strict)
     check_function(function, is_async=is_async)
     if is_async and not inspect.iscoroutinefunction(function):
         raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
+
+
+def _report_context_manager(generator: object, moment: Moment, *, is_strict: bool = False) -> None:
+    name = f"the context manager {getattr(generator, '__qualname__', '')}"
+    advice = "take the lock inside it, in a `with` block"
+    report("work-without-lock", moment, name, is_strict=is_strict, function=name, advice=advice)
 
 
 def check_result(result: _T) -> _T:
@@ -63,8 +74,7 @@ def check_result(result: _T) -> _T:
     if not isinstance(result, _DEFERRED):
         return result
     if isinstance(result, _GENERATED_MANAGERS):
-        name = getattr(getattr(result, "gen", None), "__qualname__", "")
-        warn_once(f"the context manager {name} runs without its lock: take the lock inside it, in a `with` block")
+        _report_context_manager(getattr(result, "gen", None), "during")
     if inspect.iscoroutine(result):
         result.close()
     elif not inspect.isgenerator(result) and not inspect.isasyncgen(result):

@@ -1,4 +1,4 @@
-"""Warns of the two ways in which threads and event loops defeat a lock. It does not import asyncio."""
+"""Reports the two ways in which threads and event loops defeat a lock. It does not import asyncio."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import sys
 import traceback
 
 from leasehold import _process
+from leasehold._mistakes import report, report_at_caller
 
 _THREAD_WAITS = frozenset([("asyncio.threads", "to_thread"), ("anyio._backends._asyncio", "run_sync_in_worker_thread")])
 """The modules and names of the coroutines that leave their thread running when they are cancelled."""
@@ -26,14 +27,14 @@ def current_task() -> object:
         return None
 
 
-def check_blocking() -> None:
-    """Warns if the caller, who is about to wait for another holder, would block an event loop."""
+def check_blocking(*, is_strict: bool) -> None:
+    """Reports a caller who is about to wait for another holder, and would block an event loop."""
     if current_task() is not None:
         _process.note_blocked_loop()
-        _process.warn_at_caller(
-            "the blocking API stops the event loop while it waits, forever if another task holds the lock; in an "
-            "`async def`, use a client from `leasehold.aio`, or `leasehold.redis.asyncio` for redis-py's lock"
+        advice = (
+            "in an `async def`, use a client from `leasehold.aio`, or `leasehold.redis.asyncio` for redis-py's lock"
         )
+        report_at_caller("blocked-event-loop", "before", is_strict=is_strict, advice=advice)
 
 
 def check_abandoned_thread(error: BaseException | None) -> None:
@@ -44,11 +45,13 @@ def check_abandoned_thread(error: BaseException | None) -> None:
     while error is not None and id(error) not in seen:
         seen.add(id(error))
         if isinstance(error, cancellation) and _is_from_thread_wait(error):
-            return _process.warn_once(
-                f"{_place_of(error)}a lock is released after a cancellation, but the thread that its task was waiting "
-                "for goes on without it; write `await leasehold.aio.uninterrupted(run_in_threadpool(...))`, also for "
-                "`asyncio.to_thread`, and lock a plain `def` endpoint with a decorator instead of a dependency"
+            advice = (
+                "write `await leasehold.aio.uninterrupted(run_in_threadpool(...))`, also for `asyncio.to_thread`, and "
+                "lock a plain `def` endpoint with a decorator instead of a dependency"
             )
+            place = _place_of(error)
+            details = {"at": place} if place else {}
+            return report("thread-outlives-lock", "after", place, is_strict=False, advice=advice, **details)
         error = error.__context__
 
 
@@ -58,8 +61,8 @@ def _is_from_thread_wait(error: BaseException) -> bool:
 
 
 def _place_of(error: BaseException) -> str:
-    """Returns `FILE:LINE: ` for the program's own code that `error` passed first, so that each place gets a warning."""
+    """Returns `FILE:LINE` for the program's own code that `error` passed first, so that each place gets a warning."""
     for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
         if str(frame.f_globals.get("__name__")).partition(".")[0] not in _LIBRARIES:
-            return f"{frame.f_code.co_filename}:{line}: "
+            return f"{frame.f_code.co_filename}:{line}"
     return ""

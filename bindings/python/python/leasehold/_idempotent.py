@@ -7,11 +7,12 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, ClassVar, Literal, TypedDict
 
-from leasehold import _codecs, _fingerprints, _grants, _milliseconds, _native, _options, _transactions
+from leasehold import _codecs, _fingerprints, _grants, _milliseconds, _native, _options, _signals, _transactions
 from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
+from leasehold._mistakes import Moment, report
 from leasehold._names import (
     Name,
     Named,
@@ -22,7 +23,6 @@ from leasehold._names import (
     label,
     name_for,
 )
-from leasehold._process import warn_of
 from leasehold.errors import Busy
 
 
@@ -70,15 +70,23 @@ class Result:
         self.json: str | None = None
         self._codec = codec
 
-    def encode(self) -> str | None:
+    def encode(self, moment: Moment = "during") -> str | None:
         """Sets and returns the JSON, if the value has any. Plain data is replaced with what a replay would give."""
-        self.value, self.json = self._codec.encode(self.value)
+        self.value, self.json = self._codec.encode(self.value, moment)
         return self.json
 
+    def prepare_marker(self) -> None:
+        """Encodes the result of work without `db`. That is done for good, so even a signal must not lose its result."""
+        try:
+            self.encode("after")
+        except BaseException:
+            self.encode("after")
+            raise
+        _transactions.check_committed("done-before-commit", event="a key is done")
 
-def check_committed() -> None:
-    """Warns if a key is about to be marked as done while the caller's transaction is open."""
-    _transactions.check_committed("done-before-commit", event="a key is done")
+    def after_commit(self) -> Any:
+        """Returns what the first caller of work with `db` gets."""
+        return self._codec.after_commit(self.value, self.json)
 
 
 _working: ContextVar[frozenset[object]] = ContextVar("leasehold_working", default=frozenset())
@@ -126,6 +134,8 @@ class Request:
         else:
             self.key = _native.Idempotent(source._client, key, source._options)
         self.fingerprint, self.canonical = _fingerprints.of(content)
+        if source._is_strict and db is None:
+            _transactions.check_outside("done-before-commit", event="a key is done")
 
     def check_nested(self, busy: Busy) -> None:
         """Raises a clearer error than `busy` if the key is held by the work that has made this call."""
@@ -148,7 +158,8 @@ class Request:
         """Decodes a stored result. Another language may have stored one that is too deep, or has too long a number."""
         try:
             return self.codec.decode(stored)
-        except Exception:
+        except Exception as error:
+            _signals.pass_on(error)
             raise self.key.undecodable() from None
 
 
@@ -174,11 +185,12 @@ class BaseIdempotent:
         self._fingerprint: object = self._options.pop("fingerprint", None)
         self._codec: object = self._options.pop("codec", None)
         _codecs.check(self._codec)
-        self._db = Database.take(self._options, is_async=self._is_async)
+        self._is_strict = client.strict
+        self._db = Database.take(self._options, is_async=self._is_async, is_strict=self._is_strict)
         if self._db is None:
             _refuse_forever(self._options.get("remember"))
-        _milliseconds.check_options(self._options)
-        self._named = Named(self._describe, key)
+        _milliseconds.check_options(self._options, is_strict=self._is_strict)
+        self._named = Named(self._describe, key, is_strict=self._is_strict)
 
     def __repr__(self) -> str:
         return f"<Idempotent {self._named}>"
@@ -192,7 +204,7 @@ class BaseIdempotent:
 
     def _requests_of(self, work: Callable[..., object]) -> Callable[[Sequence[Any], Mapping[str, Any]], Request]:
         """Returns what gives the request for a call. Raises `TypeError` if a function does not fit `work`."""
-        key_for = name_for(self._key, work)
+        key_for = name_for(self._key, work, is_strict=self._is_strict)
         arguments_of = arguments_for(self._key, work)
         compute = adapt(self._fingerprint, work) if callable(self._fingerprint) else None
         codec = _codecs.Codec(self._codec, work)
@@ -203,7 +215,8 @@ class BaseIdempotent:
             content = self._fingerprint if compute is None else compute(args, kwargs)
             if content is None and compute is not None:
                 advice = "to compare an absent value, put it in a list"
-                warn_of("absent-fingerprint", label(work), function=label(work), absent="None", advice=advice)
+                details = {"function": label(work), "absent": "None", "advice": advice}
+                report("absent-fingerprint", "before", label(work), is_strict=self._is_strict, **details)
             request = Request(self, key_for(args, kwargs), content, codec, db_for(args, kwargs))
             self._uses.check(request.name, work, arguments_of(args, kwargs))
             return request

@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
-import itertools
-import signal
 import sys
 import threading
-import traceback
 from collections.abc import Iterator, Mapping
 from datetime import timedelta, tzinfo
 from functools import partial
-from types import FrameType
 from typing import Any, Literal, TypedDict, TypeVar
 
-from leasehold import _grants, _milliseconds, _native, _options, _transactions
+from leasehold import _grants, _milliseconds, _native, _options, _signals, _transactions
 from leasehold._base import Duration, LockOptions, report_end
 from leasehold._db.link import refusal
 from leasehold._db.option import Database
 from leasehold._event_loops import check_abandoned_thread
+from leasehold._mistakes import report
 from leasehold._names import Name, Named, OfParameters
 from leasehold._process import logger
 from leasehold.errors import ForkedLease, LeaseholdError
@@ -118,12 +114,14 @@ def describe(client: _native.Client, method: str, name: Name, options: Mapping[s
         )
     if method != "job" and options.get("db") is not None:
         raise refusal(f"`db` does not work with `{method}`", "use `job`, which replaces it")
-    _milliseconds.check_options(options)
+    _milliseconds.check_options(options, is_strict=client.strict)
     given = dict(options)
     for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
         if option in given:
             given[option] = convert(given[option])
-    return Named(lambda name: _options.build(partial(_native.Job, client, method, name), given), name)
+    return Named(
+        lambda name: _options.build(partial(_native.Job, client, method, name), given), name, is_strict=client.strict
+    )
 
 
 def describe_job(
@@ -131,26 +129,9 @@ def describe_job(
 ) -> tuple[Named[_native.Job[Any]], Database | None]:
     """Describes the job of the client's method `job`, and its database."""
     rest: dict[str, Any] = dict(options)
-    if (db := Database.take(rest, is_async=is_async)) is not None:
+    if (db := Database.take(rest, is_async=is_async, is_strict=client.strict)) is not None:
         rest["db"] = True
     return describe(client, "job", name, rest), db
-
-
-def _is_handler_call(interrupted: FrameType, frame: FrameType) -> bool:
-    """Returns whether the arguments include a signal's number and then the frame that the call interrupted."""
-    names, variadic, _, values = inspect.getargvalues(frame)
-    rest = values.get(variadic or "")
-    arguments = [*map(values.get, names), *(rest if isinstance(rest, tuple) else ())]
-    return any(isinstance(first, int) and second is interrupted for first, second in itertools.pairwise(arguments))
-
-
-def _is_from_signal_handler(error: BaseException) -> bool:
-    """A handler may have deleted its arguments, or have uninstalled itself, so this looks for both."""
-    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-    handlers = [signal.getsignal(number) for number in signal.valid_signals()]
-    # A handler may be a `functools.partial`.
-    codes = {getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers}
-    return any(frame.f_code in codes or _is_handler_call(caller, frame) for caller, frame in itertools.pairwise(frames))
 
 
 def _failure(method: str, error: BaseException | None) -> str | None:
@@ -159,7 +140,7 @@ def _failure(method: str, error: BaseException | None) -> str | None:
         return None if error is None else type(error).__name__
     if error.code is not None and not isinstance(error.code, int):
         return "SystemExit"
-    if _is_from_signal_handler(error):
+    if _signals.is_from_handler(error):
         return "SystemExit in a signal handler"
     # A `Once` promises that a function that raises is not marked as done.
     return None if not error.code and method in ("job", "only_one") else f"SystemExit({int(error.code or 0)})"
@@ -177,7 +158,7 @@ def _is_stop(error: BaseException | None) -> bool:
     if isinstance(error.__context__, KeyboardInterrupt):
         return True
     # Scripts fail by calling `sys.exit(1)`.
-    return _is_from_signal_handler(error) if isinstance(error, SystemExit) else not isinstance(error, Exception)
+    return _signals.is_from_handler(error) if isinstance(error, SystemExit) else not isinstance(error, Exception)
 
 
 @contextlib.contextmanager
@@ -209,12 +190,19 @@ def next_attempt(
     return call
 
 
-def check_threads(job: object) -> None:
-    """Logs that a schedule's thread will starve. Without threads, uWSGI keeps the GIL while it waits for a request."""
+def check_start(job: Named[Any], db: Database | None) -> None:
+    """Under `strict`, refuses a job that would be marked as done inside the caller's transaction."""
+    if job.is_strict and db is None:
+        _transactions.check_outside("done-before-commit", event="a job ends")
+
+
+def check_threads(job: Named[Any]) -> None:
+    """Reports a schedule whose thread will starve. Without threads, uWSGI keeps the GIL between requests."""
     uwsgi = sys.modules.get("uwsgi")
     is_starved = not getattr(uwsgi, "has_threads", True) and "gevent" not in getattr(uwsgi, "opt", ())
     if is_starved and threading.current_thread() is not threading.main_thread():
-        logger.error("the schedule of %s cannot fire between requests; give uWSGI the option --enable-threads", job)
+        details = {"name": str(job), "cause": "between requests", "advice": "give uWSGI the option --enable-threads"}
+        report("schedule-cannot-fire", "before", None, is_strict=job.is_strict, **details)
 
 
 @contextlib.contextmanager

@@ -1,30 +1,31 @@
-"""Warns of idempotency keys that make different requests count as one. The native module has the rules."""
+"""Reports idempotency keys that make different requests count as one. The native module has the rules."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from leasehold import _native
+from leasehold._mistakes import report
 from leasehold._names import Name, label
-from leasehold._process import logger
 
 
 class KeyUses:
     """Which function has used each of a client's latest keys."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_strict: bool) -> None:
+        self._is_strict = is_strict
         self._recent = _native.RecentKeys()
 
     def declare(self, key: Name, work: Callable[..., object]) -> None:
         """Checks the key of a decorator."""
         if (form := _form_of(key)) is not None:
-            for warning in self._recent.declare(form, *_names_of(work)):
-                logger.warning("%s", warning)
+            for mistake, place, details in self._recent.check_declaration(form, *_names_of(work)):
+                report(mistake, "before", place, is_strict=self._is_strict, **details)
 
     def check(self, key: str, work: Callable[..., object], arguments: list[object]) -> None:
         """Checks the key of a call. `arguments` are those from which it was computed."""
-        for warning in self._recent.check(key, *_names_of(work), arguments):
-            logger.warning("%s", warning)
+        for mistake, place, details in self._recent.check_call(key, *_names_of(work), arguments):
+            report(mistake, "before", place, is_strict=self._is_strict, **details)
 
 
 def _names_of(work: Callable[..., object]) -> tuple[str, str]:

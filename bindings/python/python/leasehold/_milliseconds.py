@@ -1,4 +1,4 @@
-"""Warns of a duration that was probably meant in milliseconds, such as `ttl=30000` from Redis's `PX 30000`.
+"""Reports a duration that was probably meant in milliseconds, such as `ttl=30000` from Redis's `PX 30000`.
 
 A bare number always means seconds. The warning is logged, because `warnings.warn` would raise under `-W error`.
 """
@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import Any
 
 from leasehold import _native
-from leasehold._process import caller_place, logger
+from leasehold._mistakes import caller_place, report
 
 _SHORT = frozenset({"ttl", "wait", "timeout", "circuit_breaker", "max_idle", "validity"})
 """The options that are normally seconds or minutes."""
@@ -29,19 +29,19 @@ _OPTIONS = _SHORT | {
 
 _DAY = 86_400
 
-_reported: set[tuple[str | None, str]] = set()
-"""Each place in the program, with its option. The value is left out, because a computed one may differ in each call."""
 
-
-def check_options(options: Mapping[str, object]) -> None:
+def check_options(options: Mapping[str, object], *, is_strict: bool) -> None:
     """Checks the durations among these options."""
     for option, value in options.items():
         if option in _OPTIONS:
-            check(option, value)
+            check(option, value, is_strict=is_strict)
 
 
-def check(option: str, value: Any) -> None:
-    """Warns if the value looks like milliseconds. An invalid value is left to the code that uses it."""
+def check(option: str, value: Any, *, is_strict: bool = False) -> None:
+    """Reports a value that looks like milliseconds. An invalid value is left to the code that uses it.
+
+    The methods of a lease or term leave `is_strict` out, because their work has begun.
+    """
     if value is None or isinstance(value, str | timedelta):
         return
     try:
@@ -50,12 +50,13 @@ def check(option: str, value: Any) -> None:
         return
     if not _looks_like_milliseconds(option, number):
         return
-    place = caller_place(("asyncio", "concurrent", "threading"))
-    if (place, option) in _reported:
-        return
-    _reported.add((place, option))
-    prefix = "" if place is None else f"{place}: "
-    logger.warning("%s%s", prefix, _advice(option, round(number)))
+    details = {"advice": _advice(option, round(number))}
+    if (line := caller_place(("asyncio", "concurrent", "threading"))) is not None:
+        details["at"] = line
+    # The place leaves the value out, because a computed one may differ in each call.
+    report(
+        "suspicious-duration", "before" if is_strict else "during", f"{line} {option}", is_strict=is_strict, **details
+    )
 
 
 def _looks_like_milliseconds(option: str, number: float) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import inspect
 import re
@@ -11,7 +10,7 @@ from inspect import Parameter
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, TypeAlias, TypeVar, cast
 
 from leasehold._functions import POSITIONAL, VARIADIC, parameters_of
-from leasehold._process import warn_once
+from leasehold._mistakes import report
 
 _R = TypeVar("_R")
 
@@ -50,9 +49,18 @@ _ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
 class Named(Generic[_T]):
     """A native lock or job, which `build` makes from the names: once or, if any is a function, for each call."""
 
-    __slots__ = ("_build", "_fixed", "_names", "_takes_many")
+    __slots__ = ("_build", "_fixed", "_names", "_takes_many", "is_exclusive", "is_strict")
 
-    def __init__(self, build: Callable[..., _T], *names: Names, takes_many: bool = False) -> None:
+    def __init__(
+        self,
+        build: Callable[..., _T],
+        *names: Names,
+        is_strict: bool,
+        takes_many: bool = False,
+        is_exclusive: bool = True,
+    ) -> None:
+        self.is_strict = is_strict
+        self.is_exclusive = is_exclusive
         self._build, self._names, self._takes_many = build, names, takes_many
         self._fixed: _T | None = None
         if any(map(callable, names)):
@@ -80,7 +88,7 @@ class Named(Generic[_T]):
         """Returns what gives the lock or job for a call. Raises `TypeError` if the names do not fit `function`."""
         for name in self._names:
             if isinstance(name, str):
-                _warn_of_placeholder(name, function)
+                _check_placeholders(name, function, is_strict=self.is_strict)
         if not self.is_computed:
             return lambda args, kwargs: self
         parts = [name if isinstance(name, str) else adapt(name, function) for name in self._names]
@@ -89,7 +97,7 @@ class Named(Generic[_T]):
             names: list[str] = []
             for part in parts:
                 names += [part] if isinstance(part, str) else self._checked(part(args, kwargs))
-            return Named(self._build, *names)
+            return Named(self._build, *names, is_strict=self.is_strict, is_exclusive=self.is_exclusive)
 
         return build
 
@@ -131,10 +139,10 @@ def computed_outside_decorator() -> TypeError:
     )
 
 
-def name_for(name: Name, function: Callable[..., object]) -> _OfCall[str]:
+def name_for(name: Name, function: Callable[..., object], *, is_strict: bool) -> _OfCall[str]:
     """Returns what gives a single name for a call. Raises `TypeError` if the name does not fit `function`."""
     if isinstance(name, str):
-        _warn_of_placeholder(name, function)
+        _check_placeholders(name, function, is_strict=is_strict)
         return lambda args, kwargs: name
     compute = adapt(name, function)
     return lambda args, kwargs: _check_computed(compute(args, kwargs))
@@ -147,18 +155,18 @@ def label(function: Callable[..., object]) -> str:
     return str(getattr(function, "__qualname__", type(function).__name__))
 
 
-def _warn_of_placeholder(name: str, function: Callable[..., object]) -> None:
+def _check_placeholders(name: str, function: Callable[..., object], *, is_strict: bool) -> None:
     """Braces alone prove nothing: they also mark a hash tag of Redis Cluster."""
     if not (fields := _PLACEHOLDER.findall(name)):
         return
-    with contextlib.suppress(ValueError):
+    try:
         parameters = parameters_of(function).signature.parameters
-        if used := ", ".join(parameter for parameter in parameters if parameter in fields):
-            template = re.sub(r"%\((\w+)\).", r"{\1}", name)
-            warn_once(
-                f"the name {name!r} is not a template, so all calls of {label(function)} share it; "
-                f"write `lambda {used}: f{template!r}`"
-            )
+    except ValueError:
+        return
+    if used := ", ".join(parameter for parameter in parameters if parameter in fields):
+        template = re.sub(r"%\((\w+)\).", r"{\1}", name)
+        details = {"name": repr(name), "function": label(function), "advice": f"write `lambda {used}: f{template!r}`"}
+        report("constant-name", "before", f"{name} {label(function)}", is_strict=is_strict, **details)
 
 
 def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCall[_T]:

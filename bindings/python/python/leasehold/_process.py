@@ -2,13 +2,9 @@
 
 import atexit
 import contextlib
-import functools
 import logging
 import sys
 import threading
-import traceback
-from collections.abc import Iterator
-from types import FrameType
 
 from leasehold import _native, _sys
 
@@ -47,47 +43,6 @@ def check_logging() -> None:
     """Follows a fork, the closing of the process's descriptors, and a change of the logger's level."""
     if _native.epoch() not in _threads or logger.getEffectiveLevel() != _level:
         start_logging()
-
-
-@functools.lru_cache(maxsize=1024)
-def warn_once(message: str) -> None:
-    """Logs a mistake in the program, which would otherwise be reported at each call."""
-    logger.warning("%s", message)
-
-
-def _frames() -> Iterator[tuple[FrameType, int]]:
-    """Walks the stack outwards. For asyncio, SQLAlchemy runs in a greenlet, whose parent has the caller."""
-    yield from traceback.walk_stack(sys._getframe())
-    greenlet = sys.modules.get("greenlet")
-    parent = None if greenlet is None else greenlet.getcurrent().parent
-    if parent is not None and parent.gr_frame is not None:
-        yield from traceback.walk_stack(parent.gr_frame)
-
-
-def caller_place(libraries: tuple[str, ...] = ()) -> str | None:
-    """Returns the file and line at which the program has called Leasehold, outside any of the `libraries`."""
-    for frame, line in _frames():
-        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib", *libraries):
-            return f"{frame.f_code.co_filename}:{line}"
-    return None
-
-
-def warn_of(mistake: str, place: str | None, **details: str) -> None:
-    """Logs a mistake from the native module's catalogue, once for each `place`, or every time without one."""
-    if text := _native.warning(mistake, place, details):
-        logger.warning("%s", text)
-
-
-def warn_of_caller(mistake: str, libraries: tuple[str, ...] = (), **details: str) -> None:
-    """Logs such a mistake once for each line of the program, with that line. It is not in any of the `libraries`."""
-    if (place := caller_place(libraries)) is not None and (text := _native.warning(mistake, place, details)):
-        logger.warning("%s: %s", place, text)
-
-
-def warn_at_caller(message: str) -> None:
-    """Logs a mistake that only Python has, once for each line of the program, with that line."""
-    if (place := caller_place()) is not None:
-        warn_once(f"{place}: {message}")
 
 
 def note_blocked_loop() -> None:

@@ -10,7 +10,7 @@ any import cycle, even one under `TYPE_CHECKING` or inside a function.
 1. `table`, `uses`: what locks, jobs, idempotent calls and `sweep` do with `db`.
 2. `option`, `work`: the choice of a link, and the phases of one transaction.
 3. `session`, `sqlalchemy`, `django`, `django_watch`, `async_drivers`, `psycopg`, `dbapi`, `versions`: the drivers.
-4. `lock_block`, `owners`: the block of a lock inside work, and which work a caller is in.
+4. `lock_block`, `owners`, `pending`: the block of a lock inside work, which work a caller is in, and unawaited tasks.
 5. `blocking`, `link`: what each kind of connection provides, and the record of its transaction.
 6. `kept`, `pause`, `failures`, `writes`: parts that know nothing of the others.
 """

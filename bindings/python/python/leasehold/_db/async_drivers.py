@@ -8,7 +8,7 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
-from leasehold import _native
+from leasehold import _native, _signals
 from leasehold._db.dbapi import open_transaction
 from leasehold._db.link import Link, Outer, lost_connection, refusal
 from leasehold._db.pause import Pause
@@ -194,6 +194,7 @@ class Asyncpg(_AsyncDriver):
     """A `Connection` of asyncpg, or a pool's proxy for one."""
 
     placeholders = "$"
+    queues_statements = False
 
     def _new_transaction(self) -> Any:
         return self._connection.transaction()
@@ -220,5 +221,5 @@ class Asyncpg(_AsyncDriver):
         return int(count) if count.isdigit() else 0
 
     def discard(self) -> None:
-        with contextlib.suppress(Exception):
+        with _signals.ignoring_errors():
             self._connection.terminate()

@@ -46,6 +46,8 @@ class BlockingLink(Link):
         pause.wait()
 
     async def read(self, queries: Callable[[], Awaitable[object]], is_clean: Callable[[], bool]) -> None:
+        if self.outer is not None:
+            self.outer.is_fresh = False
         with self.reading(is_clean):
             await queries()
 
@@ -53,10 +55,18 @@ class BlockingLink(Link):
         self._give_back(is_clean)
 
     async def fetch(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
-        return self.query(sql, parameters)
+        return self._keeping_fresh(self.query, sql, parameters)
 
     async def execute(self, sql: str, parameters: Sequence[str]) -> int:
-        return self.change(sql, parameters)
+        return self._keeping_fresh(self.change, sql, parameters)
+
+    def _keeping_fresh(self, send: Callable[[str, Sequence[str]], _T], sql: str, parameters: Sequence[str]) -> _T:
+        """A framework shows our statements like those of the program, but ours start no snapshot while it is fresh."""
+        if self.outer is None or not self.outer.is_fresh:
+            return send(sql, parameters)
+        result = send(sql, parameters)
+        self.outer.is_fresh = True
+        return result
 
     async def control(self, kind: str, sql: str) -> None:
         getattr(self, kind)(sql)

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from leasehold import _signals
 from leasehold._db.blocking import BlockingLink
 from leasehold._db.failures import describe
 from leasehold._db.link import Outer, refusal
@@ -139,7 +140,7 @@ class DbApi(BlockingLink):
                 self.discard()
 
     def discard(self) -> None:
-        with contextlib.suppress(Exception):
+        with _signals.ignoring_errors():
             self._connection.close()
 
     def _cursor(self) -> Any:

@@ -10,9 +10,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
-from leasehold import _native
+from leasehold import _native, _signals
 from leasehold._db.kept import KeptLocks
 from leasehold._db.pause import Pause
+from leasehold._event_loops import current_task
 from leasehold._process import logger
 from leasehold.errors import Busy, ConfigError, LeaseholdError
 
@@ -81,16 +82,21 @@ class Outer:
         others until the real end.
         """
         self._is_committed: bool | None = None
-        self._users = 0
+        self._users: set[BegunWork] = set()
+        self.is_given_back = False
         self._savepoints: dict[str, int] = {}
         """How much work had finished before each savepoint."""
         self.is_clean = True
+        self.is_fresh = False
+        """Whether the program is known to have sent nothing in it, so that MySQL has no snapshot yet."""
         self.works: list[BegunWork] = []
         """All work that has begun in it. It is empty once the leases have ended."""
         self.finished: list[BegunWork] = []
         """The joined work that has succeeded, without what the caller has rolled back to a savepoint since."""
         self.leases: dict[Hashable, Any] = {}
         """What a later call with the same key reuses."""
+        self.senders: set[object] = set()
+        """The asyncio tasks that have sent statements, if a framework shows those."""
         self.last_statements: list[EndStep] = []
         self.lease_ends: list[EndStep] = []
         """These and the last statements are told whether the transaction has committed."""
@@ -98,18 +104,23 @@ class Outer:
     def enter(self, work: BegunWork) -> None:
         """Postpones the end, for work that still needs the connection."""
         self.works.append(work)
-        self._users += 1
+        self._users.add(work)
 
-    async def leave(self) -> None:
-        """Undoes `enter`."""
-        self._users -= 1
+    async def leave(self, work: BegunWork) -> None:
+        """Undoes `enter`. A second call finishes what an interrupt has left."""
+        self._users.discard(work)
         await self._finish()
 
     def before_statement(self, sql: object, vendor: str) -> None:
         """Follows the savepoints, and refuses a commit by the work. Only a framework shows the statements."""
         if not isinstance(sql, str):
+            self.is_fresh = False
             return
+        if (task := current_task()) is not None:
+            self.senders.add(task)
         effects = _native.Effects(sql, vendor)
+        if not effects.savepoints:
+            self.is_fresh = False
         if effects.commits:
             self.refuse_commit_in_work()
         for name, is_rollback in effects.savepoints:
@@ -141,10 +152,16 @@ class Outer:
         self.leases.clear()
         self.works.clear()
         self.finished.clear()
-        steps = [*self.lease_ends, lambda _: self._give_back(self.is_clean), *self.last_statements]
-        self.lease_ends.clear()
+        self.senders.clear()
+        steps = [*self.lease_ends, self._give_back_once, *self.last_statements]
         self.last_statements.clear()
         await run_end_steps(steps, is_committed)
+        self.lease_ends.clear()
+
+    async def _give_back_once(self, is_committed: bool) -> None:
+        if not self.is_given_back:
+            await self._give_back(self.is_clean)
+            self.is_given_back = True
 
 
 async def run_end_steps(steps: Sequence[EndStep], is_committed: bool) -> None:
@@ -164,6 +181,7 @@ async def only_logged(step: EndStep, is_committed: bool) -> None:
     try:
         await step(is_committed)
     except Exception as error:
+        _signals.pass_on(error)
         ending = "committed" if is_committed else "rolled back"
         trace = None if isinstance(error, LeaseholdError) else error
         logger.warning("the transaction has %s, but cleaning up has failed: %s", ending, error, exc_info=trace)
@@ -175,6 +193,8 @@ class Link(ABC):
     dialect: str
     placeholders: str
     is_async = False
+    queues_statements = True
+    """Whether a statement that overlaps another waits for it, instead of failing."""
 
     def __init__(self, connection: object) -> None:
         self.id = id(connection)
@@ -271,6 +291,11 @@ class Link(ABC):
         """Returns the error for work that another transaction has kept from beginning."""
         return busy
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether a framework's connection has broken, perhaps during one of the caller's own statements."""
+        return False
+
     def translated_schemas(self) -> list[str]:
         """Returns the schemas into which the framework moves the user's tables, but not ours."""
         return []
@@ -292,7 +317,7 @@ def despite_callbacks(has_committed: Callable[[], bool]) -> Iterator[None]:
     """Only logs what the user's callbacks raise after a commit, which would otherwise look like a failed one."""
     try:
         yield
-    except Exception:
-        if not has_committed():
+    except Exception as error:
+        if not has_committed() or _signals.is_from_handler(error):
             raise
         logger.exception("a callback has failed after the commit")

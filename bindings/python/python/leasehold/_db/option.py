@@ -104,13 +104,13 @@ class Database:
     max_idle: Duration | None = None
 
     @classmethod
-    def take(cls, options: dict[str, Any], *, is_async: bool) -> Database | None:
+    def take(cls, options: dict[str, Any], *, is_async: bool, is_strict: bool) -> Database | None:
         """Removes both options from the others, and checks them."""
         source = options.pop("db", None)
         max_idle = options.pop("max_idle", None)
         if max_idle is not None:
             _options.build(lambda given: _native.seconds(given.get("max_idle", 1)), {"max_idle": max_idle})
-            _milliseconds.check("max_idle", max_idle)
+            _milliseconds.check("max_idle", max_idle, is_strict=is_strict)
         if source is None:
             if max_idle is not None:
                 raise refusal("`max_idle` limits the transaction of `db`", "pass `db` too, or remove `max_idle`")

@@ -8,20 +8,33 @@ from __future__ import annotations
 
 import inspect
 import os
+import sys
+import threading
+import traceback
 import weakref
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
 from types import FrameType
+from typing import Any, NamedTuple
 
 from leasehold import _grants, _native
 from leasehold._db.kept import KeptLocks
 from leasehold._db.link import Link, Outer, refusal
 from leasehold._db.pause import Pause
-from leasehold._process import warn_of_caller
+from leasehold._event_loops import current_task
+from leasehold._mistakes import report, report_at_caller
 from leasehold.errors import ConfigError
 
 _POOLS = ("anyio.", "starlette.", "fastapi.", "concurrent.futures.")
+
+
+class _Guest(NamedTuple):
+    """Nested work of another task or thread. Only its context says that it belongs to the work around it."""
+
+    name: str
+    is_caller_alive: Callable[[], bool]
 
 
 class Owner(ABC):
@@ -30,8 +43,9 @@ class Owner(ABC):
     outer: Outer
     locks: KeptLocks
 
-    def __init__(self, link: Link, *, is_handed_on: bool) -> None:
+    def __init__(self, link: Link, *, name: str, is_handed_on: bool) -> None:
         self.link = link
+        self.name = name
         self.caller = _grants.caller()
         self.process = os.getpid()
         self.is_handed_on = is_handed_on
@@ -41,6 +55,8 @@ class Owner(ABC):
         self.connection: object = None
         self.waiters: list[Future[None]] = []
         """The events of those who wait for their turn on its connection."""
+        self.guests: list[_Guest] = []
+        """The nested work of other tasks and threads that has succeeded."""
         self.is_claimed = False
         self.is_running = False
 
@@ -48,6 +64,10 @@ class Owner(ABC):
     @abstractmethod
     def awaits_commit(self) -> bool:
         """Whether it has ended, inside a transaction that has not."""
+
+    @abstractmethod
+    def note_statement(self, sql: str, *, is_own: bool) -> str | None:
+        """Returns the table if a statement on its own connection writes one that was read on another."""
 
     @abstractmethod
     def keep(self, lease: _native.Lease, *, has_db: bool) -> None:
@@ -148,6 +168,34 @@ def release(work: Owner) -> None:
         work.waiters.pop(0).set_result(None)
 
 
+def note_end(work: Owner, *, has_succeeded: bool) -> None:
+    """Warns if a rollback undoes nested work whose task or thread is still running, and takes it for done.
+
+    For example, one request starts the worker of a queue, which inherits its context and runs another request's call.
+    The tasks of a `gather` have ended by the rollback, and get no warning.
+    """
+    guests = work.guests
+    work.guests = []
+    if not has_succeeded:
+        for guest in guests:
+            if guest.is_caller_alive():
+                advice = "give it a connection of its own, or start its task outside that work"
+                report("undone-join", "after", None, name=guest.name, advice=advice)
+    elif (parent := work.parent) is not None:
+        parent.guests += guests
+        if work.caller != parent.caller and not parent.is_handed_on and (is_alive := _liveness()) is not None:
+            parent.guests.append(_Guest(work.name, is_alive))
+
+
+def _liveness() -> Callable[[], bool] | None:
+    """Returns what tells whether the caller is still running. The thread of a pool outlives its callers."""
+    task: Any = current_task()
+    if task is not None:
+        return lambda: not task.done()
+    modules = (str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_stack(sys._getframe()))
+    return None if any(module.startswith(_POOLS) for module in modules) else threading.current_thread().is_alive
+
+
 def is_entered_by_pool(frame: FrameType | None) -> bool:
     """Returns whether a thread pool enters a block for somebody else, as FastAPI does for a plain `def` dependency.
 
@@ -161,9 +209,23 @@ def is_entered_by_pool(frame: FrameType | None) -> bool:
     return False
 
 
+def may_be_in_work() -> bool:
+    """Returns `False` quickly for most callers that are in no work with `db`."""
+    return bool(_entered.get())
+
+
+def check_statement(sql: str, driver_connection: object) -> None:
+    """Reports a write to a table that the work under a lock has read on another connection, as on a replica."""
+    for work in _inherited():
+        if work.is_running and (table := work.note_statement(sql, is_own=work.connection is driver_connection)):
+            advice = "read it with the session or database alias that `db` names, or with a row lock"
+            libraries = ("django", "sqlalchemy", "sqlmodel")
+            report_at_caller("read-on-other-connection", "during", libraries, table=table, advice=advice)
+
+
 def check_write(driver_connection: object) -> None:
     """Warns if the caller is inside work with `db`, and writes with a connection that no work around it has."""
     works = [work for work in _inherited() if work.is_claimed]
     if any(work.is_running for work in works) and all(work.connection is not driver_connection for work in works):
         advice = "write with the session or database alias that `db` names"
-        warn_of_caller("other-connection", ("django", "sqlalchemy"), advice=advice)
+        report_at_caller("other-connection", "during", ("django", "sqlalchemy"), advice=advice)

@@ -10,17 +10,19 @@ from typing import NamedTuple
 class Pause(NamedTuple):
     """Lasts until `event` has a result, or for `timeout` seconds. Many callers may wait for one event."""
 
-    event: concurrent.futures.Future[None]
+    event: concurrent.futures.Future[None] | None
     timeout: float | None = None
 
     def wait(self) -> None:
         """Blocks the thread."""
-        concurrent.futures.wait([self.event], self.timeout)
+        concurrent.futures.wait([self.event or concurrent.futures.Future()], self.timeout)
 
     async def wait_async(self) -> None:
         """Suspends the task. Its cancellation does not affect the other waiters."""
         import asyncio
 
+        if self.event is None:
+            return await asyncio.sleep(self.timeout or 0)
         loop = asyncio.get_running_loop()
         woken = loop.create_future()
 

@@ -7,13 +7,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from leasehold import _grants, _native
+from leasehold._base import Duration
 from leasehold._db import owners
 from leasehold._db.link import Link, only_logged, refusal
 from leasehold._db.lock_block import Block, release
 from leasehold._db.option import Database
 from leasehold._db.work import Work
+from leasehold._mistakes import report_at_caller
 from leasehold._names import Named
-from leasehold._process import warn_of_caller
 from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped
 
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from leasehold._idempotent import Request
 
 _T = TypeVar("_T")
+
+_LONGEST_IDLE = "24d"
 
 
 def needs_block(method: str) -> ConfigError:
@@ -40,6 +43,13 @@ def check_exclusive(kind: str | int, db: Database | None) -> None:
             "`db` does not work with a shared lock or a semaphore, whose holders would fence each other out",
             "remove `db`, or use a lock with one holder",
         )
+
+
+def _max_idle(work: Work, db: Database) -> Duration | None:
+    """The shortest limit wins, so inner work must not bring its own default into the transaction of outer work."""
+    if db.max_idle is None and work.parent is not None:
+        return _LONGEST_IDLE
+    return db.max_idle
 
 
 @dataclass(frozen=True)
@@ -73,9 +83,10 @@ class LockUse:
         link = work.link
         # Only the database knows whether the other connection has the same fence.
         wait = 0 if self.is_optional or block.is_behind_own_fence else self.named.fixed.wait
+        max_idle = _max_idle(work, self.db)
         with block.explaining_busy():
             await work.open(
-                lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, self.db.max_idle, wait),
+                lambda: lease.transaction(link.dialect, link.placeholders, link.is_joined, max_idle, wait),
                 None,
                 "fences",
             )
@@ -91,14 +102,22 @@ class OpenBlocks(Generic[_T]):
         """Records a block."""
         self._blocks[object()] = (_grants.caller(), value)
 
-    def exit(self) -> _T:
-        """Returns the caller's innermost block, or else the last: FastAPI may leave a block on another thread."""
+    def find(self) -> tuple[object, _T]:
+        """Returns the caller's innermost block, or else the last: FastAPI may leave a block on another thread.
+
+        It changes nothing, so it can be repeated after a signal. Pass the key to `exit`.
+        """
         blocks = self._blocks.copy()
         if not blocks:
             raise RuntimeError("the block was not entered")
         caller = _grants.caller()
         own = [key for key, (owner, _) in blocks.items() if owner == caller]
-        return self._blocks.pop((own or list(blocks))[-1])[1]
+        key = (own or list(blocks))[-1]
+        return key, blocks[key][1]
+
+    def exit(self, key: object) -> None:
+        """Forgets a block. A second call does nothing."""
+        self._blocks.pop(key, None)
 
 
 async def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
@@ -117,7 +136,7 @@ async def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | N
 
     async with work:
         by = await work.open(
-            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle), end, "fences"
+            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, _max_idle(work, db)), end, "fences"
         )
     return None if by is None else Skipped("done", by=by, age=0.0)
 
@@ -137,11 +156,15 @@ def check_not_joined(link: Link, what: str) -> None:
 async def sweep_with(link: Link) -> int:
     """Deletes the expired rows, and returns their number."""
     work = Work(link)
-    async with work:
-        check_not_joined(link, "sweep")
-        return await work.run_alone(
-            "sweep", lambda: _native.Transaction.sweep(link.dialect, link.placeholders), "sweep"
-        )
+    try:
+        async with work:
+            check_not_joined(link, "sweep")
+            return await work.run_alone(
+                "sweep", lambda: _native.Transaction.sweep(link.dialect, link.placeholders), "sweep"
+            )
+    except BaseException as error:
+        await work.clean_up(error)
+        raise
 
 
 async def forget_call(link: Link, key: _native.Idempotent) -> bool:
@@ -151,8 +174,12 @@ async def forget_call(link: Link, key: _native.Idempotent) -> bool:
     def native() -> _native.Call[_native.Transaction]:
         return key.forget_in(link.dialect, link.placeholders, link.is_joined)
 
-    async with work:
-        return await work.run_alone("forget", native, "call") > 0
+    try:
+        async with work:
+            return await work.run_alone("forget", native, "call") > 0
+    except BaseException as error:
+        await work.clean_up(error)
+        raise
 
 
 async def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentRun | str:
@@ -165,27 +192,29 @@ async def open_call(work: Work, request: Request, db: Database) -> _native.Idemp
         is_again = key in held and not held[key][1].is_running
         begun: _native.IdempotentRun | str = held[key][0] if is_again else await _begin_call(work, request)
         if isinstance(begun, str):
-            _warn_of_shared_keys(link, request.name)
+            _check_tenant(link, request)
             return begun
         run = begun
         again = (request.fingerprint, request.canonical) if is_again else None
         stored = await work.open(
-            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, db.max_idle, again),
+            lambda: run.transaction(link.dialect, link.placeholders, link.is_joined, _max_idle(work, db), again),
             # This marks the key if its work has committed.
             None if is_again else lambda _: link.wait(run.fail()),
             "call",
         )
         if stored is None or work.awaits_commit:
             work.outer.leases[key] = (run, work)
-        _warn_of_shared_keys(link, request.name)
+        _check_tenant(link, request)
         return run if stored is None else stored
 
 
-def _warn_of_shared_keys(link: Link, key: str) -> None:
+def _check_tenant(link: Link, request: Request) -> None:
     """Tenants of `schema_translate_map` share one `leasehold_done`, so each needs keys of its own."""
     schemas = link.translated_schemas()
-    if schemas and not any(schema in key for schema in schemas):
-        warn_of_caller("key-without-tenant", ("sqlalchemy",), setting="`schema_translate_map`")
+    if schemas and not any(schema in request.name for schema in schemas):
+        is_strict = request.source._client.strict
+        setting = "`schema_translate_map`"
+        report_at_caller("key-without-tenant", "before", ("sqlalchemy",), is_strict=is_strict, setting=setting)
 
 
 async def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:

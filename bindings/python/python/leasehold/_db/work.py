@@ -7,12 +7,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from leasehold import _native
-from leasehold._db import django_watch, owners
+from leasehold import _native, _signals
+from leasehold._db import django_watch, owners, pending
 from leasehold._db.failures import describe
 from leasehold._db.kept import KeptLocks
 from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
 from leasehold._db.lock_block import Block, release
+from leasehold._mistakes import RunningWork
 from leasehold.errors import Busy, LeaseholdError
 
 _MakeNative: TypeAlias = "Callable[[], _native.Transaction | _native.Call[_native.Transaction]]"
@@ -84,6 +85,7 @@ class _Phases:
             else:
                 await self._link.control(kind, sql)
         except Exception as error:
+            _signals.pass_on(error)
             self._errors.append(error)
             failure = describe(error)
         else:
@@ -97,11 +99,12 @@ class _Phases:
 class Work(owners.Owner):
     """One piece of work in a transaction. Begin it inside `async with`, which claims the connection.
 
-    After `open` has returned `None`, call `close`, `abort` or `abandon`.
+    After `open` has returned `None`, call `close`, `abort` or `abandon`. A signal handler can raise between any two
+    steps, so call `clean_up` after an exception from anywhere.
     """
 
-    def __init__(self, link: Link, *, is_handed_on: bool = False) -> None:
-        super().__init__(link, is_handed_on=is_handed_on)
+    def __init__(self, link: Link, *, name: str = "", is_handed_on: bool = False) -> None:
+        super().__init__(link, name=name, is_handed_on=is_handed_on)
         self.block: Block | None = None
         """The block of its lock, which ends with the work."""
         self.has_succeeded = False
@@ -109,6 +112,8 @@ class Work(owners.Owner):
         self._is_verified = False
         self._will_report = False
         self._has_left = False
+        self._uses_connection = False
+        self._running = RunningWork()
 
     @property
     def awaits_commit(self) -> bool:
@@ -170,7 +175,7 @@ class Work(owners.Owner):
 
     async def _begin(self, purpose: Purpose) -> _End:
         try:
-            end = await self._phases.run("open")
+            end = await self._phases.run("open_fresh" if self.outer.is_fresh else "open")
         except Busy as busy:
             raise self.link.explain(busy) from busy.__cause__
         if end.kind == "work" and purpose == "fences":
@@ -188,11 +193,13 @@ class Work(owners.Owner):
             # The flush gives new objects their ids and defaults, which the result may show.
             self.link.after_work()
             json = None if encode is None else encode()
+            self.is_running = False
+            if self.link.is_async:
+                await pending.settle(self.link, self.connection)
         except BaseException as error:
             await self.abort(error)
             raise
         try:
-            self.is_running = False
             if not self.link.is_joined:
                 # The user's callbacks run inside the commit, and may need the lease or the connection.
                 self.link.after_commit = self._finish_inside_commit
@@ -209,14 +216,41 @@ class Work(owners.Owner):
         finally:
             await self._leave()
 
+    async def clean_up(self, error: BaseException) -> None:
+        """Ends whatever an exception has left of the work. Usually that is nothing."""
+        try:
+            if self.is_running:
+                await self.abort(error)
+            elif self._uses_connection and not isinstance(error, GeneratorExit) and _signals.is_interrupt(error):
+                await self._give_up_connection()
+        finally:
+            self._running.end()
+            owners.release(self)
+
+    async def _give_up_connection(self) -> None:
+        """The state of the connection is unknown, and an open transaction would take in the caller's later work."""
+        outer = self.link.outer
+        self.link.after_commit = None
+        if outer is None or not outer.is_given_back:
+            with _signals.ignoring_errors():
+                self.link.discard()
+        if outer is not None:
+            self.outer = outer
+            outer.is_clean = False
+            await self._leave_outer()
+
     def abandon(self) -> None:
         """Gives up work whose coroutine is being closed, and so cannot wait. It can no longer commit."""
         self.is_running = False
+        self._running.end()
         self.link.abandon()
         # A cancelled release continues in the background.
         for lease in self.locks.end(self.outer.id):
             lease.release().cancel()
         owners.release(self)
+
+    def note_statement(self, sql: str, *, is_own: bool) -> str | None:
+        return self._phases.transaction.note_statement(sql, is_own)
 
     def keep(self, lease: _native.Lease, *, has_db: bool) -> None:
         if self.parent is not None:
@@ -233,6 +267,7 @@ class Work(owners.Owner):
         """Runs a transaction that has one phase and no work, and returns the number that it ends with."""
         await self._attach(native, purpose)
         try:
+            self.outer.is_fresh = False
             end = await self._phases.run(phase)
             self._commit_automatic()
             await self._succeed()
@@ -243,6 +278,7 @@ class Work(owners.Owner):
 
     async def _attach(self, native: _MakeNative, purpose: Purpose) -> None:
         django_watch.watch_writes()
+        self._uses_connection = True
         self.outer = self.link.attach(purpose)
         self.outer.enter(self)
         try:
@@ -254,6 +290,7 @@ class Work(owners.Owner):
             if not isinstance(transaction, _native.Transaction):
                 transaction = await self.link.wait(transaction)
             self._phases = _Phases(self.link, transaction)
+            self._running.begin(transaction)
         except BaseException:
             await self._leave_outer()
             raise
@@ -300,6 +337,7 @@ class Work(owners.Owner):
         try:
             if self._phases.is_under_way:
                 # An interrupt may have cut a statement in two.
+                self.outer.is_clean = False
                 self.link.discard()
             elif not self._will_report:
                 self.outer.is_clean &= self._phases.is_clean
@@ -308,19 +346,25 @@ class Work(owners.Owner):
 
     async def _leave_outer(self) -> None:
         self._has_left = True
+        self._running.end()
         try:
             if self.block is not None:
                 # The transaction still keeps the leases.
                 self.block.leave()
+            owners.note_end(self, has_succeeded=self.has_succeeded)
             if self.link.ends_outer:
                 await self.outer.end(self.has_succeeded)
-            await self.outer.leave()
+            await self.outer.leave(self)
             self.link.detach()
+            self._uses_connection = False
         finally:
             owners.release(self)
 
     async def _report(self, is_committed: bool) -> None:
         try:
+            if not is_committed and self.link.is_lost:
+                # The native module logs it if `max_idle` is the cause.
+                self._phases.transaction.diagnose(None, 0, "")
             if is_committed and not self._is_verified:
                 await self._phases.run("confirm")
             await self._phases.run("committed" if is_committed else "rolled_back")

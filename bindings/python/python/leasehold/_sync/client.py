@@ -39,12 +39,13 @@ def connect(
     namespace: str | None = None,
     timeout: Duration | None = None,
     circuit_breaker: Duration | None = None,
+    strict: bool | None = None,
 ) -> Client:
     """Creates a client. Keep one for the life of the program: threads and forked children can use it.
 
     A store on a server is contacted by the first request.
 
-    A client that is given a URL reads no configuration.
+    A client that is given a URL reads no configuration, except for ``LEASEHOLD_STRICT``.
 
     The program may read or copy the files of a SQLite store with `sqlite3`, `open` or `shutil`, and the store keeps its
     file locks. Keep your own tables in another file, because a write transaction on the store's file blocks all
@@ -57,8 +58,10 @@ def connect(
         timeout: How long a request may keep failing before it raises `StoreError`.
         circuit_breaker: Once `fail_open` has found the store unreachable, further calls of it give `None` at once.
             One of them tries the store again after this long.
+        strict: Whether a mistake in the program raises `ConfigError` instead of logging a warning, as long as that
+            causes no repeat. Turn it on in tests. The default is the variable ``LEASEHOLD_STRICT``, even with a URL.
     """
-    client = Client(*pass_on(url), namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker)
+    client = Client(*pass_on(url), namespace=namespace, timeout=timeout, circuit_breaker=circuit_breaker, strict=strict)
     wait(client._client.connect())
     return client
 
@@ -69,14 +72,16 @@ class _Locks:
 
     def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
         rest: dict[str, Any] = dict(options)
-        db = Database.take(rest, is_async=False)
-        _milliseconds.check_options(rest)
+        is_strict = self._client.strict
+        db = Database.take(rest, is_async=False, is_strict=is_strict)
+        _milliseconds.check_options(rest, is_strict=is_strict)
         check_exclusive(kind, db)
 
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        return db_lock.describe(Named(describe, name), Lease, db)
+        named = Named(describe, name, is_strict=is_strict, is_exclusive=kind in ("mutex", "write", 1))
+        return db_lock.describe(named, Lease, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
         """Describes a lock with one holder at a time. See `LockOptions`."""
@@ -135,11 +140,13 @@ class Client(_Locks, _base.BaseClient):
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
         rest: dict[str, Any] = dict(options)
-        db = Database.take(rest, is_async=False)
-        _milliseconds.check_options(rest)
+        is_strict = self._client.strict
+        db = Database.take(rest, is_async=False, is_strict=is_strict)
+        _milliseconds.check_options(rest, is_strict=is_strict)
         named = Named(
             lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
             *names,
+            is_strict=is_strict,
             takes_many=True,
         )
         return db_lock.describe(named, LeaseSet, db)
@@ -199,7 +206,7 @@ class Client(_Locks, _base.BaseClient):
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""
-        _milliseconds.check("ttl", ttl)
+        _milliseconds.check("ttl", ttl, is_strict=self._client.strict)
         return Election(_native.Election(self._client, check_name(name), ttl, note), name)
 
     def inspect(self, name: str) -> Snapshot:

@@ -38,21 +38,33 @@ class _InTransaction:
     _open: OpenBlocks[Work | None]
 
     def __enter__(self) -> Any:
-        check_blocking()
-        work = Work(self._use.db.link(), is_handed_on=owners.is_entered_by_pool(sys._getframe(1)))
-        lease = run_blocking(self._use.open(work))
-        self._open.enter(None if lease is None else work)
-        return None if lease is None else self._wrap(lease)
+        check_blocking(is_strict=self._use.named.is_strict)
+        is_handed_on = owners.is_entered_by_pool(sys._getframe(1))
+        work = Work(self._use.db.link(), name=str(self._use.named), is_handed_on=is_handed_on)
+        try:
+            native = run_blocking(self._use.open(work))
+            lease = None if native is None else self._wrap(native)
+            self._open.enter(None if native is None else work)
+        except BaseException as error:
+            run_blocking(work.clean_up(error))
+            raise
+        return lease
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if (work := self._open.exit()) is None:
-            return
-        if error is None:
-            run_blocking(work.close())
-        else:
-            run_blocking(work.abort(error))
+        found = None
+        try:
+            key, work = found = self._open.find()
+            self._open.exit(key)
+            if work is not None:
+                run_blocking(work.close() if error is None else work.abort(error))
+        except BaseException as failure:
+            key, work = found or self._open.find()
+            self._open.exit(key)
+            if work is not None:
+                run_blocking(work.clean_up(failure))
+            raise
 
 
 class DbLock(_InTransaction, Lock[_L]):
@@ -76,7 +88,7 @@ class DbLock(_InTransaction, Lock[_L]):
         raise needs_lease()
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
-        check_decorated(function, is_async=False)
+        check_decorated(function, is_async=False, is_strict=self._named.is_strict)
         lock_for = self._named.for_calls_of(function)
         db_for = for_calls_of(self._use.db, function)
 

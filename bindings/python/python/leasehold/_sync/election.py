@@ -47,7 +47,7 @@ class Election:
         return Term(_base.outside_block(self._native.client, self._elected()))
 
     def _elected(self) -> _native.Term:
-        check_blocking()
+        check_blocking(is_strict=self._native.client.strict)
         while not (term := wait(self._native.campaign())).leading:
             # It ended while this thread waited for the GIL. Dropping it resigns.
             del term

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar, cast
 
+from leasehold import _native
 from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database
 from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
-from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, check_committed
+from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
+from leasehold._mistakes import RunningWork
 from leasehold._sync.job import complete
 from leasehold._sync.wait import wait
 from leasehold.errors import Busy
@@ -58,7 +60,7 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(work, is_async=False)
+        check_decorated(work, is_async=False, is_strict=self._named.is_strict)
         request_for = self._requests_of(work)
 
         @self._named.wraps(work)
@@ -68,22 +70,30 @@ class Idempotent(BaseIdempotent):
         return run
 
 
+def _perform(request: Request, run: _native.IdempotentRun, work: Callable[[IdempotentLease], object]) -> Result:
+    with request.working(run) as lease:
+        return request.result(complete(check_result(work(lease))))
+
+
 def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
-    transaction = Work(db.link())
-    if isinstance(run := run_blocking(open_call(transaction, request, db)), str):
-        return cast(_R, request.replay(run))
+    transaction = Work(db.link(), name=request.name)
     try:
-        with request.working(run) as lease:
-            result = request.result(complete(check_result(work(lease))))
+        if isinstance(run := run_blocking(open_call(transaction, request, db)), str):
+            return cast(_R, request.replay(run))
+        try:
+            result = _perform(request, run, work)
+        except BaseException as error:
+            run_blocking(transaction.abort(error))
+            raise
+        run_blocking(transaction.close(result.encode))
     except BaseException as error:
-        run_blocking(transaction.abort(error))
+        run_blocking(transaction.clean_up(error))
         raise
-    run_blocking(transaction.close(result.encode))
-    return cast(_R, result.value)
+    return cast(_R, result.after_commit())
 
 
 def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
-    check_blocking()
+    check_blocking(is_strict=request.source._is_strict)
     if request.db is not None:
         return _call_in(request.db, request, work)
     try:
@@ -94,14 +104,13 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        with request.working(run) as lease:
-            result = request.result(complete(check_result(work(lease))))
+        with RunningWork():
+            result = _perform(request, run, work)
     except BaseException:
         wait(run.fail())
         raise
     try:
-        result.encode()
-        check_committed()
+        result.prepare_marker()
     finally:
         wait(run.finish(result.json))
     return cast(_R, result.value)

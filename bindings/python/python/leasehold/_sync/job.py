@@ -17,6 +17,7 @@ from leasehold._db.uses import check_not_joined, check_usable, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
+from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
 from leasehold._sync.wait import wait
@@ -76,7 +77,7 @@ def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun], _R]) 
     """Runs a job in a transaction, whose end also ends a run that has succeeded."""
     work = None
     try:
-        work = Work(db.link())
+        work = Work(db.link(), name=run.name)
         if (skipped := run_blocking(open_job(work, run, db))) is not None:
             return skipped
         try:
@@ -90,9 +91,13 @@ def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun], _R]) 
             raise
         run_blocking(work.close())
     except BaseException as error:
-        if work is None or not work.has_succeeded:
-            with _jobs.ending("job", run, error) as end:
-                wait(end)
+        try:
+            if work is not None:
+                run_blocking(work.clean_up(error))
+        finally:
+            if work is None or not work.has_succeeded:
+                with _jobs.ending("job", run, error) as end:
+                    wait(end)
         raise
     return Ran(value)
 
@@ -128,7 +133,8 @@ class Runner(Generic[_S]):
         return self._run(self._named.fixed, self._db and self._db.resolved(), job)
 
     def _run(self, native: _native.Job[_S], db: Database | None, job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
-        check_blocking()
+        check_blocking(is_strict=self._named.is_strict)
+        _jobs.check_start(self._named, db)
         if db is not None:
             # A wrong connection must not count as a failed run.
             check_usable(db.link())
@@ -148,9 +154,10 @@ class Runner(Generic[_S]):
     def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
         lease = JobRun(run)
         try:
-            value = check_result(job(lease))
-            if method == "job":
-                complete(value)
+            with RunningWork():
+                value = check_result(job(lease))
+                if method == "job":
+                    complete(value)
         except BaseException as error:
             with _jobs.ending(method, run, error) as end:
                 wait(end)
@@ -168,7 +175,7 @@ class Runner(Generic[_S]):
 
     def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | _S]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=False)
+        check_decorated(job, is_async=False, is_strict=self._named.is_strict)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
@@ -250,13 +257,13 @@ class Job(Runner[Skipped]):
         stop_grace: Duration | None = None,
     ) -> None:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
-        _milliseconds.check("catch_up", catch_up)
-        _milliseconds.check("stop_grace", stop_grace)
+        _milliseconds.check("catch_up", catch_up, is_strict=self._named.is_strict)
+        _milliseconds.check("stop_grace", stop_grace, is_strict=self._named.is_strict)
         _jobs.check_threads(self._named)
         check_function(job, is_async=False)
         if stop is not None and inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
-        check_blocking()
+        check_blocking(is_strict=self._named.is_strict)
         if self._db is not None:
             check_usable(link := self._db.link())
             check_not_joined(link, "schedule")

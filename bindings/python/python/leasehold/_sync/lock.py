@@ -124,27 +124,44 @@ def _enter_block(
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of a `with` block."""
 
-    __slots__ = ("_blocks",)
+    __slots__ = ("_blocks", "_is_exclusive", "_is_strict")
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_strict: bool = False, is_exclusive: bool = True) -> None:
         self._blocks: Blocks[_Held | None] = Blocks()
+        self._is_strict = is_strict
+        self._is_exclusive = is_exclusive
 
     def _enter(self) -> _E:
         raise NotImplementedError
 
     def __enter__(self) -> _E:
         lease = self._enter()
-        self._blocks.enter(lease)
+        try:
+            if self._is_strict and self._is_exclusive and lease is not None:
+                _base.check_entry(lease)
+            self._blocks.enter(lease)
+        except BaseException:
+            _base.give_up(lease)
+            raise
         return lease
 
     @exit_method
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if not (ended := self._blocks.exit()):
+        found = None
+        try:
+            found = self._blocks.find()
+            self._end(self._blocks.exit(found), error)
+        except BaseException:
+            _base.give_up(self._blocks.discard(found or self._blocks.find()))
+            raise
+
+    def _end(self, ended: list[_Held | None], error: BaseException | None) -> None:
+        if not ended:
             _base.report_unmatched_exit(self._blocks.undecided(), error)
         leases: list[_base.Held] = [lease for lease in ended if lease is not None]
-        due = _base.end_blocks(leases, error)
+        due = _base.end_blocks(leases, error, is_exclusive=self._is_exclusive)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:
@@ -179,7 +196,7 @@ class Lock(_ContextManager[_L]):
     __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__()
+        super().__init__(is_strict=named.is_strict, is_exclusive=named.is_exclusive)
         self._named = named
         self._wrap = wrap
 
@@ -200,11 +217,14 @@ class Lock(_ContextManager[_L]):
             StoreError: The store failed for the client's timeout.
         """
         _options.refuse(unknown)
-        _milliseconds.check("wait", wait)
-        check_blocking()
+        _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
+        check_blocking(is_strict=self._named.is_strict)
         if wait is None and (around := owners.around()):
-            wait = run_blocking(lock_block.limit_of_acquire(self._named, around, wait_in_thread))
-        return self._wrap(_base.outside_block(self._native.client, wait_for(self._native.acquire(wait))))
+            limit = run_blocking(lock_block.limit_of_acquire(self._named, around, wait_in_thread))
+            call = self._native.acquire(limit, is_default_limit=True)
+        else:
+            call = self._native.acquire(wait)
+        return self._wrap(_base.outside_block(self._native.client, wait_for(call)))
 
     def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
@@ -220,12 +240,12 @@ class Lock(_ContextManager[_L]):
         return OptionalLock(self._named, "fail_open", self._wrap)
 
     def _enter(self) -> _L:
-        check_blocking()
+        check_blocking(is_strict=self._named.is_strict)
         return cast(_L, _enter_block(self._named, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
-        check_decorated(function, is_async=False)
+        check_decorated(function, is_async=False, is_strict=self._named.is_strict)
         lock_for = self._named.for_calls_of(function)
 
         @self._named.wraps(function)
@@ -242,7 +262,7 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     def __init__(
         self, named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
     ) -> None:
-        super().__init__()
+        super().__init__(is_strict=named.is_strict, is_exclusive=named.is_exclusive)
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named
@@ -250,5 +270,5 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
         self._wrap = wrap
 
     def _enter(self) -> _L | None:
-        check_blocking()
+        check_blocking(is_strict=self._named.is_strict)
         return _enter_block(self._named, self._manner, self._wrap)

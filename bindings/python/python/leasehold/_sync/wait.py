@@ -7,7 +7,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import TypeVar, cast
 
-from leasehold import _native
+from leasehold import _native, _signals
 from leasehold._process import check_logging
 
 _T = TypeVar("_T")
@@ -47,6 +47,7 @@ def ends_within(call: "_native.Call[None]", timeout: float | None) -> bool:
     """Returns whether the call ended in time."""
     try:
         wait(call, timeout)
-    except TimeoutError:
+    except TimeoutError as error:
+        _signals.pass_on(error)
         return False
     return True

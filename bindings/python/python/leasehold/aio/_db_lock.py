@@ -30,6 +30,12 @@ def describe(
     return Lock(named, wrap, on_lost) if db is None else DbLock(LockUse(named, db), wrap, on_lost)
 
 
+async def clean_up(work: Work, error: BaseException) -> None:
+    """Ends what an exception has left of the work. A coroutine that is being closed cannot wait for that."""
+    if not isinstance(error, GeneratorExit):
+        await work.link.run(work.clean_up(error))
+
+
 class _Block(NamedTuple):
     link: Link
     work: Work
@@ -47,19 +53,36 @@ class _InTransaction:
 
     async def __aenter__(self) -> Any:
         link = self._use.db.async_link()
-        work = Work(link)
-        if (native := await link.run(self._use.open(work))) is None:
-            self._open.enter(None)
-            return None
-        lease = self._wrap(native)
-        self._open.enter(_Block(link, work, native, LossWatcher(lease, self._on_lost)))
+        work = Work(link, name=str(self._use.named))
+        try:
+            if (native := await link.run(self._use.open(work))) is None:
+                self._open.enter(None)
+                return None
+            lease = self._wrap(native)
+            self._open.enter(_Block(link, work, native, LossWatcher(lease, self._on_lost)))
+        except BaseException as error:
+            await clean_up(work, error)
+            raise
         return lease
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if (block := self._open.exit()) is None:
-            return
+        found = None
+        try:
+            key, block = found = self._open.find()
+            self._open.exit(key)
+            if block is not None:
+                await self._end_work(block, error)
+        except BaseException as failure:
+            key, block = found or self._open.find()
+            self._open.exit(key)
+            if block is not None:
+                await clean_up(block.work, failure)
+            raise
+
+    @staticmethod
+    async def _end_work(block: _Block, error: BaseException | None) -> None:
         own_error = block.watcher.stop(error)
         if error is None:
             await block.link.run(block.work.close())
@@ -94,7 +117,7 @@ class DbLock(_InTransaction, Lock[_L]):
         raise needs_lease()
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
-        check_decorated(function, is_async=True)
+        check_decorated(function, is_async=True, is_strict=self._named.is_strict)
         lock_for = self._named.for_calls_of(function)
         db_for = for_calls_of(self._use.db, function)
 

@@ -7,7 +7,7 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
 from typing import Any
 
-from leasehold import _base, _milliseconds, _native
+from leasehold import _base, _milliseconds, _native, _signals
 from leasehold._base import Duration
 from leasehold._process import logger
 from leasehold.aio._wait import wait
@@ -25,7 +25,8 @@ class Term(_base.BaseTerm):
         _milliseconds.check("time", time)
         try:
             await wait(self._native.ending(), _native.seconds(time))
-        except TimeoutError:
+        except TimeoutError as error:
+            _signals.pass_on(error)
             return self.leading
         return False
 

@@ -12,7 +12,9 @@ from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_abandoned_thread
-from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result, check_committed
+from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
+from leasehold._mistakes import RunningWork
+from leasehold.aio._db_lock import clean_up
 from leasehold.aio._job import complete
 from leasehold.aio._wait import wait
 from leasehold.errors import Busy
@@ -51,7 +53,7 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call goes through `run`."""
-        check_decorated(work, is_async=True)
+        check_decorated(work, is_async=True, is_strict=self._named.is_strict)
         request_for = self._requests_of(work)
 
         @self._named.wraps(work)
@@ -73,21 +75,25 @@ async def _perform(
 
 async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
     link = db.async_link()
-    transaction = Work(link)
-    if isinstance(run := await link.run(open_call(transaction, request, db)), str):
-        return cast(_R, request.replay(run))
+    transaction = Work(link, name=request.name)
     try:
-        result = await _perform(request, run, work)
-    except GeneratorExit:
-        transaction.abandon()
-        run.fail().cancel()
-        raise
+        if isinstance(run := await link.run(open_call(transaction, request, db)), str):
+            return cast(_R, request.replay(run))
+        try:
+            result = await _perform(request, run, work)
+        except GeneratorExit:
+            transaction.abandon()
+            run.fail().cancel()
+            raise
+        except BaseException as error:
+            check_abandoned_thread(error)
+            await link.run(transaction.abort(error))
+            raise
+        await link.run(transaction.close(result.encode))
     except BaseException as error:
-        check_abandoned_thread(error)
-        await link.run(transaction.abort(error))
+        await clean_up(transaction, error)
         raise
-    await link.run(transaction.close(result.encode))
-    return cast(_R, result.value)
+    return cast(_R, result.after_commit())
 
 
 async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
@@ -101,7 +107,8 @@ async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        result = await _perform(request, run, work)
+        with RunningWork():
+            result = await _perform(request, run, work)
     except GeneratorExit:
         # A coroutine that is being closed cannot wait. The engine releases a dropped lease in the background.
         run.fail().cancel()
@@ -111,8 +118,7 @@ async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R
         await wait(run.fail())
         raise
     try:
-        result.encode()
-        check_committed()
+        result.prepare_marker()
     finally:
         await wait(run.finish(result.json))
     return cast(_R, result.value)

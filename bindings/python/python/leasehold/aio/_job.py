@@ -15,7 +15,9 @@ from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import check_not_joined, check_usable, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._mistakes import RunningWork
 from leasehold._names import Named
+from leasehold.aio._db_lock import clean_up
 from leasehold.aio._lock import LossWatcher, LostEvent, OnLost, check_on_lost
 from leasehold.aio._wait import wait
 from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
@@ -77,7 +79,7 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
     work = None
     try:
         link = db.async_link()
-        work = Work(link)
+        work = Work(link, name=run.name)
         if (skipped := await link.run(open_job(work, run, db))) is not None:
             return skipped
         try:
@@ -94,9 +96,13 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
         run.end("GeneratorExit", True).cancel()
         raise
     except BaseException as error:
-        if work is None or not work.has_succeeded:
-            with _jobs.ending("job", run, error, is_cancelled=_cancellations() > earlier_cancellations) as end:
-                await wait(end)
+        try:
+            if work is not None:
+                await clean_up(work, error)
+        finally:
+            if work is None or not work.has_succeeded:
+                with _jobs.ending("job", run, error, is_cancelled=_cancellations() > earlier_cancellations) as end:
+                    await wait(end)
         raise
     return Ran(value)
 
@@ -131,6 +137,7 @@ class Runner(Generic[_S]):
     async def _run(
         self, native: _native.Job[_S], db: Database | None, job: Callable[[JobRun], Awaitable[_R]]
     ) -> Ran[_R] | _S:
+        _jobs.check_start(self._named, db)
         if db is not None:
             # A wrong connection must not count as a failed run.
             check_usable(db.async_link())
@@ -154,11 +161,12 @@ class Runner(Generic[_S]):
         earlier_cancellations = _cancellations()
         watcher = LossWatcher(lease, self._on_lost)
         try:
-            result = job(lease)
-            # A plain function has done its work by now, so it must be marked as done too.
-            value = check_result(await result if inspect.isawaitable(result) else result)
-            if method == "job":
-                await complete(value)
+            with RunningWork():
+                result = job(lease)
+                # A plain function has done its work by now, so it must be marked as done too.
+                value = check_result(await result if inspect.isawaitable(result) else result)
+                if method == "job":
+                    await complete(value)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
             run.end("GeneratorExit", True).cancel()
@@ -185,7 +193,7 @@ class Runner(Generic[_S]):
 
     def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | _S]]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=True)
+        check_decorated(job, is_async=True, is_strict=self._named.is_strict)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
@@ -224,8 +232,8 @@ class Job(Runner[Skipped]):
         stop_grace: Duration | None = None,
     ) -> None:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
-        _milliseconds.check("catch_up", catch_up)
-        _milliseconds.check("stop_grace", stop_grace)
+        _milliseconds.check("catch_up", catch_up, is_strict=self._named.is_strict)
+        _milliseconds.check("stop_grace", stop_grace, is_strict=self._named.is_strict)
         _jobs.check_threads(self._named)
         check_function(job, is_async=True)
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):

@@ -139,9 +139,11 @@ async def _enter_block(
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of an `async with` block."""
 
-    __slots__ = ("_blocks", "_on_lost")
+    __slots__ = ("_blocks", "_is_exclusive", "_is_strict", "_on_lost")
 
-    def __init__(self, on_lost: OnLost) -> None:
+    def __init__(self, on_lost: OnLost, *, is_strict: bool = False, is_exclusive: bool = True) -> None:
+        self._is_strict = is_strict
+        self._is_exclusive = is_exclusive
         self._on_lost = check_on_lost(on_lost)
         self._blocks: Blocks[tuple[_Held | None, LossWatcher]] = Blocks()
 
@@ -150,20 +152,36 @@ class _ContextManager(Generic[_E]):
 
     async def __aenter__(self) -> _E:
         lease = await self._enter()
-        self._blocks.enter((lease, LossWatcher(lease, self._on_lost)))
+        try:
+            if self._is_strict and self._is_exclusive and lease is not None:
+                _base.check_entry(lease)
+            self._blocks.enter((lease, LossWatcher(lease, self._on_lost)))
+        except BaseException:
+            _base.give_up(lease)
+            raise
         return lease
 
     @exit_method
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        if not (ended := self._blocks.exit()):
+        found = None
+        try:
+            found = self._blocks.find()
+            await self._end(self._blocks.exit(found), error)
+        except BaseException:
+            if (block := self._blocks.discard(found or self._blocks.find())) is not None:
+                _base.give_up(block[0])
+            raise
+
+    async def _end(self, ended: list[tuple[_Held | None, LossWatcher]], error: BaseException | None) -> None:
+        if not ended:
             _base.report_unmatched_exit((lease for lease, _ in self._blocks.undecided()), error)
         body_error = error
         for _, watcher in ended:
             error = watcher.stop(error)
         leases: list[_base.Held] = [lease for lease, _ in ended if lease is not None]
-        due = _base.end_blocks(leases, body_error)
+        due = _base.end_blocks(leases, body_error, is_exclusive=self._is_exclusive)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:
@@ -180,7 +198,7 @@ class Lock(_ContextManager[_L]):
     __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(on_lost)
+        super().__init__(on_lost, is_strict=named.is_strict, is_exclusive=named.is_exclusive)
         self._named = named
         self._wrap = wrap
 
@@ -194,10 +212,13 @@ class Lock(_ContextManager[_L]):
     async def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
-        _milliseconds.check("wait", wait)
+        _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
         if wait is None and (around := owners.around()):
-            wait = await lock_block.limit_of_acquire(self._named, around, wait_for)
-        return self._wrap(_base.outside_block(self._native.client, await wait_for(self._native.acquire(wait))))
+            limit = await lock_block.limit_of_acquire(self._named, around, wait_for)
+            call = self._native.acquire(limit, is_default_limit=True)
+        else:
+            call = self._native.acquire(wait)
+        return self._wrap(_base.outside_block(self._native.client, await wait_for(call)))
 
     async def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
@@ -217,7 +238,7 @@ class Lock(_ContextManager[_L]):
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
-        check_decorated(function, is_async=True)
+        check_decorated(function, is_async=True, is_strict=self._named.is_strict)
         lock_for = self._named.for_calls_of(function)
 
         @self._named.wraps(function)
@@ -238,7 +259,7 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
         wrap: Callable[[_native.Lease], _L],
         on_lost: OnLost,
     ) -> None:
-        super().__init__(on_lost)
+        super().__init__(on_lost, is_strict=named.is_strict, is_exclusive=named.is_exclusive)
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named

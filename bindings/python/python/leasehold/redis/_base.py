@@ -16,7 +16,8 @@ from redis import exceptions
 
 import leasehold
 from leasehold import _native
-from leasehold._process import logger, warn_once
+from leasehold._mistakes import report
+from leasehold._process import logger
 from leasehold.redis._shared import engine_of, unreleased
 
 _T = TypeVar("_T")
@@ -156,7 +157,9 @@ class BaseLock:
             _SETS_TTL.search(source.decode(errors="replace") if isinstance(source, bytes) else source or "")
         )
         if self.lua_extend is not None and not sets_ttl:
-            warn_once("leasehold.redis does not run the script in lua_extend; use extend(replace_ttl=...) instead")
+            cause = "leasehold.redis does not run the script"
+            advice = "use extend(replace_ttl=...) instead"
+            report("ignored-option", "during", "lua_extend", option="lua_extend", cause=cause, advice=advice)
         return await self._extend("extend", float(seconds), bool(replace) or sets_ttl)
 
     async def _reacquire(self) -> Literal[True]:

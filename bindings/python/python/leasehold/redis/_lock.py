@@ -53,7 +53,7 @@ class _Blocking(BaseLock):
         """
         if token is not None and not self._IS_COMPAT:
             raise ValueError("token= needs leasehold.redis.CompatLock, because this class uses the fencing token")
-        check_blocking()
+        check_blocking(is_strict=self._engine._client.strict)
         return _run(self._acquire(blocking, blocking_timeout, token)) is not None
 
     def release(self) -> None:

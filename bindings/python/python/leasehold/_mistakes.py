@@ -1,0 +1,85 @@
+"""Reports mistakes in the program. The native module has their texts, and decides between a warning and an error."""
+
+from __future__ import annotations
+
+import sys
+import traceback
+from collections.abc import Iterator
+from contextvars import ContextVar
+from types import FrameType
+from typing import Literal, TypeAlias
+
+from leasehold import _native
+from leasehold._process import logger
+
+Moment: TypeAlias = Literal["before", "during", "after"]
+"""When a mistake is noticed. `strict` raises before the work, and during work that `db` can roll back."""
+
+
+class RunningWork:
+    """Work that the code in its context is part of. Tasks keep copies of that context after the work has ended.
+
+    A `with` block is the work of a job or call without `db`, which an error would make somebody repeat.
+    """
+
+    transaction: _native.Transaction | None = None
+    has_ended = False
+
+    def begin(self, transaction: _native.Transaction | None = None) -> None:
+        """Makes it the innermost work of the current context."""
+        self.transaction = transaction
+        _running.set((*_still_running(), self))
+
+    def end(self, *_: object) -> None:
+        """Ends it, in every context."""
+        self.has_ended = True
+        self.transaction = None
+
+    __enter__ = begin
+    __exit__ = end
+
+
+_running: ContextVar[tuple[RunningWork, ...]] = ContextVar("leasehold_running", default=())
+
+
+def _still_running() -> list[RunningWork]:
+    return [work for work in _running.get() if not work.has_ended]
+
+
+def report(mistake: str, moment: Moment, place: str | None, /, *, is_strict: bool = False, **details: str) -> None:
+    """Logs a mistake from the catalogue once for each `place`, or every time without one. `strict` raises it instead.
+
+    An error also keeps all work with `db` around the caller from committing, even if the work catches it. That work
+    knows its own client, so `is_strict` matters only before the work.
+    """
+    running = _still_running()
+    if running and running[-1].transaction is None:
+        moment = "after"
+    transactions = [work.transaction for work in running if work.transaction is not None]
+    if text := _native.report(mistake, place, details, moment, is_strict, transactions):
+        logger.warning("%s", text)
+
+
+def report_at_caller(
+    mistake: str, moment: Moment, libraries: tuple[str, ...] = (), /, *, is_strict: bool = False, **details: str
+) -> None:
+    """Reports a mistake at the program's line that has led here, which is not in any of the `libraries`."""
+    if (place := caller_place(libraries)) is not None:
+        report(mistake, moment, place, is_strict=is_strict, at=place, **details)
+
+
+def caller_place(libraries: tuple[str, ...] = ()) -> str | None:
+    """Returns the file and line at which the program has called Leasehold, outside any of the `libraries`."""
+    for frame, line in _frames():
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib", *libraries):
+            return f"{frame.f_code.co_filename}:{line}"
+    return None
+
+
+def _frames() -> Iterator[tuple[FrameType, int]]:
+    """Walks the stack outwards. For asyncio, SQLAlchemy runs in a greenlet, whose parent has the caller."""
+    yield from traceback.walk_stack(sys._getframe())
+    greenlet = sys.modules.get("greenlet")
+    parent = None if greenlet is None else greenlet.getcurrent().parent
+    if parent is not None and parent.gr_frame is not None:
+        yield from traceback.walk_stack(parent.gr_frame)

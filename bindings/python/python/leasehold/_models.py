@@ -1,0 +1,107 @@
+"""Reads the model that a call declares for its result from another object, such as that of an ORM."""
+
+from __future__ import annotations
+
+import dataclasses
+import types
+import typing
+from collections import abc
+from typing import Any
+
+
+def is_model(kind: object) -> bool:
+    """Returns whether it is a class of Pydantic."""
+    return hasattr(kind, "model_validate_json")
+
+
+def has_keys(kind: object) -> bool:
+    """Unlike `typing.is_typeddict`, this knows the class of `typing_extensions`."""
+    return hasattr(kind, "__required_keys__")
+
+
+def hints(kind: Any) -> dict[str, Any]:
+    """Returns the types of a class's fields, as far as they can be resolved."""
+    try:
+        return typing.get_type_hints(kind, localns={kind.__name__: kind})
+    except NameError:
+        return {}
+
+
+def unaliased(kind: Any) -> Any:
+    """Looks through `NewType` and the `type` statement."""
+    while (inner := getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)) is not None:
+        kind = inner
+    return kind
+
+
+def apply(kind: Any, value: Any) -> object:
+    """Replaces each object that stands where `kind` names a model, and has its fields, with that model or its data.
+
+    It returns `value` itself if there is no such object.
+    """
+    if value is None or isinstance(value, str | bytes | int | float):
+        return value
+    kind = unaliased(kind)
+    origin = typing.get_origin(kind) or kind
+    parts = typing.get_args(kind)
+    if origin in (typing.Union, types.UnionType):
+        if type(value) in parts:
+            return value
+        return next((applied for part in parts if (applied := apply(part, value)) is not value), value)
+    if not isinstance(origin, type):
+        return value
+    if is_model(origin) or dataclasses.is_dataclass(origin) or has_keys(origin):
+        return value if isinstance(value, dict) or origin in type(value).__mro__ else _read(origin, value)
+    if not parts:
+        return value
+    if isinstance(value, dict):
+        values = {key: apply(parts[-1], each) for key, each in value.items()}
+        return value if all(values[key] is each for key, each in value.items()) else values
+    # Django's `QuerySet` is no `Collection`.
+    if isinstance(value, abc.Sized) and isinstance(value, abc.Iterable):
+        return _apply_to_items(origin, parts, value)
+    return value
+
+
+def _apply_to_items(origin: type, parts: tuple[Any, ...], value: Any) -> object:
+    items = list(value)
+    kinds = parts if origin is tuple and parts[-1] is not Ellipsis else parts[:1] * len(items)
+    if len(kinds) != len(items):
+        return value
+    applied = list(map(apply, kinds, items))
+    is_unchanged = all(new is old for new, old in zip(applied, items, strict=True))
+    # An empty `QuerySet` must be stored like one with rows.
+    if is_unchanged and (items or isinstance(value, list | tuple | set | frozenset)):
+        return value
+    return applied
+
+
+def _read(model: Any, value: object) -> object:
+    """A model whose fields all have defaults would fit anything, so the object must have at least one of them."""
+    if is_model(model):
+        try:
+            instance = model.model_validate(value, from_attributes=True)
+        except ValueError:
+            return value
+        return instance if instance.model_fields_set else value
+    kinds = hints(model)
+    names = kinds if has_keys(model) else [field.name for field in dataclasses.fields(model)]
+    return {name: apply(kinds.get(name), getattr(value, name)) for name in names if hasattr(value, name)} or value
+
+
+def is_table(model: Any) -> bool:
+    """Returns whether a model is a table of SQLModel, whose instances belong to a session."""
+    return bool(model.model_config.get("table"))
+
+
+def has_expired_table(value: Any) -> bool:
+    """Returns whether a commit has emptied an object of SQLModel in the value. Pydantic would not load it again."""
+    if isinstance(value, dict):
+        return any(map(has_expired_table, value.values()))
+    if isinstance(value, list | tuple):
+        return any(map(has_expired_table, value))
+    if is_model(type(value)):
+        return bool(value._sa_instance_state.expired) if is_table(value) else has_expired_table(vars(value))
+    if dataclasses.is_dataclass(value) and not hasattr(value, "_sa_instance_state"):
+        return any(has_expired_table(getattr(value, field.name)) for field in dataclasses.fields(value))
+    return False

@@ -1,0 +1,147 @@
+"""A call that returns the object of an ORM, where it declares a model."""
+
+import dataclasses
+import types
+from datetime import date
+from decimal import Decimal
+from typing import TypedDict
+
+import pydantic
+import pytest
+import sqlalchemy
+import sqlmodel
+from databases import on
+from databases import way as way
+from sqlalchemy import orm
+from starlette.responses import JSONResponse
+from test_db import Effect
+from test_idempotent_values import returning
+
+from leasehold import ResultUnavailable
+from leasehold.testing import Sim
+
+ROW = types.SimpleNamespace(id=1, total=Decimal("1.50"), secret="pin")
+
+
+class Receipt(pydantic.BaseModel):
+    id: int
+    total: Decimal = Decimal(0)
+
+
+class Account(pydantic.BaseModel):
+    id: int
+    secret: str
+
+
+@dataclasses.dataclass
+class Slip:
+    id: int
+    total: Decimal
+
+
+@dataclasses.dataclass
+class Envelope:
+    slip: Slip
+
+
+class Fields(TypedDict):
+    total: Decimal
+
+
+class Defaults(pydantic.BaseModel):
+    note: str = ""
+
+
+class Rows:
+    """Like Django's `QuerySet`."""
+
+    def __init__(self, *rows):
+        self._rows = rows
+
+    def __len__(self):
+        return len(self._rows)
+
+    def __iter__(self):
+        return iter(self._rows)
+
+
+RECEIPT = Receipt(id=1, total="1.50")
+
+
+@pytest.mark.parametrize(
+    ("value", "kind", "expected"),
+    [
+        (ROW, Receipt, RECEIPT),
+        (ROW, Receipt | None, RECEIPT),
+        (ROW, Slip, Slip(1, ROW.total)),
+        (ROW, Fields, {"total": ROW.total}),
+        (types.SimpleNamespace(slip=ROW), Envelope, Envelope(Slip(1, ROW.total))),
+        (Account(id=1, secret="pin"), Receipt, Receipt(id=1)),
+        ([ROW], list[Receipt], [RECEIPT]),
+        (Rows(ROW), list[Receipt], [RECEIPT]),
+        (Rows(), list[Receipt], []),
+        ((ROW, 201), tuple[Receipt, int], (RECEIPT, 201)),
+        ({"a": ROW}, dict[str, Receipt], {"a": RECEIPT}),
+    ],
+)
+@pytest.mark.parametrize("by_codec", [False, True])
+def test_every_caller_gets_the_declared_model(caplog, value, kind, expected, by_codec):
+    client = Sim().client()
+    work = client.idempotent("k", codec=kind if by_codec else None)(returning(value, object if by_codec else kind))
+    assert [work(), work()] == [expected, expected]
+    assert not caplog.records
+    assert "pin" not in repr(client.idempotent("k").run(pytest.fail))
+
+
+@pytest.mark.parametrize(
+    ("value", "kind"), [(types.SimpleNamespace(id=1), Slip), (JSONResponse({}), Receipt), (JSONResponse({}), Defaults)]
+)
+def test_an_object_without_the_fields_reaches_only_the_first_caller(caplog, value, kind):
+    work = Sim().client().idempotent("k")(returning(value, kind))
+    assert work() is value
+    assert "LH0521" in caplog.text
+    with pytest.raises(ResultUnavailable):
+        work()
+
+
+def test_a_codec_for_a_class_without_equality_does_not_warn(caplog):
+    codec = (lambda response: response.status_code, lambda status: JSONResponse({}, status))
+    work = Sim().client().idempotent("k", codec=codec)(lambda: JSONResponse({}, 201))
+    assert [work().status_code, work().status_code] == [201, 201]
+    assert not caplog.records
+
+
+@on("session-sqlite", "async_session-sqlite")
+async def test_the_model_is_read_before_the_commit_expires_the_object(way):
+    async def work(lease):
+        way.db.add(effect := Effect(id=1))
+        return effect
+
+    key = way.client("memory:", strict=True).idempotent("pay", db=way.db, codec=Receipt)
+    assert [await way.perform(key, work) for _ in range(2)] == [Receipt(id=1)] * 2
+
+
+class Table(sqlmodel.SQLModel, registry=orm.registry()):
+    pass
+
+
+class Refund(Table, table=True):
+    id: int | None = sqlmodel.Field(default=None, primary_key=True)
+    day: date
+    state: str | None = sqlmodel.Field(default=None, sa_column_kwargs={"server_default": "open"})
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+@on("session-sqlite", "async_session-sqlite")
+async def test_the_first_caller_s_object_of_sqlmodel_has_its_fields(way, is_listed):
+    way.server.sql(str(sqlalchemy.schema.CreateTable(Refund.__table__)))
+
+    async def work(lease):
+        way.db.add(refund := Refund(day=date(2027, 1, 1)))
+        return [refund] if is_listed else refund
+
+    key = way.client("memory:", strict=True).idempotent("pay", db=way.db, codec=list[Refund] if is_listed else Refund)
+    for _ in range(2):
+        result = await way.perform(key, work)
+        refund = result[0] if is_listed else result
+        assert refund.model_dump() == {"id": 1, "day": date(2027, 1, 1), "state": "open"}
