@@ -3,7 +3,6 @@
 import contextlib
 import gc
 
-import django.db
 import pytest
 from databases import ASYNC_DRIVERS, EFFECT, each, on
 from databases import way as way
@@ -294,7 +293,7 @@ async def test_work_that_django_has_marked_for_a_rollback_fails(way):
         await shop.book()
         way.db.set_rollback(True)
 
-    with pytest.raises(django.db.transaction.TransactionManagementError):
+    with pytest.raises(leasehold.ConfigError, match="marked for a rollback"):
         await shop.pay(work)
     assert (way.server.effects, shop.take_markers()) == (0, (False, False))
 

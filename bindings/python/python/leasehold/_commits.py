@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from leasehold import _grants, _native
+from leasehold import _django, _grants, _native
 
 _ATTRIBUTE = "_leasehold_fences"
 
@@ -74,8 +74,7 @@ class _DjangoFences:
             for fence in passed:
                 fence.check()
         except BaseException:
-            # `atomic` rolls back only after a `DatabaseError`, and then restores autocommit, which can commit.
-            self.rollback()
+            _django.undo_refused_commit(self.rollback, self.close)
             raise
         self._commit()
         self.passed = []

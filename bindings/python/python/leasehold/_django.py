@@ -27,6 +27,17 @@ def connections_in_use() -> list[Any]:
     return list(handler.all(**options))
 
 
+def undo_refused_commit(roll_back: Callable[[], None], close: Callable[[], None]) -> None:
+    """Rolls back instead of a commit, or closes a connection that has broken.
+
+    `atomic` does so only after a `DatabaseError`, and then restores autocommit, which can commit.
+    """
+    try:
+        roll_back()
+    except sys.modules["django.db"].Error:
+        close()
+
+
 def _for_each_open(action: Callable[[Any], None]) -> None:
     """Leaves out a connection in an `atomic` block, such as that of a test case."""
     for connection in connections_in_use():

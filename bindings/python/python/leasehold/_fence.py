@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from leasehold import _base, _blockers, _commits, _grants, _native, _reload
+from leasehold import _base, _blockers, _commits, _grants, _native
+from leasehold._loaded import Guard
 from leasehold.errors import StaleToken
 
 Dialect = Literal["postgres", "mysql", "sqlite"]
@@ -107,7 +108,9 @@ def run_fences(connection: Any, fences: list[_commits.Fence]) -> None:
     if is_instance(connection, "sqlalchemy.orm", "Session"):
         bound = connection.connection()
         _commits.fence_sqlalchemy(connection, bound, fences, _record)
-        _reload.reload_clean(connection, bound)
+        # MySQL passes the fence even if the transaction's snapshot is older. Only a locking read sees past that.
+        is_mysql = bound.dialect.name in ("mysql", "mariadb") and len(connection.identity_map) > 0
+        Guard(connection).begin(has_snapshot=is_mysql and "COMMITTED" not in bound.get_isolation_level())
     elif is_instance(connection, "sqlalchemy.engine", "Connection"):
         _commits.fence_sqlalchemy(None, connection, fences, _record)
     else:

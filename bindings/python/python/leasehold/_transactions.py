@@ -9,10 +9,10 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from leasehold import _native
+from leasehold import _native, _origins
 from leasehold._db import owners, writes
 from leasehold._event_loops import current_task
-from leasehold._process import warn_of_caller
+from leasehold._mistakes import report_at_caller
 
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and SQLAlchemy's transactions that it has begun or written in. A new task inherits both."""
@@ -38,12 +38,13 @@ def watch_sessions() -> None:
         _listen(session, "after_transaction_end", writes.on_end)
         # The transaction may have begun before this function's first call.
         _listen(session, "after_attach", _on_attach)
+        _origins.watch(_listen)
         _is_watching = engine is not None
 
 
 @functools.cache
-def _listen(target: type, event: str, listener: Callable[..., None]) -> None:
-    sys.modules["sqlalchemy.event"].listen(target, event, listener)
+def _listen(target: type, event: str, listener: Callable[..., None], **options: bool) -> None:
+    sys.modules["sqlalchemy.event"].listen(target, event, listener, **options)
 
 
 def _on_begin(session: Any, transaction: Any) -> None:
@@ -60,6 +61,8 @@ def _on_statement(
 ) -> None:
     effects = _native.Effects(statement, connection.dialect.name)
     writes.on_statement(connection, effects)
+    if owners.may_be_in_work():
+        owners.check_statement(statement, getattr(connection.connection, "dbapi_connection", None))
     if not getattr(context, "is_crud", False) and not effects.writes:
         return
     writes.note_write(connection)
@@ -108,15 +111,32 @@ def _is_django_atomic() -> bool:
     return any(not getattr(block, "_from_testcase", False) for block in blocks)
 
 
-def check_committed(mistake: str, **details: str) -> None:
-    """Warns, once for each place in the program, if the caller's transaction is still open."""
+def _is_in_block(transaction: Any) -> bool:
+    """Returns whether a `with` statement ends SQLAlchemy's transaction, so that the work cannot commit it."""
+    return getattr(transaction, "_trans_subject", None) is not None
+
+
+def _advice(is_open: Callable[[Any], bool]) -> str | None:
+    """Returns the remedy inside Django's `atomic`, or inside a SQLAlchemy transaction that `is_open` accepts."""
     if not are_possible():
-        return
+        return None
     watch_sessions()
     if _is_django_atomic():
-        advice = "put `transaction.atomic()` inside it, and exempt the view from ATOMIC_REQUESTS"
-    elif any(map(_may_have_writes, _active_transactions())):
-        advice = "commit the session inside it"
+        remedy = "put `transaction.atomic()` inside it, and exempt the view from ATOMIC_REQUESTS"
+    elif any(map(is_open, _active_transactions())):
+        remedy = "commit the session inside it"
     else:
-        return
-    warn_of_caller(mistake, (), advice=f"{advice}, or join the transaction with the option `db`", **details)
+        return None
+    return f"{remedy}, or join the transaction with the option `db`"
+
+
+def check_outside(mistake: str, **details: str) -> None:
+    """Under `strict`, refuses work that is about to begin inside a transaction which is certain to outlast it."""
+    if advice := _advice(_is_in_block):
+        report_at_caller(mistake, "before", is_strict=True, advice=advice, **details)
+
+
+def check_committed(mistake: str, **details: str) -> None:
+    """Warns after the work, once for each place in the program, if the caller's transaction is still open."""
+    if advice := _advice(_may_have_writes):
+        report_at_caller(mistake, "after", is_strict=False, advice=advice, **details)

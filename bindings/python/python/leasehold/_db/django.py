@@ -93,6 +93,7 @@ class Django(BlockingLink):
         watch = Watch.of(self._connection)
         watch.outer = outer
         watch.is_joined = self.is_joined
+        outer.is_fresh = not self.is_joined
 
     @property
     def driver_connection(self) -> object:
@@ -120,9 +121,13 @@ class Django(BlockingLink):
     def _close_if_unusable(self, is_clean: bool) -> None:
         connection = self._connection
         # Outside a request, nothing else would replace a dead connection.
-        is_dead = connection.errors_occurred and connection.connection is not None and not connection.is_usable()
-        if (is_dead or not is_clean) and not connection.in_atomic_block:
+        if (self.is_lost or not is_clean) and not connection.in_atomic_block:
             connection.close()
+
+    @property
+    def is_lost(self) -> bool:
+        connection = self._connection
+        return bool(connection.errors_occurred and connection.connection is not None and not connection.is_usable())
 
     def query(self, sql: str, parameters: Sequence[str]) -> Sequence[Sequence[object]]:
         with self._connection.cursor() as cursor:
@@ -193,4 +198,8 @@ class Django(BlockingLink):
 
     def after_work(self) -> None:
         # Otherwise `atomic` would roll back in silence.
-        self._connection.validate_no_broken_transaction()
+        if self._connection.needs_rollback:
+            raise refusal(
+                "the work has returned although its transaction is marked for a rollback",
+                "raise an exception instead of calling `set_rollback`, and catch errors only outside an inner `atomic`",
+            )

@@ -17,7 +17,7 @@ _ATTRIBUTE = "_leasehold_watch"
 
 
 def watch_writes() -> None:
-    """Makes a write with any of Django's connections warn if it is in work that has another `db`."""
+    """Shows the statements of all of Django's connections to the work with `db` around them."""
     if "django.db" not in sys.modules:
         return
     _watch_new_connections()
@@ -31,15 +31,19 @@ def _watch_new_connections() -> None:
 
 
 def _watch_connection(connection: Any, **_: object) -> None:
-    if _check_write not in connection.execute_wrappers:
+    if _check_statement not in connection.execute_wrappers:
         # `execute_wrapper` removes the last one at the end of its block.
-        connection.execute_wrappers.insert(0, _check_write)
+        connection.execute_wrappers.insert(0, _check_statement)
 
 
-def _check_write(execute: Callable[..., object], sql: object, parameters: object, many: bool, context: Any) -> object:
+def _check_statement(
+    execute: Callable[..., object], sql: object, parameters: object, many: bool, context: Any
+) -> object:
     connection = context["connection"]
-    if isinstance(sql, str) and _native.Effects(sql, connection.vendor).writes:
-        owners.check_write(connection.connection)
+    if isinstance(sql, str) and owners.may_be_in_work():
+        if _native.Effects(sql, connection.vendor).writes:
+            owners.check_write(connection.connection)
+        owners.check_statement(sql, connection.connection)
     return execute(sql, parameters, many, context)
 
 
@@ -54,6 +58,7 @@ class Watch:
         self._is_rollback_wanted = False
         self._commit: Callable[[], None] = connection.commit
         self._rollback: Callable[[], None] = connection.rollback
+        self._close: Callable[[], None] = connection.close
         self._savepoint_rollback: Callable[[str], None] = connection.savepoint_rollback
         self._set_rollback: Callable[[bool], None] = connection.set_rollback
         connection.commit = self.commit
@@ -81,8 +86,7 @@ class Watch:
             try:
                 run_blocking(self.outer.verify())
             except BaseException:
-                # `atomic` rolls back only after a `DatabaseError`, and then restores autocommit, which can commit.
-                self._rollback()
+                _django.undo_refused_commit(self._rollback, self._close)
                 raise
         self._commit()
 

@@ -20,7 +20,7 @@ from leasehold._db.link import (
     silent_rollback,
 )
 from leasehold._db.sqlalchemy import Alchemy
-from leasehold._reload import reload_clean
+from leasehold._loaded import Guard
 from leasehold.errors import ConfigError
 
 _INFO = "leasehold"
@@ -101,6 +101,7 @@ class Orm(Alchemy):
         self._state = _State()
         self._joined_root: Any = None
         self._must_close = False
+        self._guard: Guard | None = None
         _listen()
 
     def inspect(self, outer: Outer | None) -> None:
@@ -197,21 +198,15 @@ class Orm(Alchemy):
         self._watch(outer)
 
     def _end_automatic_transaction(self) -> None:
-        session = self._session
-        root = session.get_transaction()
-        self._must_close = self._let_session_close(False)
-        expires = session.expire_on_commit
-        session.expire_on_commit = False
+        """The session's own commit would expire its objects, and call the user's listeners before the work."""
+        root = self._session.get_transaction()
         try:
-            session.commit()
-        except BaseException:
-            if session.get_transaction() is root:
-                self._let_session_close(self._must_close)
-            elif self._must_close:
-                self._connection.close()
-            raise
+            for _, transaction, commits, _ in set(root._connections.values()):
+                if commits:
+                    transaction.commit()
+            self._must_close = self._let_session_close(False)
         finally:
-            session.expire_on_commit = expires
+            root.close()
 
     def _give_back(self, is_clean: bool) -> None:
         session = self._session
@@ -252,6 +247,8 @@ class Orm(Alchemy):
             self._state.on_commit = self._note_commit
 
     def _take_transaction(self) -> Any:
+        if self._guard is not None:
+            self._guard.end()
         if self._transaction in self._state.working:
             self._state.working.remove(self._transaction)
         return super()._take_transaction()
@@ -282,7 +279,8 @@ class Orm(Alchemy):
         self.commit("")
 
     def after_fence(self) -> None:
-        reload_clean(self._session, None)
+        self._guard = Guard(self._session)
+        self._guard.begin(may_expire=not self._connection.dialect.is_async)
 
     def after_work(self) -> None:
         super().after_work()

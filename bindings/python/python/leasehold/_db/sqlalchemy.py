@@ -62,6 +62,10 @@ class Alchemy(BlockingLink):
     def driver_connection(self) -> object:
         return self._connection.connection.dbapi_connection
 
+    @property
+    def is_lost(self) -> bool:
+        return bool(self._connection.invalidated)
+
     def translated_schemas(self) -> list[str]:
         translation = self._connection.get_execution_options().get("schema_translate_map") or {}
         return [schema for schema in translation.values() if schema is not None]
@@ -83,6 +87,7 @@ class Alchemy(BlockingLink):
                     connection.dialect.do_rollback(connection.connection)
                 raise
 
+        outer.is_fresh = not self.is_joined
         self._listeners = {"before_cursor_execute": before_statement, "commit": before_commit}
         for event, listener in self._listeners.items():
             import_module("sqlalchemy.event").listen(self._connection, event, listener)

@@ -1,0 +1,226 @@
+"""Keeps the work under a lock from using what its SQLAlchemy session loaded before, or reports that it does."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import sys
+import weakref
+from collections.abc import Callable
+from typing import Any
+
+from leasehold import _origins
+from leasehold._mistakes import report_at_caller
+from leasehold._reload import Reload, differs, is_collection, loads_alike_on_access
+
+_LIBRARIES = ("sqlalchemy", "sqlmodel")
+
+_GUARDS = "leasehold_guards"
+_RELOADS = "leasehold_reloads"
+_REPORT = "_leasehold_report"
+
+_READS = ("__contains__", "__getitem__", "__iter__", "__len__", "get", "items", "keys", "values")
+"""The methods by which a program reads a list, a set or a dict. SQLAlchemy itself calls those of the original class."""
+
+_ROW_BUDGET = 1000
+"""How many objects a session's second and later locks may reload in all, before its locks expire them instead."""
+
+
+class Guard:
+    """Reloads a session's objects for a new lease, and then watches those that may still be old until `end`."""
+
+    def __init__(self, session: Any) -> None:
+        self._session = weakref.ref(session)
+        self._collections: list[Any] = []
+        self._incomplete: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
+        """The states of objects with an old value that is no collection, and the name of that attribute."""
+        self._unchecked: weakref.WeakSet[Any] = weakref.WeakSet()
+        """The states of objects that had pending changes, or have come from another session."""
+
+    def begin(self, *, has_snapshot: bool = False, may_expire: bool = False) -> None:
+        """Reloads the objects. `may_expire` says that the session can load an attribute when that is read."""
+        session: Any = self._session()
+        _listen()
+        session.info.setdefault(_GUARDS, []).append(self)
+        deleted = session.deleted
+        objects = [each for each in session.identity_map.values() if each not in deleted]
+        if not objects:
+            return
+        if may_expire:
+            objects = _Reloads.of(session).expire_beyond_budget(session, objects)
+        self._unchecked.update(map(_state_of, session.dirty))
+        reload = Reload(session, has_snapshot)
+        reload.run(objects)
+        for state, attribute in reload.stale:
+            if is_collection(attribute):
+                self._watch_collection(state.dict[attribute.key], str(attribute))
+            else:
+                self._incomplete[state] = attribute.key
+
+    def end(self) -> None:
+        """Stops watching. A second call does nothing."""
+        while self._collections:
+            collection = self._collections.pop()
+            collection.__class__ = type(collection).__base__
+            delattr(collection, _REPORT)
+        if (session := self._session()) is not None and self in (guards := session.info.get(_GUARDS, ())):
+            guards.remove(self)
+
+    def _watch_collection(self, collection: Any, name: str) -> None:
+        if hasattr(collection, _REPORT):
+            return
+        advice = "load it under the lock, or filter it with `selectinload(relationship.and_(...))`"
+        report = functools.partial(report_at_caller, "stale-collection", "during", _LIBRARIES)
+        setattr(collection, _REPORT, functools.partial(report, collection=name, advice=advice))
+        kind: type = type(collection)
+        collection.__class__ = _reporting(kind)
+        self._collections.append(collection)
+
+    def note_attached(self, state: Any) -> None:
+        """Notes an object that another session has loaded."""
+        self._unchecked.add(state)
+
+    def check_flush(self, session: Any) -> None:
+        """Reports the changed objects that have old data."""
+        if not self._incomplete and not self._unchecked:
+            return
+        changed = [_state_of(each) for each in session.dirty if session.is_modified(each, include_collections=False)]
+        for state in changed:
+            if (key := self._incomplete.get(state)) is not None:
+                _report_write(state, f"the query for its attribute {key} cannot be repeated")
+        # The flush itself refuses an old version number.
+        unchecked = [state for state in changed if state in self._unchecked and state.mapper.version_id_col is None]
+        for state, row in Reload(session).read_rows(unchecked):
+            if row is not None and _overwrites(state, row):
+                _report_write(state, "it had pending changes or was in no session when the lock was taken")
+
+
+def _state_of(instance: object) -> Any:
+    return sys.modules["sqlalchemy"].inspect(instance)
+
+
+def _overwrites(state: Any, row: dict[str, object]) -> bool:
+    """Returns whether a pending change replaces another value than the one that the program has read."""
+    for column in state.mapper.column_attrs:
+        replaced = state.attrs[column.key].history.deleted
+        if replaced and differs(column, replaced[0], row[column.key]):
+            return True
+    return False
+
+
+def _report_write(state: Any, cause: str) -> None:
+    kind = state.class_.__name__
+    report_at_caller("stale-object", "during", _LIBRARIES, type=kind, cause=cause, advice="load it under the lock")
+
+
+@functools.cache
+def _reporting(kind: type) -> type:
+    """Returns a subclass of a collection's class, which reports each read."""
+
+    def wrap(read: Callable[..., object]) -> Callable[..., object]:
+        def report_and_read(collection: object, *args: object, **kwargs: object) -> object:
+            getattr(collection, _REPORT)()
+            return read(collection, *args, **kwargs)
+
+        return report_and_read
+
+    return type(kind.__name__, (kind,), {name: wrap(getattr(kind, name)) for name in _READS if hasattr(kind, name)})
+
+
+@functools.cache
+def _listen() -> None:
+    listen = functools.partial(sys.modules["sqlalchemy.event"].listen, sys.modules["sqlalchemy.orm"].Session)
+    listen("before_flush", _before_flush)
+    listen("detached_to_persistent", _on_attach)
+    listen("after_transaction_end", _after_end)
+
+
+def _before_flush(session: Any, *_: object) -> None:
+    for guard in session.info.get(_GUARDS, ()):
+        guard.check_flush(session)
+
+
+def _on_attach(session: Any, instance: object) -> None:
+    for guard in session.info.get(_GUARDS, ()):
+        guard.note_attached(_state_of(instance))
+
+
+def _after_end(session: Any, transaction: Any) -> None:
+    if transaction.parent is None:
+        for guard in session.info.pop(_GUARDS, ()):
+            guard.end()
+
+
+class _Reloads:
+    """Keeps a loop that locks each of a session's objects in turn from reloading them all each time.
+
+    Beyond a budget, a lock expires the objects, so that the work loads only those that it uses. An object that leaves
+    the session before its next use gets its last values back, because it could no longer load them.
+    """
+
+    def __init__(self) -> None:
+        self._count: int | None = None
+        self._last_values: weakref.WeakKeyDictionary[Any, dict[str, Any]] = weakref.WeakKeyDictionary()
+        self._is_listening = False
+        self._has_bulk_updates = False
+
+    @staticmethod
+    def of(session: Any) -> _Reloads:
+        reloads: _Reloads = session.info.setdefault(_RELOADS, _Reloads())
+        return reloads
+
+    def expire_beyond_budget(self, session: Any, objects: list[object]) -> list[object]:
+        """Returns the objects that must still be reloaded."""
+        loaded = [each for each in objects if not _state_of(each).expired]
+        self._count = 0 if self._count is None else self._count + len(loaded)
+        if self._count <= _ROW_BUDGET or len(loaded) < 10 or self._has_bulk_updates:
+            return objects
+        if not self._is_listening:
+            self._is_listening = True
+            listen = functools.partial(sys.modules["sqlalchemy.event"].listen, session)
+            listen("persistent_to_detached", self._restore)
+            listen("before_flush", self._before_flush)
+            listen("do_orm_execute", self._before_statement)
+        return [each for each in objects if not self._expire(session, _state_of(each))]
+
+    def _expire(self, session: Any, state: Any) -> bool:
+        mapper = state.mapper
+        # Pydantic reads an object's `__dict__`, and would leave out what has expired.
+        if state.modified or hasattr(state.class_, "model_dump") or _origins.of_object(state).execution_options:
+            return False
+        primary_key = {mapper.get_property_by_column(column).key for column in mapper.primary_key}
+        keys = (state.dict.keys() & mapper.attrs.keys()) - primary_key
+        if not all(loads_alike_on_access(state, mapper.attrs[key]) for key in keys):
+            return False
+        if keys:
+            self._last_values.setdefault(state, {}).update({key: state.dict[key] for key in keys})
+            session.expire(state.obj(), keys)
+        return True
+
+    def _restore(self, session: Any, instance: object) -> None:
+        if instance is None:
+            return
+        state = _state_of(instance)
+        for key, value in self._last_values.pop(state, {}).items():
+            if key not in state.dict and not state.expired:
+                members = list(value._sa_adapter) if is_collection(state.mapper.attrs[key]) else value
+                sys.modules["sqlalchemy.orm.attributes"].set_committed_value(instance, key, members)
+
+    def _before_flush(self, session: Any, *_: object) -> None:
+        """A flush may expire what the database computes, whose last values would then be wrong."""
+        for instance in session.dirty:
+            state = _state_of(instance)
+            values = self._last_values.get(state, {})
+            for key in (*state.mapper.column_attrs.keys(), *state.committed_state):
+                values.pop(key, None)
+
+    def _before_statement(self, execution: Any) -> None:
+        """An UPDATE changes only the loaded values of objects, and would leave their last values behind."""
+        if not execution.is_update:
+            return
+        self._has_bulk_updates = True
+        while self._last_values:
+            state, values = self._last_values.popitem()
+            with contextlib.suppress(sys.modules["sqlalchemy.orm.exc"].ObjectDeletedError):
+                for key in values if state.obj() is not None else ():
+                    getattr(state.obj(), key)
