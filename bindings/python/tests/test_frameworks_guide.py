@@ -34,13 +34,63 @@ SAMPLES = {
 FILES = {
     file: block(FRAMEWORKS, f"# {file}\n") for file in ["main.py", "test_main.py", "shop/models.py", "shop/tests.py"]
 }
-FASTAPI_COMMANDS = block(FRAMEWORKS, "alembic", "console") + block(FRAMEWORKS, "pytest", "console")
+FASTAPI_COMMANDS = block(FRAMEWORKS, "alembic", "console")
 DJANGO_COMMANDS = block(FRAMEWORKS, "manage.py", "console")
+
+
+FASTAPI_DEPOSITS = """
+from fastapi.testclient import TestClient
+from main import Account, Session, app, engine, open_session
+
+with Session(engine) as session, session.begin():
+    session.add(Account(id=1, balance=0))
+
+def session_with_an_earlier_read():
+    with Session(engine) as session:
+        account = session.get(Account, 1)
+        yield session
+
+def send(key):
+    response = TestClient(app).post("/accounts/1/deposits?cents=100", headers={"Idempotency-Key": key})
+    return response.raise_for_status().json()["balance"]
+
+def balance():
+    assert TestClient(app).post("/accounts/1/deposits?cents=1", headers={"Idempotency-Key": "k0"}).status_code == 422
+    return Session(engine).get(Account, 1).balance
+
+app.dependency_overrides[open_session] = session_with_an_earlier_read
+"""
+DJANGO_DEPOSITS = """
+import django
+django.setup()
+from django.db import connection
+from shop.models import Account, deposit
+
+account = Account.objects.create()
+
+def send(key):
+    try:
+        return deposit(account.pk, key, 100)["balance"]
+    finally:
+        connection.close()
+
+def balance():
+    return Account.objects.get().balance
+"""
+CONCURRENT_DEPOSITS = """
+from concurrent.futures import ThreadPoolExecutor
+
+with ThreadPoolExecutor(8) as pool:
+    balances = list(pool.map(send, [f"k{number // 2}" for number in range(100)]))
+assert sorted(balances) == sorted(2 * list(range(100, 5100, 100))), balances
+print(balance())
+"""
 
 
 @pytest.fixture(autouse=True)
 def configured(isolated, url, monkeypatch):
     monkeypatch.setenv("LEASEHOLD_STORE", url)
+    monkeypatch.setenv("LEASEHOLD_STRICT", "1")
 
 
 @pytest.fixture
@@ -108,15 +158,33 @@ def test_a_new_fastapi_project(project, empty_database, monkeypatch):
         Path(file).write_text(FILES[file])
     assert shell(FASTAPI_COMMANDS + "alembic check; pytest").count("1 passed") == 2
     with sqlalchemy.create_engine(empty_database, poolclass=sqlalchemy.NullPool).connect() as connection:
-        for table in ["payment", "leasehold_done"]:
+        for table in ["account", "leasehold_done"]:
             assert connection.exec_driver_sql(f"SELECT * FROM {table}").all() == []
+    Path("deposits.py").write_text(FASTAPI_DEPOSITS + CONCURRENT_DEPOSITS)
+    assert shell("python deposits.py").split() == ["5000"]
 
 
-def test_a_new_django_project(project):
+def start_django_project():
     shell("django-admin startproject config .; django-admin startapp shop")
     edit("config/settings.py", "INSTALLED_APPS = [", 'INSTALLED_APPS = ["leasehold.django", "shop",')
     for file in ["shop/models.py", "shop/tests.py"]:
         Path(file).write_text(FILES[file])
+
+
+def test_concurrent_deposits_in_a_new_django_project(project, empty_database, monkeypatch):
+    start_django_project()
+    if (url := sqlalchemy.make_url(empty_database)).host:
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.database, "HOST": url.host}
+        database |= {"PORT": url.port, "USER": url.username, "PASSWORD": url.password}
+        edit("config/settings.py", "USE_TZ = True", f"USE_TZ = True\nDATABASES['default'] = {database}")
+    Path("deposits.py").write_text(DJANGO_DEPOSITS + CONCURRENT_DEPOSITS)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "config.settings")
+    shell("python manage.py makemigrations shop; python manage.py migrate")
+    assert shell("python deposits.py").split() == ["5000"]
+
+
+def test_a_new_django_project(project):
+    start_django_project()
     assert "Ran 1 test" in shell(DJANGO_COMMANDS + "python manage.py makemigrations --check")
     # These runs commit, and share a lock store.
     edit("shop/tests.py", "TestCase", "TransactionTestCase")
@@ -156,7 +224,8 @@ def test_fastapi_leaves_the_election_before_its_lifespan_ends(state, name, monke
         rival.release()
         assert is_free(other, name)
 
-    with Relay(url_of("redis")) as relay, leasehold.connect(url_of("redis")) as other:
+    # The rival blocks the event loop on purpose.
+    with Relay(url_of("redis")) as relay, leasehold.connect(url_of("redis"), strict=False) as other:
         monkeypatch.setenv("LEASEHOLD_STORE", relay.url)
         asyncio.run(serve(load("lifespan").app))
 
