@@ -154,8 +154,8 @@ class Work(owners.Owner):
             await self._attach(native, purpose)
             try:
                 end = await self._begin(purpose)
-            except BaseException:
-                await self._leave()
+            except BaseException as error:
+                await self._leave(error)
                 raise
         except BaseException:
             if end_lease is not None:
@@ -168,8 +168,8 @@ class Work(owners.Owner):
             return None
         try:
             await self._finish()
-        except BaseException:
-            await self._leave()
+        except BaseException as error:
+            await self._leave(error)
             raise
         return end.text
 
@@ -205,16 +205,18 @@ class Work(owners.Owner):
                 self.link.after_commit = self._finish_inside_commit
             await self._phases.run("close", json)
             await self._finish()
-        except BaseException:
-            await self._leave()
+        except BaseException as error:
+            await self._leave(error)
             raise
 
     async def abort(self, error: BaseException) -> None:
         """Rolls back work that has raised."""
         try:
             await self._abort(error)
-        finally:
-            await self._leave()
+        except BaseException as failure:
+            await self._leave(failure)
+            raise
+        await self._leave()
 
     async def clean_up(self, error: BaseException) -> None:
         """Ends whatever an exception has left of the work. Usually that is nothing."""
@@ -271,8 +273,8 @@ class Work(owners.Owner):
             end = await self._phases.run(phase)
             self._commit_automatic()
             await self._succeed()
-        except BaseException:
-            await self._leave()
+        except BaseException as error:
+            await self._leave(error)
             raise
         return end.number
 
@@ -329,14 +331,16 @@ class Work(owners.Owner):
         self.has_succeeded = True
         await self._leave()
 
-    async def _leave(self) -> None:
+    async def _leave(self, error: BaseException | None = None) -> None:
+        """`error` has stopped one of our own steps."""
         if self._has_left:
             return
         self.is_running = False
         self.link.after_commit = None
         try:
-            if self._phases.is_under_way:
-                # An interrupt may have cut a statement in two.
+            is_left_open = error is not None and not self._phases.is_clean and _signals.is_interrupt(error)
+            if self._phases.is_under_way or is_left_open:
+                # An interrupt may have cut a statement in two, or have come between two phases.
                 self.outer.is_clean = False
                 self.link.discard()
             elif not self._will_report:

@@ -32,7 +32,7 @@ class Idempotent(BaseIdempotent):
 
         Every caller, the first too, gets plain data as decoded from JSON. Other values need a return annotation or a
         `codec`. If the JSON is over 64 KiB or there is none, the key is still done and only the first caller gets the
-        value. Finished work is marked even if its lease was lost.
+        value, unless `strict` rolls work with `db` back. Finished work is marked even if its lease was lost.
 
         Raises:
             Busy: Another caller was still working when the wait ran out.

@@ -35,7 +35,15 @@ class _Reader:
         self._calls = calls
 
     def __call__(self) -> None:
-        for key in self._calls.notifier.take():
+        try:
+            self._wake(self._calls.notifier.take())
+        except BaseException:
+            # A signal handler has raised, and the keys are lost. A call that is woken too early waits again.
+            self._wake(list(self._calls.waiting))
+            raise
+
+    def _wake(self, keys: list[int]) -> None:
+        for key in keys:
             if (entry := self._calls.waiting.get(key)) is not None and not entry[1].done():
                 entry[1].set_result(None)
 
