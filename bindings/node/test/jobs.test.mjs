@@ -210,7 +210,7 @@ test("a schedule goes on after a run that never settles, and can be stopped duri
     await schedule.stop();
     console.log(runs.map((run) => run.signal.reason.reason).join());`);
   assert.equal(stdout, "held_too_long,held_too_long\n");
-  assert.match(stderr, /after it lost its lease, and is abandoned/);
+  assert.match(stderr, /is abandoned 5 s after it lost its lease.*LH0551/);
   const records = (await command(REDIS, "history", name, "--json")).trim().split("\n");
   const outcomes = records.map((record) => JSON.parse(record).outcome).filter((outcome) => outcome !== "skipped");
   assert.deepEqual(outcomes, ["at_most", "at_most"]);
