@@ -29,6 +29,7 @@ LOCK = "account:17"
 def start(url, tmp_path, monkeypatch):
     """Starts a Python module in the test's directory, with the examples on its path."""
     monkeypatch.setenv("LEASEHOLD_STORE", url)
+    monkeypatch.setenv("LEASEHOLD_STRICT", "1")
     monkeypatch.setenv("PYTHONPATH", str(EXAMPLES), prepend=os.pathsep)
     processes = []
 

@@ -9,8 +9,9 @@ r, script, server = redis_servers.r, redis_servers.script, redis_servers.server
 
 
 @pytest.fixture
-def sample(server, r):
-    """Returns the one sample that contains a text."""
+def sample(server, r, monkeypatch):
+    """Returns the one sample that contains a text. It runs under `strict`."""
+    monkeypatch.setenv("LEASEHOLD_STRICT", "1")
 
     def find(text):
         return block([REDIS_PY], text).replace("localhost", HOST).replace("6379", str(server.port))

@@ -1,5 +1,6 @@
 """A signal handler may raise at any point of a call. Its exception must arrive, and leave nothing open."""
 
+import asyncio
 import contextlib
 import dis
 import gc
@@ -55,12 +56,16 @@ class Interruption:
 
     def _observe(self, frame, event, argument):
         code = frame.f_code
-        if event not in ("call", "c_return") or not frame.f_globals["__name__"].startswith("leasehold."):
+        module = frame.f_globals.get("__name__", "")
+        if event not in ("call", "c_return") or not module.startswith("leasehold."):
+            return
+        # asyncio logs the exception of a callback, and no caller gets it.
+        if module == "leasehold.aio._wait" and code.co_name in ("__call__", "_wake"):
             return
         if event == "call":
             is_resumed = code.co_flags & (inspect.CO_GENERATOR | inspect.CO_COROUTINE) and not _is_at_start(frame)
             # No context manager can guard the start of its own exit method.
-            is_exit = code.co_name in ("__exit__", "__aexit__") and "lock" in frame.f_globals["__name__"]
+            is_exit = code.co_name in ("__exit__", "__aexit__") and module.endswith("lock")
             if is_resumed or is_exit or code.co_name == "<genexpr>":
                 return
         self._remaining -= 1
@@ -203,6 +208,30 @@ async def test_a_signal_during_the_encoding_arrives_and_the_result_is_stored(way
     with handler_that_raises(TimeLimit), pytest.raises(TimeLimit):
         await way.perform(key, work)
     assert await way.perform(key, pytest.fail) == "paid"
+
+
+def test_a_signal_in_the_event_loop_s_callback_loses_no_wake_up(url):
+    def interrupt(frame, event, argument):
+        if event == "c_return" and argument.__qualname__ == "Notifier.take":
+            signal.raise_signal(signal.SIGUSR1)
+
+    async def main():
+        errors = []
+        asyncio.get_running_loop().set_exception_handler(lambda loop, context: errors.append(context["exception"]))
+        lock = leasehold.aio.Client(url).lock("a")
+        lease = await lock.acquire()
+        waiter = asyncio.create_task(lock.acquire())
+        await asyncio.sleep(0)
+        sys.setprofile(interrupt)
+        try:
+            await asyncio.wait_for(lease.release(), TIMEOUT)
+            await (await asyncio.wait_for(waiter, TIMEOUT)).release()
+        finally:
+            sys.setprofile(None)
+        return list(map(type, errors))
+
+    with handler_that_raises(TimeLimit):
+        assert asyncio.run(main()) == [TimeLimit]
 
 
 def test_a_handler_s_timeout_is_not_taken_for_the_end_of_a_wait(client):
