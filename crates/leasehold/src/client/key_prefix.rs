@@ -28,3 +28,17 @@ impl KeyPrefix {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_strict_client_refuses_only_a_name_with_the_prefix() {
+        let prefix = KeyPrefix::new("lock:");
+        let check = |name, is_strict| prefix.check(&LockName::parse(name).unwrap(), is_strict);
+        assert_eq!(check("lock:a", false), Ok(()));
+        assert_eq!(check("lock:a", true).unwrap_err().code, Mistake::DoubledPrefix.code());
+        assert_eq!(check("locker:a", true), Ok(()));
+    }
+}

@@ -134,3 +134,63 @@ fn only_the_latest_keys_are_remembered() {
     assert!(recent.check(1, "1", REFUND).is_some());
     assert!(recent.check(1, "0", REFUND).is_none());
 }
+
+#[test]
+fn a_text_ends_with_its_code_and_shows_the_line_once() {
+    for mistake in Mistake::ALL {
+        let text =
+            mistake.text(&[("at", "shop.py:7"), ("function", "charge"), ("other", "refund"), ("name", "k")]);
+        assert!(text.ends_with(&format!(" ({})", mistake.code())), "{text}");
+        assert_eq!(text.matches("shop.py:7").count(), 1, "{text}");
+    }
+}
+
+#[test]
+fn a_strict_client_gets_an_error_only_while_that_cannot_repeat_work() {
+    let open = CommitVeto::default();
+    let ended = CommitVeto::default();
+    ended.end();
+    let rows: [(Moment, &[&CommitVeto], bool); 6] = [
+        (Moment::Before, &[], true),
+        (Moment::During, &[], false),
+        (Moment::During, &[&ended], false),
+        (Moment::During, &[&ended, &open], true),
+        (Moment::After, &[], false),
+        (Moment::After, &[&open], false),
+    ];
+    for (moment, vetoes, is_error) in rows {
+        let report =
+            |is_strict| Mistake::SharedKey.report(Situation { moment, is_strict, vetoes }, None, &[]);
+        assert_eq!(report(true).is_err(), is_error, "{moment:?} {vetoes:?}");
+        assert!(report(false).unwrap().is_some());
+    }
+}
+
+#[test]
+fn an_error_comes_every_time_and_leaves_the_place_its_warning() {
+    let warned = Warned::<1>::new();
+    let place = Some(warned.place("a.py:1"));
+    let report = |is_strict| Mistake::SharedKey.report(Situation::before_work(is_strict), place, &[]);
+    let error = report(true).unwrap_err();
+    assert_eq!(report(false), Ok(Some(error.message.clone())));
+    assert_eq!(report(false), Ok(None));
+    assert_eq!(report(true), Err(error));
+}
+
+#[test]
+fn a_transaction_keeps_its_first_error() {
+    let veto = CommitVeto::default();
+    let situation = Situation { moment: Moment::During, is_strict: true, vetoes: &[&veto] };
+    assert_eq!(veto.check(), Ok(()));
+    let first = Mistake::OtherConnection.refuse(situation, &[]);
+    Mistake::StaleObject.refuse(situation, &[]).unwrap_err();
+    assert_eq!(veto.check(), first);
+}
+
+#[test]
+fn what_is_inferred_from_a_context_gets_an_error_but_no_warning() {
+    for mistake in [Mistake::InferredJoin, Mistake::InferredScope] {
+        assert_eq!(mistake.report(Situation::before_work(false), None, &[]), Ok(None));
+        mistake.report(Situation::before_work(true), None, &[]).unwrap_err();
+    }
+}

@@ -9,6 +9,7 @@ mod pins;
 mod quorum;
 mod sim;
 mod store_errors;
+mod strict;
 mod support;
 
 /// Returns whether a source file has only items for the bindings, the CLI and the service, which are no public API.
