@@ -145,3 +145,27 @@ async def test_the_first_caller_s_object_of_sqlmodel_has_its_fields(way, is_list
         result = await way.perform(key, work)
         refund = result[0] if is_listed else result
         assert refund.model_dump() == {"id": 1, "day": date(2027, 1, 1), "state": "open"}
+
+
+class Mapped(orm.MappedAsDataclass, orm.DeclarativeBase):
+    pass
+
+
+class Transfer(Mapped):
+    __tablename__ = "transfer"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True, init=False)
+    day: orm.Mapped[date]
+
+
+@on("session-sqlite", "async_session-sqlite")
+async def test_every_caller_s_dataclass_of_sqlalchemy_has_its_fields(way):
+    way.server.sql(str(sqlalchemy.schema.CreateTable(Transfer.__table__)))
+
+    async def work(lease) -> Transfer:
+        way.db.add(transfer := Transfer(date(2027, 1, 1)))
+        return transfer
+
+    key = way.client("memory:", strict=True).idempotent("pay", db=way.db, codec=Transfer)
+    for _ in range(2):
+        fields = vars(await way.perform(key, work))
+        assert (fields["id"], fields["day"]) == (1, date(2027, 1, 1))

@@ -126,9 +126,9 @@ class Codec:
 
     def after_commit(self, value: object, text: str | None) -> object:
         """Returns what the first caller gets after the commit of `db`: a copy, if the commit has emptied its object."""
-        if text is None or isinstance(self._option, tuple) or "sqlmodel" not in sys.modules:
+        if text is None or isinstance(self._option, tuple) or "sqlalchemy.orm" not in sys.modules:
             return value
-        if _models.has_expired_table(value):
+        if self._type is not Any and _models.has_expired_object(value):
             try:
                 return self._convert(json.loads(text))
             except Exception as error:
@@ -346,8 +346,7 @@ def _from_class(data: Any, kind: Any, arguments: tuple[Any, ...]) -> object:
     values = {name: _from_data(each, hints.get(name, Any)) for name, each in given.items()}
     if not dataclasses.is_dataclass(kind):
         return kind(**values)
-    # The constructor would run `__post_init__` on values that it has already changed.
-    instance: object = object.__new__(typing.cast(type, kind))
+    instance = _models.new_dataclass(kind)
     for field in dataclasses.fields(kind):
         if field.name in values:
             value = values[field.name]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import sys
 import types
 import typing
 from collections import abc
@@ -22,9 +23,24 @@ def has_keys(kind: object) -> bool:
 def hints(kind: Any) -> dict[str, Any]:
     """Returns the types of a class's fields, as far as they can be resolved."""
     try:
-        return typing.get_type_hints(kind, localns={kind.__name__: kind})
+        found = typing.get_type_hints(kind, localns={kind.__name__: kind})
     except NameError:
         return {}
+    if not hasattr(kind, "_sa_class_manager"):
+        return found
+    mapped = sys.modules["sqlalchemy.orm"].Mapped
+    return {
+        name: typing.get_args(hint)[0] if typing.get_origin(hint) is mapped else hint for name, hint in found.items()
+    }
+
+
+def new_dataclass(kind: Any) -> object:
+    """Returns an instance without fields. The constructor would run `__post_init__` on values that it has changed."""
+    if (manager := getattr(kind, "_sa_class_manager", None)) is None:
+        return object.__new__(kind)
+    # The first call of a process may be a repeat, before any query has done this.
+    manager.mapper.registry.configure(cascade=True)
+    return manager.new_instance()
 
 
 def unaliased(kind: Any) -> Any:
@@ -94,14 +110,16 @@ def is_table(model: Any) -> bool:
     return bool(model.model_config.get("table"))
 
 
-def has_expired_table(value: Any) -> bool:
-    """Returns whether a commit has emptied an object of SQLModel in the value. Pydantic would not load it again."""
+def has_expired_object(value: Any) -> bool:
+    """Returns whether a commit has emptied a model or dataclass in the value, which SQLAlchemy also maps to a table."""
     if isinstance(value, dict):
-        return any(map(has_expired_table, value.values()))
+        return any(map(has_expired_object, value.values()))
     if isinstance(value, list | tuple):
-        return any(map(has_expired_table, value))
-    if is_model(type(value)):
-        return bool(value._sa_instance_state.expired) if is_table(value) else has_expired_table(vars(value))
-    if dataclasses.is_dataclass(value) and not hasattr(value, "_sa_instance_state"):
-        return any(has_expired_table(getattr(value, field.name)) for field in dataclasses.fields(value))
-    return False
+        return any(map(has_expired_object, value))
+    if not (is_model(type(value)) or dataclasses.is_dataclass(value)):
+        return False
+    if (state := getattr(value, "_sa_instance_state", None)) is not None:
+        return bool(state.expired)
+    if dataclasses.is_dataclass(value):
+        return any(has_expired_object(getattr(value, field.name)) for field in dataclasses.fields(value))
+    return has_expired_object(vars(value))
