@@ -7,10 +7,11 @@ import django.db
 import pytest
 import sqlalchemy as sa
 import sqlmodel
+from conftest import output
 from databases import EFFECT, on, tenants
 from databases import way as way
 from fastapi.encoders import jsonable_encoder
-from test_db_orm import reported
+from test_db_orm import Bank, Customer, reported
 
 import leasehold
 
@@ -50,6 +51,47 @@ async def test_a_write_after_a_read_of_its_table_on_another_connection_is_report
                 read(COUNT)
                 await way.execute(EFFECT)
     assert way.server.effects == (0 if is_strict else 1)
+
+
+@on("driver-sqlite")
+async def test_the_replica_of_a_django_router_is_reported_unless_the_work_locks_its_row(way, python):
+    script = f"""
+        import django.conf, django.db
+        class Router:
+            def db_for_read(self, model, **hints):
+                return "replica"
+            def db_for_write(self, model, **hints):
+                return "default"
+        database = {{"ENGINE": "django.db.backends.sqlite3", "NAME": {way.server.login["database"]!r}}}
+        databases = {{"default": database, "replica": dict(database)}}
+        django.conf.settings.configure(DATABASES=databases, DATABASE_ROUTERS=[Router()])
+        django.setup()
+        class Effect(django.db.models.Model):
+            class Meta:
+                app_label = "shop"
+                db_table = "effects"
+        for effects in [Effect.objects, Effect.objects.select_for_update()]:
+            try:
+                with leasehold.connect(URL, strict=True).lock("stock", db=django.db.connection):
+                    Effect.objects.create(id=effects.count())
+                print("booked")
+            except leasehold.ConfigError as error:
+                print(error.code)
+    """
+    assert (output(python(script)), way.server.effects) == (["LH0548", "booked"], 1)
+
+
+@on("session-postgres")
+async def test_the_replica_of_a_routing_session_is_reported(way):
+    bank = Bank(way)
+
+    class RoutingSession(sa.orm.Session):
+        def get_bind(self, mapper=None, clause=None, bind=None, **_):
+            return bind or (bank.other_engine if isinstance(clause, sa.Select) else way.engine)
+
+    with RoutingSession() as session, reported("LH0548", True, None), bank.client.lock("customer", db=session):
+        session.get(Customer, 1).charged += 1
+    assert bank.charged == 0
 
 
 @on(*POSTGRES)

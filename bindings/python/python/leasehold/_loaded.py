@@ -25,6 +25,9 @@ _READS = ("__contains__", "__getitem__", "__iter__", "__len__", "get", "items", 
 _ROW_BUDGET = 1000
 """How many objects a session's second and later locks may reload in all, before its locks expire them instead."""
 
+_FEW_OBJECTS = 10
+"""So many objects are always reloaded, because that costs less than a query for each."""
+
 
 class Guard:
     """Reloads a session's objects for a new lease, and then watches those that may still be old until `end`."""
@@ -43,14 +46,16 @@ class Guard:
         _listen()
         session.info.setdefault(_GUARDS, []).append(self)
         deleted = session.deleted
+        # The session's references are weak, and a reload may drop the last other one.
         objects = [each for each in session.identity_map.values() if each not in deleted]
         if not objects:
             return
+        states = list(map(sys.modules["sqlalchemy.orm.attributes"].instance_state, objects))
         if may_expire:
-            objects = _Reloads.of(session).expire_beyond_budget(session, objects)
+            states = _Reloads.of(session).expire_beyond_budget(session, states)
         self._unchecked.update(map(_state_of, session.dirty))
         reload = Reload(session, has_snapshot)
-        reload.run(objects)
+        reload.run(states)
         for state, attribute in reload.stale:
             if is_collection(attribute):
                 self._watch_collection(state.dict[attribute.key], str(attribute))
@@ -97,6 +102,13 @@ class Guard:
 
 def _state_of(instance: object) -> Any:
     return sys.modules["sqlalchemy"].inspect(instance)
+
+
+@functools.lru_cache(maxsize=256)
+def _keys_beside_identity(mapper: Any) -> frozenset[str]:
+    """A loop reads an object's primary key for the name of its lock, which must not load the object."""
+    primary_key = {mapper.get_property_by_column(column).key for column in mapper.primary_key}
+    return frozenset([*mapper.column_attrs.keys(), *mapper.relationships.keys()]) - primary_key
 
 
 def _overwrites(state: Any, row: dict[str, object]) -> bool:
@@ -169,27 +181,26 @@ class _Reloads:
         reloads: _Reloads = session.info.setdefault(_RELOADS, _Reloads())
         return reloads
 
-    def expire_beyond_budget(self, session: Any, objects: list[object]) -> list[object]:
-        """Returns the objects that must still be reloaded."""
-        loaded = [each for each in objects if not _state_of(each).expired]
-        self._count = 0 if self._count is None else self._count + len(loaded)
-        if self._count <= _ROW_BUDGET or len(loaded) < 10 or self._has_bulk_updates:
-            return objects
+    def expire_beyond_budget(self, session: Any, states: list[Any]) -> list[Any]:
+        """Returns the states of the objects that must still be reloaded."""
+        loaded = sum(not state.expired for state in states)
+        self._count = 0 if self._count is None else self._count + loaded
+        if self._count <= _ROW_BUDGET or loaded <= _FEW_OBJECTS or self._has_bulk_updates:
+            return states
         if not self._is_listening:
             self._is_listening = True
             listen = functools.partial(sys.modules["sqlalchemy.event"].listen, session)
             listen("persistent_to_detached", self._restore)
             listen("before_flush", self._before_flush)
             listen("do_orm_execute", self._before_statement)
-        return [each for each in objects if not self._expire(session, _state_of(each))]
+        return [state for state in states if not self._expire(session, state)]
 
     def _expire(self, session: Any, state: Any) -> bool:
         mapper = state.mapper
         # Pydantic reads an object's `__dict__`, and would leave out what has expired.
         if state.modified or hasattr(state.class_, "model_dump") or _origins.of_object(state).execution_options:
             return False
-        primary_key = {mapper.get_property_by_column(column).key for column in mapper.primary_key}
-        keys = (state.dict.keys() & mapper.attrs.keys()) - primary_key
+        keys = state.dict.keys() & _keys_beside_identity(mapper)
         if not all(loads_alike_on_access(state, mapper.attrs[key]) for key in keys):
             return False
         if keys:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -38,9 +38,9 @@ class Reload:
     stale: list[Attribute] = field(default_factory=list)
     """The attributes that have kept their old value, because their query could not be repeated."""
 
-    def run(self, objects: Sequence[object]) -> None:
-        """Brings these objects up to date."""
-        states = [state for state in map(sys.modules["sqlalchemy"].inspect, objects) if not _checks_version(state)]
+    def run(self, states: list[Any]) -> None:
+        """Brings the objects with these states up to date."""
+        states = [state for state in states if not _checks_version(state)]
         with self.session.no_autoflush:
             for state, row in self.read_rows(states):
                 self._reload_columns(state, row)
@@ -48,28 +48,24 @@ class Reload:
 
     def read_rows(self, states: Iterable[Any]) -> Iterator[tuple[Any, dict[str, object] | None]]:
         """Yields each object that has loaded columns with their present values, or with `None` if it has no row."""
-        groups: dict[tuple[str, str], list[Any]] = {}
+        groups: dict[tuple[Any, str], list[Any]] = {}
         for state in states:
             options = _origins.of_object(state).execution_options
-            groups.setdefault((repr(state.mapper), repr(options)), []).append(state)
-        # With a snapshot, all callers lock their rows in the same order.
-        for _, group in sorted(groups.items()):
-            mapper = group[0].mapper
-            loaded = set().union(*(state.dict for state in group))
-            columns = [each for each in mapper.column_attrs if each.key in loaded]
-            if not columns:
-                continue
-            group = [state for state in group if any(each.key in state.dict for each in columns)]
-            rows = self._select_columns(mapper, columns, group)
-            yield from ((state, rows.get(state.identity)) for state in group)
+            groups.setdefault((state.mapper, repr(options)), []).append(state)
+        # With a snapshot, all callers lock their tables in the same order.
+        for (mapper, _), group in sorted(groups.items(), key=lambda item: str(item[0][0])):
+            keys = set(mapper.column_attrs.keys())
+            group = [state for state in group if not keys.isdisjoint(state.dict)]
+            if loaded := sorted(keys & set().union(*(state.dict for state in group))):
+                rows = self._select_columns(mapper, loaded, group)
+                yield from ((state, rows.get(state.identity)) for state in group)
 
-    def _select_columns(self, mapper: Any, columns: list[Any], states: list[Any]) -> dict[object, dict[str, object]]:
+    def _select_columns(self, mapper: Any, keys: list[str], states: list[Any]) -> dict[object, dict[str, object]]:
         primary_key = _primary_key(mapper)
-        query = sys.modules["sqlalchemy"].select(*primary_key, *(mapper.class_manager[each.key] for each in columns))
+        query = sys.modules["sqlalchemy"].select(*primary_key, *(mapper.class_manager[key] for key in keys))
         if self.has_snapshot:
             query = query.with_for_update()
         options = _origins.of_object(states[0]).execution_options
-        keys = [each.key for each in columns]
         rows: dict[object, dict[str, object]] = {}
         for condition in _batches(mapper, states):
             for row in self.session.execute(query.where(condition), execution_options=options):
@@ -78,11 +74,12 @@ class Reload:
 
     def _reload_columns(self, state: Any, row: dict[str, object] | None) -> None:
         """A row may be missing only because a listener filters queries, which `refresh` does not go by."""
+        values = state.dict
         keys = [
             each.key
             for each in state.mapper.column_attrs
+            if each.key in values and (row is None or differs(each, values[each.key], row[each.key]))
             if _is_unchanged(state, each) and not _has_own_expression(state, each)
-            if row is None or differs(each, state.dict[each.key], row[each.key])
         ]
         if not keys:
             return
@@ -164,7 +161,7 @@ class Reload:
 
 def differs(column: Any, old: object, new: object) -> bool:
     """Compares two values of a column, as a flush does."""
-    return column.columns[0].type.compare_values(old, new) is not True
+    return old is not new and column.columns[0].type.compare_values(old, new) is not True
 
 
 def is_collection(attribute: Any) -> bool:
