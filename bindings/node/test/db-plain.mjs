@@ -206,4 +206,19 @@ export function testPlainOrms(open) {
   for (const name of Object.keys(ORMS)) {
     describe(name, () => testPlainOrm(open, name));
   }
+
+  // On PostgreSQL, a stream needs a further package.
+  if (open !== postgres) {
+    test("maxIdle spares work that waits for a stream of Kysely", async (t) => {
+      const { db, client } = await openOrm(t, open, "kysely");
+      const read = async (_, tx) => {
+        const rows = [];
+        for await (const row of tx.selectNoFrom(({ fn, lit }) => fn("SLEEP", [lit(3.2)]).as("slept")).stream()) {
+          rows.push(row);
+        }
+        return rows;
+      };
+      assert.deepEqual(await client.lock("a", { db: db(), maxIdle: "3s" }).run(read), [{ slept: 0 }]);
+    });
+  }
 }

@@ -31,23 +31,26 @@ export function startWatching(target: object): boolean {
  */
 export function noticeStatement(core: object, sender: unknown, sql: string, cause?: string): void {
   const scopes = openScopes().filter(({ outer }) => outer.pool.core === core);
-  for (const scope of scopes) {
-    const { outer, transaction, site } = scope;
-    const isOwn = outer.session.sender === sender;
-    const { writes, tableReadElsewhere: table } = showStatement(transaction.handle, sql, outer.pool.dialect, isOwn);
-    if (table !== undefined) {
-      const advice = "read it on tx, the work's second argument";
-      reportDuring(site.finding("read-on-other-connection", { table, advice }));
-    }
-    // The work around an inner transaction does not answer for the writes of that.
-    if (!writes || isOwn || scope !== scopes[0]) {
-      continue;
-    }
-    if (cause === undefined) {
-      reportDuring(site.finding("other-connection", { advice: "send it on tx, the work's second argument" }));
-    } else {
-      reportDuring(site.finding("escaped-statement", { cause, advice: "send and await each query on tx itself" }));
-    }
+  const effects = scopes.map(({ outer, transaction }) =>
+    showStatement(transaction.handle, sql, outer.pool.dialect, outer.session.sender === sender),
+  );
+  // Only the innermost work answers for a statement, so that it gets one warning.
+  const [scope] = scopes;
+  if (scope === undefined) {
+    return;
+  }
+  const table = effects.find(({ tableReadElsewhere }) => tableReadElsewhere !== undefined)?.tableReadElsewhere;
+  if (table !== undefined) {
+    const advice = "read it on tx, the work's second argument";
+    reportDuring(scope.site.finding("read-on-other-connection", { table, advice }));
+  }
+  if (scope.outer.session.sender === sender || !effects[0]?.writes) {
+    return;
+  }
+  if (cause === undefined) {
+    reportDuring(scope.site.finding("other-connection", { advice: "send it on tx, the work's second argument" }));
+  } else {
+    reportDuring(scope.site.finding("escaped-statement", { cause, advice: "send and await each query on tx itself" }));
   }
 }
 
