@@ -426,5 +426,5 @@ fn owner(watched: Option<WatchedProcess>) -> Option<Owner> {
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
     let program = format::sanitize(&processes::name(pid)?);
     // The other fields are this process's own.
-    Some(Owner { pid, program, ..Leasehold::memory().owner().clone() })
+    Some(Owner { pid, program, ..Leasehold::builder().strict(false).memory().owner().clone() })
 }

@@ -111,7 +111,8 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer
         ),
     );
     let open = async |builder: Builder| {
-        builder.namespace(client.namespace()).timeout(choice.timeout.value).open(choice.url.clone()).await
+        let builder = builder.strict(false).namespace(client.namespace());
+        builder.timeout(choice.timeout.value).open(choice.url.clone()).await
     };
     let code = tokio::select! {
         done = Box::pin(run_test(&client, &plan, global, open)) => {

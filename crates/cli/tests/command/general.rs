@@ -9,5 +9,6 @@ mod init;
 mod log;
 mod narrow_terminal;
 mod own_file;
+mod strict;
 #[cfg(feature = "otel")]
 mod traces;

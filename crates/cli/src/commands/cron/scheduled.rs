@@ -166,10 +166,11 @@ impl Line {
         let connection = self.connection.clone();
         let client = if self.entry.runs_without_store {
             // Such a line has no standby, so until the store is reached it needs a client only for its timers.
+            let for_timers = || Leasehold::builder().strict(false).memory();
             tokio::select! {
                 biased;
                 client = connection => client,
-                () = async { Box::pin(self.start_runs(Leasehold::memory(), progress.clone())).await } => return,
+                () = async { Box::pin(self.start_runs(for_timers(), progress.clone())).await } => return,
             }
         } else {
             connection.await
