@@ -71,7 +71,7 @@ class Database:
 
     def _create_missing(self, schema: str, scripts: list[str]) -> None:
         """`CREATE INDEX IF NOT EXISTS` would wait for the transactions of the other process."""
-        if self.sql("SELECT to_regclass(%s)", f"{schema}.leasehold_fence") == [(None,)]:
+        if self.sql("SELECT to_regclass(%s)", f"{schema}.invoices") == [(None,)]:
             for script in scripts:
                 self.sql(script)
 

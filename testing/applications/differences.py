@@ -93,9 +93,14 @@ DIFFERENCES = [
         lambda shape, _: shape.calls[0] == "plain lock" and shape.has_transaction,
     ),
     Difference(
-        "A lock without `db` cannot refresh what its transaction has read.",
+        "A lock without `db` has no fence, although its transaction keeps it.",
         "LH0543",
         lambda shape, _: shape.calls[-1] == "plain lock",
+    ),
+    Difference(
+        "A lock without `db` cannot refresh what its transaction has read.",
+        "LH0543",
+        expectations.reads_old_balance,
         excuses=("lost update",),
     ),
     Difference(
@@ -184,9 +189,22 @@ DIFFERENCES = [
         excuses=("rows",),
     ),
     Difference(
-        "`maxIdle` ends work that waits for a connection of its own full pool.",
-        "LH0573",
-        lambda shape, _: shape.option("global read") == "with a full pool",
+        "Leasehold cannot tell such a request from an inner lock that has inferred its transaction.",
+        "LH0572",
+        lambda shape, _: shape.option("inner lock") == "inferred",
+    ),
+    Difference(
+        "A row that the work reads on another connection may be older than its lock.",
+        "LH0548",
+        lambda shape, _: shape.option("global read") == "of the changed row",
+    ),
+    *(
+        Difference(
+            "`maxIdle` ends work that waits for a connection of its own full pool.",
+            code,
+            lambda shape, _: shape.option("global read") == "with a full pool",
+        )
+        for code in ("LH0573", node.IDLE_ERROR)
     ),
     Difference(
         "A retry would repeat a query that an extension has taken out of the transaction.",

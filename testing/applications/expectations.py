@@ -41,9 +41,12 @@ def expected(shape: Shape, framework: Framework) -> Expected:
     return next((result for applies, result in table if applies), Expected.SUCCESS)
 
 
-def may_conflict(shape: Shape, framework: Framework) -> bool:
-    """Returns whether the database may end a request with a `CONFLICT`. Unrelated keys never cause one."""
+def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
+    """Returns whether a request may end with this `CONFLICT`. Unrelated keys never cause one."""
     if shape.database == "sqlite":
+        return False
+    if "LH0063" in error and not (_begins_before_call(shape, framework) or framework.has("always_joins")):
+        # Leasehold's own statements start no snapshot in a transaction that is known to be new.
         return False
     if shape.database == "postgres" and shape.isolation == "serializable" and shape.debits:
         # The application's own read of a balance locks the page that has the other accounts too.
@@ -59,13 +62,17 @@ def may_conflict(shape: Shape, framework: Framework) -> bool:
 
 
 def reads_old_balance(shape: Shape, framework: Framework) -> bool:
-    """Returns whether a lock without `db` comes after MySQL's snapshot, which it cannot refresh. It must then warn."""
+    """Returns whether a lock without `db` comes after a read that it cannot refresh."""
+    if shape.calls[-1] != "plain lock":
+        return False
+    if any(habit.before for habit in shape.habits):
+        # The habit may have loaded the account.
+        return True
     has_read = shape.before.endswith("read") and _begins_before_call(shape, framework)
-    # A job that joins must read its fence, to find out whether the caller's snapshot is too old.
-    is_joined = shape.has_transaction or framework.has("always_joins")
-    has_read = has_read or (is_joined and shape.calls[0] == "job")
+    # A job that joins the caller's transaction must read its fence, to find out whether the snapshot is too old.
+    has_read = has_read or (shape.has_transaction and shape.calls[0] == "job")
     has_snapshot = shape.database in ("mysql", "mariadb") and shape.isolation == "repeatable read"
-    return has_read and has_snapshot and shape.calls[-1] == "plain lock"
+    return has_read and has_snapshot
 
 
 def _begins_before_call(shape: Shape, framework: Framework) -> bool:

@@ -114,7 +114,8 @@ class _Callers:
         if any(habit.conflict and re.search(habit.conflict, outcome.error) for habit in shape.habits):
             return
         if CONFLICT.search(outcome.error):
-            assert expectations.may_conflict(shape, self._framework), f"a conflict without a cause: {outcome.error}"
+            has_cause = expectations.may_conflict(shape, self._framework, outcome.error)
+            assert has_cause, f"a conflict without a cause: {outcome.error}"
             return
         if shape.strict and differences.mistakes_in([outcome.error]):
             assert differences.refusal_in(outcome.error, self._listed), f"strict refuses it: {outcome.error}"

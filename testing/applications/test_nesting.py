@@ -138,6 +138,8 @@ def applications(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Appl
         yield started
 
 
+# One process runs all rows, because each would start its own interpreters.
+@pytest.mark.xdist_group("nesting")
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: re.sub(r"\W+", "_", row.name))
 def test_nesting(row: Row, applications: list[Application]) -> None:
     able = [application for application in applications if row.runs_in(application.framework)]

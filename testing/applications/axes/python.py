@@ -264,6 +264,7 @@ _ENDINGS = [
     _entity("entity for a model", ORMS, lambda shape: "call" in shape.calls),
     _entity("entity for a codec", ORMS, lambda shape: "call" in shape.calls),
     _entity("mapped dataclass", SQLALCHEMY, lambda shape: shape.calls[0] == "call"),
+    _entity("SQLModel table", SQLALCHEMY, lambda shape: shape.calls[0] == "call"),
     _entity("undeclared entity", DJANGO),
     _entity("JsonResponse", DJANGO),
     Habit("exception", "TimeoutError", ALL, lambda shape: shape.work == "exception"),
@@ -310,5 +311,6 @@ SAMPLES = [
     sample(HABITS, {"router": "lagging replica"}, **_DEPOSIT),
     sample(HABITS, {"result": "entity for a model"}),
     sample(HABITS, {"result": "mapped dataclass"}),
+    sample(HABITS, {"result": "SQLModel table"}),
     sample(HABITS, {"result": "undeclared Decimal"}),
 ]

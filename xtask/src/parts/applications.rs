@@ -30,10 +30,10 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     if !install_beside(session, SQLALCHEMY_2_1, &sqlalchemy)? {
         return Ok(());
     }
-    // The tests print their counts.
+    // The tests print their counts. The nesting table mostly waits, so it has a third process.
     let mut pytest = staged
         .pytest(session)
-        .args([TESTS, "--numprocesses=2", "--dist=worksteal", "-rP", "-k", &context.filter.join(" or ")])
+        .args([TESTS, "--numprocesses=3", "--dist=loadgroup", "-rP", "-k", &context.filter.join(" or ")])
         .env("LEASEHOLD_TEST_STORES", STORES)
         .env("LEASEHOLD_TEST_SQLALCHEMY_2_1", text(&sqlalchemy))
         .env("LEASEHOLD_TEST_JAVA_INTERPRETERS", text(&context.target().join("java/applications")));

@@ -65,22 +65,21 @@ class AsyncCaller(BaseCaller, ABC):
                 return await self.run(step["body"])
         if step["do"] in GUARDS and self.option("form") == "decorators":
             layers = layers_of(step)
-
-            async def work(outer: str, inner: str, db: object) -> Any:
-                return await self.run(layers[-1]["body"])
-
-            return value_of_work(await self.decorate(work, layers)())
+            return value_of_work(await self.decorate(self._work_of(layers[-1]["body"]), layers)())
         fields = dict(step)
         return await getattr(self, fields.pop("do"))(**fields)
+
+    def _work_of(self, body: list[Step]) -> Callable[..., Any]:
+        async def work(outer: str, inner: str, db: object) -> Any:
+            return await self.run(body)
+
+        return self.declare(work)
 
     async def respond(self, body: list[Step]) -> None:
         self.response = results.present(self.option("result"), await self.run(body))
 
     async def call(self, name: str, db: bool, body: list[Step]) -> object:
-        async def work() -> Any:
-            return await self.run(body)
-
-        return await self.guard("call", name, self.db).run(self.declare(work))
+        return await self.guard("call", name, self.db).run(self._work_of(body), name, name, self.db)
 
     async def job(self, name: str, db: bool, body: list[Step]) -> object:
         return value_of_work(await self.guard("job", name, self.db).run(self.run, body))

@@ -159,7 +159,7 @@ class SessionCaller(Caller):
         return habits.entity_of(self.session, form, receipt)
 
     def declared_type(self) -> type | None:
-        return habits.BookingRecord if self.option("result") == "mapped dataclass" else super().declared_type()
+        return habits.entity_class(self.option("result")) or super().declared_type()
 
 
 def run(request: Request) -> list[dict[str, Any]]:

@@ -57,7 +57,7 @@ def present(form: str | None, value: Any) -> str | None:
     if form in ("entity for a model", "entity for a codec"):
         # As FastAPI applies a route's response model.
         return repr(Receipt.model_validate(value, from_attributes=True))
-    if form == "mapped dataclass":
+    if form in ("mapped dataclass", "SQLModel table"):
         # Pydantic, and so SQLModel, reads an object's `__dict__`, from which a commit removes the columns.
         return f"{type(value).__name__}({vars(value).get('receipt')}, {vars(value).get('payment')})"
     if form == "JsonResponse":

@@ -152,10 +152,20 @@ def debit_in_sql(session: Session, account: str) -> None:
     session.execute(update(Account).where(Account.name == account).values(balance=Account.balance - 1))
 
 
+def entity_class(form: str | None) -> type | None:
+    """Returns the mapped class that the work both declares and returns, for a value of the axis `result`."""
+    if form == "SQLModel table":
+        # Most programs need not wait for this import.
+        from sqlmodel_tables import BookingTable
+
+        return BookingTable
+    return BookingRecord if form == "mapped dataclass" else None
+
+
 def entity_of(session: Session, form: str, receipt: str) -> object:
     """Returns the booking as the object that a handler would return."""
     session.flush()
-    return session.get_one(BookingRecord if form == "mapped dataclass" else Booking, receipt)
+    return session.get_one(entity_class(form) or Booking, receipt)
 
 
 def listen(session: Session, kind: str, receipt: str, events: list[str]) -> None:

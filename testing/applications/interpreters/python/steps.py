@@ -138,7 +138,6 @@ class BaseCaller:
 
     def decorate(self, work: Callable[..., Any], layers: list[Step]) -> Callable[[], Any]:
         """Stacks one or two calls and locks on a function that takes `outer`, `inner` and `db`, as the manual does."""
-        work = self.declare(work)
         names = [lambda outer: outer, lambda inner: inner]
         for layer, name in reversed(list(zip(layers, names, strict=False))):
             name = layer["name"] if layer["do"] == "job" else name
@@ -197,22 +196,21 @@ class Caller(BaseCaller, ABC):
                 return self.run(step["body"])
         if step["do"] in GUARDS and self.option("form") == "decorators":
             layers = layers_of(step)
-
-            def work(outer: str, inner: str, db: object) -> Any:
-                return self.run(layers[-1]["body"])
-
-            return value_of_work(self.decorate(work, layers)())
+            return value_of_work(self.decorate(self._work_of(layers[-1]["body"]), layers)())
         fields = dict(step)
         return getattr(self, fields.pop("do"))(**fields)
+
+    def _work_of(self, body: list[Step]) -> Callable[..., Any]:
+        def work(outer: str, inner: str, db: object) -> Any:
+            return self.run(body)
+
+        return self.declare(work)
 
     def respond(self, body: list[Step]) -> None:
         self.response = results.present(self.option("result"), self.run(body))
 
     def call(self, name: str, db: bool, body: list[Step]) -> object:
-        def work() -> Any:
-            return self.run(body)
-
-        return self.guard("call", name, self.db).run(self.declare(work))
+        return self.guard("call", name, self.db).run(self._work_of(body), name, name, self.db)
 
     def job(self, name: str, db: bool, body: list[Step]) -> object:
         return value_of_work(self.guard("job", name, self.db).run(self.run, body))
