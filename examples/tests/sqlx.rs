@@ -11,6 +11,10 @@ use leasehold_testbed::servers::or_skip;
 use sqlx::MySqlPool;
 use sqlx::mysql::MySqlPoolOptions;
 
+fn strict_client() -> Leasehold {
+    Leasehold::builder().strict(true).memory()
+}
+
 async fn book(db: &mut SqlxDatabase) -> sqlx::Result<u64> {
     let done = sqlx::query("INSERT INTO payment () VALUES ()").execute(db.connection().await?).await?;
     Ok(done.last_insert_id())
@@ -18,7 +22,7 @@ async fn book(db: &mut SqlxDatabase) -> sqlx::Result<u64> {
 
 /// Each call has a store of its own, so only the row can tell it that the work is done.
 async fn pay(pool: MySqlPool) -> leasehold::Result<u64> {
-    let payment = Leasehold::memory().idempotent("charge:1");
+    let payment = strict_client().idempotent("charge:1");
     let paid = payment.run_in(&mut SqlxDatabase::new(pool), async |_, db| book(db).await).await?;
     Ok(paid.unwrap())
 }
@@ -46,7 +50,7 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
         booked.send(book(db).await?).unwrap();
         std::future::pending::<sqlx::Result<u64>>().await
     };
-    let cancelled = Leasehold::memory().idempotent("charge:1");
+    let cancelled = strict_client().idempotent("charge:1");
     tokio::select! {
         _ = cancelled.run_in(&mut database, hang) => unreachable!("the work hangs"),
         id = is_booked => assert!(id.is_ok()),
@@ -57,12 +61,12 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
     assert_eq!(pay(pool.clone()).await.unwrap(), receipt);
     assert_eq!(number(&pool, payments).await, 1);
 
-    let lock = Leasehold::memory().lock("account:1");
+    let lock = strict_client().lock("account:1");
     lock.run_in(Duration::from_secs(60), &mut database, async |_, db| book(db).await).await.unwrap().unwrap();
     assert_eq!(number(&pool, payments).await, 2);
     assert_eq!(number(&pool, idle_limit).await, usual_limit);
 
-    let payment = Leasehold::memory().idempotent("charge:1");
+    let payment = strict_client().idempotent("charge:1");
     assert!(payment.forget_in(&mut database).await.unwrap().unwrap());
     assert_ne!(pay(pool.clone()).await.unwrap(), receipt);
 
@@ -70,6 +74,7 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
     assert_eq!(db::sweep(&mut database).await.unwrap().unwrap(), 1);
 
     Box::pin(inner_locks_lose_no_debit(&url(&server))).await;
+    Box::pin(row_lock_loses_no_debit(&url(&server))).await;
     Box::pin(early_read_ignores_an_open_transaction(&url(&server))).await;
 }
 
@@ -79,6 +84,29 @@ async fn debit(db: &mut SqlxDatabase) -> sqlx::Result<()> {
     sqlx::query("UPDATE account SET balance = ?").bind(balance - 1).execute(connection).await.map(drop)
 }
 
+async fn debit_locked_row(db: &mut SqlxDatabase) -> sqlx::Result<()> {
+    let connection = db.connection().await?;
+    let read = sqlx::query_scalar("SELECT balance FROM account FOR UPDATE");
+    let balance: i64 = read.fetch_one(&mut *connection).await?;
+    sqlx::query("UPDATE account SET balance = ?").bind(balance - 1).execute(connection).await.map(drop)
+}
+
+/// The guide's form: calls with a row lock, each of which is sent twice.
+async fn row_lock_loses_no_debit(url: &str) {
+    let pool = MySqlPoolOptions::new().max_connections(4).connect(url).await.unwrap();
+    sqlx::raw_sql("UPDATE account SET balance = 100").execute(&pool).await.unwrap();
+    let client = strict_client();
+    let mut calls = tokio::task::JoinSet::new();
+    for order in (0..9).chain(0..9) {
+        let call = client.idempotent(format!("row:{order}")).remember_forever();
+        let mut database = SqlxDatabase::new(pool.clone());
+        let work = async |_: &Lease, db: &mut SqlxDatabase| debit_locked_row(db).await;
+        calls.spawn(async move { call.run_in(&mut database, work).await.unwrap().unwrap() });
+    }
+    calls.join_all().await;
+    assert_eq!(number(&pool, "SELECT balance FROM account").await, 91);
+}
+
 /// Calls with different keys debit one account, each under a lock inside its work. There are more than connections.
 async fn inner_locks_lose_no_debit(url: &str) {
     let pool = MySqlPoolOptions::new().max_connections(4).connect(url).await.unwrap();
@@ -86,8 +114,9 @@ async fn inner_locks_lose_no_debit(url: &str) {
         .execute(&pool)
         .await
         .unwrap();
-    let client = Leasehold::memory();
     for (has_db, balance) in [(false, 91), (true, 82)] {
+        // A lock without `db` is a mistake, but must work without `strict`.
+        let client = Leasehold::builder().strict(has_db).memory();
         let mut calls = tokio::task::JoinSet::new();
         for order in 0..9 {
             let call = client.idempotent(format!("debit:{has_db}:{order}"));
@@ -113,7 +142,7 @@ async fn early_read_ignores_an_open_transaction(url: &str) {
     let insert = r#"INSERT INTO leasehold_done (name, slot, run, result, expires_ms)
                     VALUES ('open', 'done', 'run', '{"idempotent":1,"result":7}', 9000000000000)"#;
     sqlx::raw_sql(insert).execute(&mut *writer).await.unwrap();
-    let client = Leasehold::memory();
+    let client = strict_client();
     let _holder = client.lock("open").acquire().await.unwrap();
     let call = client.idempotent("open").wait(Duration::ZERO);
     let pool = MySqlPoolOptions::new().max_connections(1).connect(url).await.unwrap();
