@@ -167,6 +167,16 @@ DIFFERENCES = [
         excuses=("rows",),
     ),
     Difference(
+        "Work is refused if that tenant has other tables for its keys and fences.",
+        "LH0062",
+        lambda shape, _: shape.option("tenant") == "work sets schema",
+    ),
+    Difference(
+        "Work is refused if it rolls back Knex's transaction, because only Leasehold ends that.",
+        "LH0062",
+        lambda shape, framework: shape.option("ending") == "rollback" and framework.name == "knex",
+    ),
+    Difference(
         "A lock cannot refresh an entity that has changes of its own.",
         "LH0547",
         lambda shape, _: shape.option("own change") == "account",

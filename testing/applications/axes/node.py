@@ -45,6 +45,7 @@ _SEND_UNAWAITED = tuple(name for name in ALL if name not in ("prisma", "sequeliz
 INSTANCES = ("instance", "Map", "Buffer")
 RESULTS_THAT_JSON_CHANGES = ("absent field", "Date", *INSTANCES)
 UNSTORABLE_RESULTS = ("bigint",)
+IDLE_ERROR = "idle for longer than max_idle"
 _EXCEPTIONS = ("string", "plain object", "frozen", "AbortError", "with a code")
 
 
@@ -71,6 +72,11 @@ def _returns(shape: Shape) -> bool:
     return shape.work in ("flushed", "unflushed")
 
 
+def _can_escape(shape: Shape) -> bool:
+    """Work that Leasehold refuses must leave no row, which a query outside the transaction would."""
+    return _is_postgres(shape) and shape.work not in ("swallowed error", "commit and exception")
+
+
 def _note(suffix: str) -> Step:
     return step("note", name=f"{{receipt}}-{suffix}")
 
@@ -90,7 +96,7 @@ HABITS = [
     Habit("tenant", "work sets schema", ("pg", *_USE_SEARCH_PATH), fits=_sets_search_path, only_alone=True),
     Habit("extension", "query log", ("prisma",)),
     Habit("extension", "computed field", ("prisma",)),
-    Habit("extension", "batch around each query", ("prisma",), fits=_is_postgres, only_alone=True),
+    Habit("extension", "batch around each query", ("prisma",), fits=_can_escape, only_alone=True),
     Habit("extension", "user parameters", ("knex",)),
     Habit("extension", "plugin", ("kysely",)),
     Habit("extension", "subscriber after an insert", ("typeorm",)),
@@ -124,9 +130,9 @@ HABITS = [
         "with a full pool",
         ALL,
         fits=_can_fill_pool,
-        around=step("short_idle", millis=2000),
+        around=step("short_idle", millis=1000),
         first=[step("read_elsewhere")],
-        conflict="LH0573",
+        conflict=IDLE_ERROR,
     ),
     Habit("row lock", "FOR UPDATE", ALL, fits=lambda shape: shape.debits),
     Habit("queries", "in parallel", ALL, last=[step("together", branches=_THREE_NOTES)]),

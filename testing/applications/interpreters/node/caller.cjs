@@ -165,8 +165,10 @@ class Caller {
     await this.sql(tx, `INSERT INTO notes VALUES ('${name}')`);
   }
 
-  note_elsewhere(step) {
-    return this.note(step, undefined);
+  async note_elsewhere({ name }) {
+    // Only the frameworks in which Leasehold sees this write get so few callers that their own pool is enough.
+    const library = FRAMEWORK === "sequelize" ? await libraryOf(this.request, "public", "elsewhere") : this.library;
+    await library.sql(library.orm, `INSERT INTO notes VALUES ('${name}')`);
   }
 
   async tenant({ name }) {

@@ -25,6 +25,7 @@ class HabitCaller extends Caller {
   #unawaited = [];
   #limit = pLimit(1);
   #startNeighbour;
+  #neighbour;
 
   async serve(steps) {
     try {
@@ -101,8 +102,7 @@ class HabitCaller extends Caller {
   async with_neighbour({ steps, body }, tx) {
     const neighbour = new Caller(this.request, this, this.library);
     const isFull = new Promise((resolve) => (this.#startNeighbour = resolve));
-    const answered = isFull.then(() => this.#limit(() => neighbour.run(steps, undefined)));
-    answered.catch((error) => this.events.push(`error ${describeError(error)}`));
+    this.#neighbour = isFull.then(() => this.#limit(() => neighbour.run(steps, undefined)));
     await this.run(body, tx);
   }
 
@@ -111,8 +111,8 @@ class HabitCaller extends Caller {
       this.#startNeighbour();
       await setImmediate();
     });
-    // The neighbour's turn comes between the two.
-    await this.#limit(() => undefined);
+    // A reply has one error, so the neighbour's failure becomes that of this request.
+    await this.#neighbour;
   }
 }
 
