@@ -143,7 +143,7 @@ class Django(BlockingLink):
         atomic = import_module("django.db.transaction").atomic(self._connection.alias)
         with self._immediate():
             atomic.__enter__()
-        self._atomic = atomic
+            self._atomic = atomic
 
     @contextlib.contextmanager
     def _immediate(self) -> Iterator[None]:
@@ -168,9 +168,10 @@ class Django(BlockingLink):
         if not self.is_joined:
             self._connection.on_commit(note_commit)
             self._connection.run_on_commit.insert(0, self._connection.run_on_commit.pop())
-        atomic = self._atomic
-        self._atomic = None
         with despite_callbacks(lambda: bool(commits)):
+            # Until here, `discard` must find the block, or the thread would stay inside it after a signal.
+            atomic = self._atomic
+            self._atomic = None
             atomic.__exit__(None, None, None)
 
     def rollback(self, sql: str) -> None:

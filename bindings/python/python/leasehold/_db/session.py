@@ -274,6 +274,15 @@ class Orm(Alchemy):
         while (nested := nested.parent) is not None:
             self._state.with_work.add(nested)
 
+    def discard(self) -> None:
+        try:
+            super().discard()
+        finally:
+            # A signal may have left our transaction open, and the session's later work would join that.
+            if self.is_automatic or not self.is_joined:
+                self._session._trans_context_manager = None
+                self._session.rollback()
+
     def commit_automatic(self) -> None:
         self._enter(self._joined_root)
         self.commit("")
