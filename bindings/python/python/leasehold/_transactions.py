@@ -17,6 +17,9 @@ from leasehold._mistakes import report_at_caller
 _sessions: ContextVar[tuple[int, tuple[weakref.ref[Any], ...]]] = ContextVar("leasehold_sessions", default=(0, ()))
 """A `_task_id`, and SQLAlchemy's transactions that it has begun or written in. A new task inherits both."""
 
+_of_session_blocks: weakref.WeakSet[Any] = weakref.WeakSet()
+"""The transactions of connections in a `with session.begin()` block, which another thread may have begun."""
+
 _is_watching = False
 
 
@@ -34,7 +37,7 @@ def watch_sessions() -> None:
         _listen(engine, "before_cursor_execute", _on_statement)
     if (session := getattr(sys.modules.get("sqlalchemy.orm"), "Session", None)) is not None:
         _listen(session, "after_transaction_create", _on_begin)
-        _listen(session, "after_begin", writes.on_begin)
+        _listen(session, "after_begin", _on_connect)
         _listen(session, "after_transaction_end", writes.on_end)
         # The transaction may have begun before this function's first call.
         _listen(session, "after_attach", _on_attach)
@@ -50,6 +53,12 @@ def _listen(target: type, event: str, listener: Callable[..., None], **options: 
 def _on_begin(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
         _follow(transaction)
+
+
+def _on_connect(session: Any, transaction: Any, connection: Any) -> None:
+    writes.on_begin(session, transaction, connection)
+    if transaction.parent is None and _is_in_block(transaction):
+        _of_session_blocks.add(connection.get_transaction())
 
 
 def _on_attach(session: Any, instance: object) -> None:
@@ -113,7 +122,7 @@ def _is_django_atomic() -> bool:
 
 def _is_in_block(transaction: Any) -> bool:
     """Returns whether a `with` statement ends SQLAlchemy's transaction, so that the work cannot commit it."""
-    return getattr(transaction, "_trans_subject", None) is not None
+    return getattr(transaction, "_trans_subject", None) is not None or transaction in _of_session_blocks
 
 
 def _advice(is_open: Callable[[Any], bool]) -> str | None:
@@ -131,7 +140,7 @@ def _advice(is_open: Callable[[Any], bool]) -> str | None:
 
 
 def check_outside(mistake: str, **details: str) -> None:
-    """Under `strict`, refuses work that is about to begin inside a transaction which is certain to outlast it."""
+    """Under `strict`, refuses work inside a transaction that is certain to outlast it. The error rolls that back."""
     if advice := _advice(_is_in_block):
         report_at_caller(mistake, "before", is_strict=True, advice=advice, **details)
 
