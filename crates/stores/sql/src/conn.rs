@@ -185,14 +185,12 @@ impl<D: Database> Client<D> {
         writes
     }
 
-    /// Attributes a missing-table error to ShedLock's table, because Leasehold's own tables exist by now.
+    /// Attributes a missing-table error to ShedLock's table, because Leasehold creates its own tables again.
     pub(crate) fn explain_missing_table(&self, failure: Failure) -> Failure {
         if self.shedlock.is_none() || failure.recovery() != Recovery::Missing {
             return failure;
         }
-        failure
-            .with_recovery(Recovery::Final)
-            .help("create the table described in ShedLock's documentation, or remove layout=shedlock")
+        failure.help("create the table described in ShedLock's documentation, or remove layout=shedlock")
     }
 }
 

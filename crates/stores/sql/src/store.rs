@@ -109,7 +109,7 @@ impl<D: Database> SqlStore<D> {
     }
 
     async fn send_claim(&self, claim: &Claim, kind: ClaimKind, is_fresh: bool) -> Result<ClaimStatus> {
-        let status = self.context().claim(claim, kind, is_fresh).await;
+        let status = self.client().with_tables(|| self.context().claim(claim, kind, is_fresh)).await;
         let status = status.map_err(self.failed(Op::Claim, Some(&claim.name)))??;
         self.client().pool.leases.note_status(claim, &status);
         Ok(status)
@@ -167,7 +167,11 @@ impl<D: Database> Store for SqlStore<D> {
             return Ok(BatchResult::All(Vec::new()));
         }
         self.capabilities().check_all(claims)?;
-        let result = self.context().claim_all(claims).await.map_err(self.failed(Op::Claim, None))??;
+        let result = self
+            .client()
+            .with_tables(|| self.context().claim_all(claims))
+            .await
+            .map_err(self.failed(Op::Claim, None))??;
         if let BatchResult::All(statuses) = &result {
             for (claim, status) in claims.iter().zip(statuses) {
                 self.client().pool.leases.note_status(claim, status);
@@ -202,15 +206,24 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        self.context().end_cooldown(name, by).await.map_err(self.failed(Op::Release, Some(name)))
+        self.client()
+            .with_tables(|| self.context().end_cooldown(name, by))
+            .await
+            .map_err(self.failed(Op::Release, Some(name)))
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        list::inspect(self.client(), name).await.map_err(self.failed(Op::Inspect, Some(name)))
+        self.client()
+            .with_tables(|| list::inspect(self.client(), name))
+            .await
+            .map_err(self.failed(Op::Inspect, Some(name)))
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        list::list(self.client(), prefix, after).await.map_err(self.failed(Op::List, None))
+        self.client()
+            .with_tables(|| list::list(self.client(), prefix, after))
+            .await
+            .map_err(self.failed(Op::List, None))
     }
 
     async fn anchor(&self) -> Result<Option<LivenessHandle>> {
@@ -251,7 +264,7 @@ impl<D: Database> Store for SqlStore<D> {
 #[async_trait]
 impl<D: Database> Combined for SqlStore<D> {
     async fn claim_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
-        let result = self.0.marked_claims.claim(claim, marker).await;
+        let result = self.client().with_tables(|| self.0.marked_claims.claim(claim, marker)).await;
         if let Ok(UnlessMarked::Granted(status)) = &result {
             self.client().pool.leases.note_status(claim, status);
         }
@@ -260,7 +273,8 @@ impl<D: Database> Combined for SqlStore<D> {
 
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
         self.client().pool.leases.remove(id);
-        let result = combined::mark_and_release(self.context(), marker, id).await;
+        let result =
+            self.client().with_tables(|| combined::mark_and_release(self.context(), marker, id)).await;
         result.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 }
@@ -269,7 +283,10 @@ impl<D: Database> Combined for SqlStore<D> {
 impl<D: Database> MarkerTransactions for SqlStore<D> {
     async fn change_markers(&self, removals: &[Removal], markers: &[Marker]) -> Result<Vec<MarkerOutcome>> {
         let name = markers.first().map(|marker| &marker.name);
-        ledger::change_markers(self.client(), removals, markers).await.map_err(self.failed(Op::Ledger, name))
+        self.client()
+            .with_tables(|| ledger::change_markers(self.client(), removals, markers))
+            .await
+            .map_err(self.failed(Op::Ledger, name))
     }
 }
 
@@ -277,7 +294,10 @@ impl<D: Database> MarkerTransactions for SqlStore<D> {
 impl<D: Database> Ledger for SqlStore<D> {
     async fn make_room_for(&self, markers: &[Marker]) -> Result<()> {
         let name = markers.first().map(|marker| &marker.name);
-        ledger::make_room(self.client(), markers).await.map_err(self.failed(Op::Ledger, name))
+        self.client()
+            .with_tables(|| ledger::make_room(self.client(), markers))
+            .await
+            .map_err(self.failed(Op::Ledger, name))
     }
 
     fn transactions(&self) -> Option<&dyn MarkerTransactions> {
@@ -285,25 +305,36 @@ impl<D: Database> Ledger for SqlStore<D> {
     }
 
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
-        ledger::put_marker(self.client(), marker).await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
+        self.client()
+            .with_tables(|| ledger::put_marker(self.client(), marker))
+            .await
+            .map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        ledger::markers(self.client(), kind, name).await.map_err(self.failed(Op::Ledger, Some(name)))
+        self.client()
+            .with_tables(|| ledger::markers(self.client(), kind, name))
+            .await
+            .map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
-        ledger::marker(self.client(), kind, name, key).await.map_err(self.failed(Op::Ledger, Some(name)))
+        self.client()
+            .with_tables(|| ledger::marker(self.client(), kind, name, key))
+            .await
+            .map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        ledger::remove_marker(self.client(), kind, name, key)
+        self.client()
+            .with_tables(|| ledger::remove_marker(self.client(), kind, name, key))
             .await
             .map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        ledger::append_record(self.client(), record)
+        self.client()
+            .with_tables(|| ledger::append_record(self.client(), record))
             .await
             .map_err(self.failed(Op::Ledger, Some(&record.name)))
     }
@@ -314,7 +345,10 @@ impl<D: Database> Ledger for SqlStore<D> {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        ledger::records(self.client(), name, after, limit).await.map_err(self.failed(Op::Ledger, name))
+        self.client()
+            .with_tables(|| ledger::records(self.client(), name, after, limit))
+            .await
+            .map_err(self.failed(Op::Ledger, name))
     }
 
     fn sweeper(&self) -> Option<&dyn Sweeper> {
@@ -329,15 +363,24 @@ impl<D: Database> Sweeper for SqlStore<D> {
     }
 
     async fn sweep(&self, from: &str, dry_run: bool) -> Result<Swept> {
-        self.context().sweep(from, dry_run).await.map_err(self.failed(Op::Ledger, None))
+        self.client()
+            .with_tables(|| self.context().sweep(from, dry_run))
+            .await
+            .map_err(self.failed(Op::Ledger, None))
     }
 
     async fn old_records(&self, age: Duration, from: &str) -> Result<(Vec<LockName>, Option<String>)> {
-        ledger::old_records(self.client(), age, from).await.map_err(self.failed(Op::Ledger, None))
+        self.client()
+            .with_tables(|| ledger::old_records(self.client(), age, from))
+            .await
+            .map_err(self.failed(Op::Ledger, None))
     }
 
     async fn remove_records(&self, locks: &[(LockName, Duration)], dry_run: bool) -> Result<u64> {
-        ledger::remove_records(self.client(), locks, dry_run).await.map_err(self.failed(Op::Ledger, None))
+        self.client()
+            .with_tables(|| ledger::remove_records(self.client(), locks, dry_run))
+            .await
+            .map_err(self.failed(Op::Ledger, None))
     }
 }
 

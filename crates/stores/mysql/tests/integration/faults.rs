@@ -319,7 +319,22 @@ async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
     soon("every waiter is granted", futures_util::future::try_join_all(waiters)).await.unwrap();
 }
 
+async fn dropped_tables_are_created_again_and_tokens_still_rise(flavor: Flavor) {
+    let Some(server) = start(Mysqld::new(flavor)) else { return };
+    let store = open_with_long_timeout(&server);
+    let first = claim("job");
+    let token = granted(&store, &first).await;
+    let tables = "leasehold_layout, leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record, leasehold_mail";
+    query(&server, &format!("DROP VIEW leasehold_locks; DROP TABLE {tables}")).unwrap();
+    assert!(renewed(&store, &first, token).await.is_err(), "a renewal creates no table");
+    let claims = [claim("job"), claim("other")];
+    let tokens = futures_util::future::join_all(claims.iter().map(|claim| granted(&store, claim))).await;
+    assert!(tokens[0] > token);
+    assert_eq!(renewed(&store, &first, token).await.unwrap(), Renewal::Lost);
+}
+
 on_both_servers!(
+    dropped_tables_are_created_again_and_tokens_still_rise,
     hostile_names_stay_literal_and_distinct,
     stalled_transaction_is_aborted,
     killed_connections_are_reported_and_replaced,

@@ -336,3 +336,18 @@ async fn record_is_not_duplicated_after_a_lost_reply() {
         }
     }
 }
+
+#[tokio::test]
+async fn dropped_tables_are_created_again_and_tokens_still_rise() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let store = open(&url(&server));
+    let first = claim("job");
+    let token = granted(&store, &first).await;
+    let tables = "leasehold_layout, leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record";
+    query(&server, &format!("DROP VIEW leasehold_locks; DROP TABLE {tables}")).unwrap();
+    assert!(renewed(&store, &first, token).await.is_err(), "a renewal creates no table");
+    let claims = [claim("job"), claim("other")];
+    let tokens = futures_util::future::join_all(claims.iter().map(|claim| granted(&store, claim))).await;
+    assert!(tokens[0] > token);
+    assert_eq!(renewed(&store, &first, token).await.unwrap(), Renewal::Lost);
+}

@@ -33,6 +33,26 @@ impl<D: Database> Client<D> {
         self.migrated.get_or_try_init(|| self.prepare()).await.copied()
     }
 
+    /// Runs a request. If the tables have been dropped since the first use, it creates them as a new client would, and runs the
+    /// request again. Tokens still rise, because none is lower than the server's time.
+    ///
+    /// Renewals and releases do not use this: their leases are gone, and a migration tool may need the schema to stay empty.
+    pub(crate) async fn with_tables<T, F>(&self, request: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut may_create = true;
+        loop {
+            match request().await {
+                Err(failure)
+                    if may_create && failure.recovery() == Recovery::Missing && self.has_connected() => {}
+                result => return result,
+            }
+            may_create = false;
+            Box::pin(self.prepare()).await?;
+        }
+    }
+
     /// Creates the schema that will hold the tables, if it is missing.
     pub(crate) async fn create_schema(&self) -> Result<()> {
         let Some(statement) = self.pool.database.create_schema() else { return Ok(()) };
@@ -179,6 +199,12 @@ impl<D: Database> Client<D> {
                 StoreErrorKind::Protocol if failure.recovery() == Recovery::Final => failure,
                 _ => failure.help(ADMINISTRATOR_HELP),
             })?;
+            if self.has_connected() {
+                tracing::warn!(
+                    store = self.label(),
+                    "the lock tables were dropped, with their leases and markers, and have been created again"
+                );
+            }
         }
         conn.run(&end).await?;
         conn.recycle();
