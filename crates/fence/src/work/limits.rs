@@ -58,6 +58,12 @@ impl Limits {
         if dialect == Dialect::Sqlite { None } else { Some(self.max_idle.clamp(MIN_LIMIT, MAX_LIMIT)) }
     }
 
+    /// Returns `max_idle` for a message. Work that leaves the limit to the work around it has none to show.
+    #[must_use]
+    pub fn idle_text(self) -> Option<String> {
+        if self.max_idle >= MAX_LIMIT { None } else { Some(format!("{:?}", self.max_idle)) }
+    }
+
     /// Runs an upsert on PostgreSQL under both limits, and then evaluates the expressions `values`, all in one statement.
     ///
     /// The upsert must select `FROM limits`, so that those are set before it waits, and return its [`Writer`] as `writer`.

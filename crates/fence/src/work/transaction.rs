@@ -619,10 +619,11 @@ impl Transaction {
     }
 
     fn idle_error(&self) -> Error {
+        let limit = self.plan.limits.idle_text().map(|limit| format!(" ({limit})")).unwrap_or_default();
         let problem = format!(
-            "the database has ended the transaction of {}, probably because it was idle for longer than max_idle ({:?}) or \
+            "the database has ended the transaction of {}, probably because it was idle for longer than max_idle{limit} or \
              the server's own limit",
-            self.plan.name, self.plan.limits.max_idle
+            self.plan.name
         );
         unusable(&problem, "move slow steps out of the transaction, or raise max_idle")
     }

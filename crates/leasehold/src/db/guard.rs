@@ -275,8 +275,10 @@ impl Guard {
         }
         self.has_reported_idle = true;
         let Plan { name, limits, .. } = self.transaction.plan();
-        let limit = format!("{:?}", limits.max_idle);
-        let text = Mistake::IdleLimit.text(&[("name", name.as_str()), ("limit", &limit)]);
+        let limit = limits.idle_text();
+        let mut details = vec![("name", name.as_str())];
+        details.extend(limit.as_deref().map(|limit| ("limit", limit)));
+        let text = Mistake::IdleLimit.text(&details);
         tracing::warn!(target: "leasehold::db", %name, "{text}");
     }
 

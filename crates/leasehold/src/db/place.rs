@@ -4,6 +4,7 @@ use std::any::type_name;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
@@ -67,7 +68,9 @@ impl Place {
 
     pub(super) fn options(&self, database: &impl Database) -> Options {
         let placeholders = Placeholders::native(database.dialect());
-        Options { placeholders, is_joined: self.is_joined, max_idle: database.max_idle() }
+        // A limit can only be lowered, so joined work leaves that of the outermost work as it is.
+        let max_idle = if self.is_joined { Some(Duration::MAX) } else { database.max_idle() };
+        Options { placeholders, is_joined: self.is_joined, max_idle }
     }
 
     /// Makes a guard part of the transaction.

@@ -2,6 +2,8 @@
 
 mod nested;
 mod rows;
+mod strict;
+mod tenants;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -172,6 +172,12 @@ async fn wait_is_limited_once_the_transaction_keeps_a_lease() {
     let (second, took) = timed(&sim, in_call(client, &mut Shop::new(), true, work)).await;
     assert!(matches!(second, Ok(Err(Error::TimedOut { .. }))), "{second:?}");
     assert!((secs(20)..secs(21)).contains(&took), "{took:?}");
+    assert!(second.unwrap().unwrap_err().to_string().ends_with("set `wait` to wait longer"));
+
+    let work = async |_: &mut Shop| client.lock("b").run_within(secs(1), async |_| ()).await;
+    let (second, _) = timed(&sim, in_call(client, &mut Shop::new(), false, work)).await;
+    let own_limit = second.unwrap().unwrap_err();
+    assert!(!own_limit.to_string().contains("two TTLs"), "{own_limit}");
 }
 
 #[tokio::test]
