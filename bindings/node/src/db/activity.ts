@@ -47,7 +47,13 @@ export class Pending {
 }
 
 /**
- * Notices that a connection has had no statement for some time.
+ * How long before the server the client ends an idle transaction. A rollback keeps the connection, whereas the pool of
+ * Prisma 6 never replaces one that the server has closed.
+ */
+const headStart = (limit: number): number => Math.min(limit / 10, 500);
+
+/**
+ * Notices that a connection has had no statement for almost as long as the server allows.
  * @internal
  */
 export class IdleTimer {
@@ -61,7 +67,7 @@ export class IdleTimer {
         onIdle();
       }
     };
-    this.#timer = setTimeout(expire, Math.min(limit, MAX_TIMER_MILLIS)).unref();
+    this.#timer = setTimeout(expire, Math.min(limit - headStart(limit), MAX_TIMER_MILLIS)).unref();
   }
 
   stop(): void {

@@ -134,7 +134,7 @@ async function execute(dialect: Dialect, tx: object, statement: AdapterStatement
  * Returns the `db` for Kysely on PostgreSQL or MySQL. The work gets Kysely's `Transaction`.
  *
  * Kysely hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` aborts
- * only after `maxIdle`. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ * only as `maxIdle` runs out. A call may wait 10 s for a full pool even if its `wait` is shorter.
  *
  * With `pg`, give each connection a listener for `error`. Otherwise the process ends if the server closes a connection
  * that Kysely is using, as it does after `maxIdle`.

@@ -139,7 +139,7 @@ async function execute(given: unknown, { sql, params, returnsRows }: AdapterStat
  * 5 s and `maxWait` of 2 s do not apply: `maxIdle` and `wait` take their place.
  *
  * Prisma hides its connections and its pool. If the connection dies, the next query fails, but `lease.signal` aborts
- * only after `maxIdle`. A call may wait 10 s for a full pool even if its `wait` is shorter.
+ * only as `maxIdle` runs out. A call may wait 10 s for a full pool even if its `wait` is shorter.
  *
  * Prisma 6's drivers have two faults that 7.10 does not: the pool does not replace a connection to PostgreSQL that dies
  * in a transaction, and MySQL's `NO_BACKSLASH_ESCAPES` breaks values with quotes.
