@@ -197,8 +197,12 @@ export function testPlainOnce() {
     const { orm, sql, book, client } = await openOrm(t, postgres, "prisma", { size: 1 });
     const audited = ({ args, query }) => sql(orm, "SELECT 1").then(() => query(args));
     const db = fromPrisma(orm.$extends({ query: { $allModels: { $allOperations: audited } } }));
-    const pay = () => client.idempotent("audited", { db, maxIdle: "2s" }).run((_, tx) => book(tx, "a"));
-    assert.match((await warningsOf(() => assert.rejects(pay(), /max_idle/))).join(), /audited.*LH0573/);
+    // Its query arrives after the rollback, and is no write on another connection.
+    const lateBooking = (_, tx) => book(tx, "a");
+    const pay = () => client.idempotent("audited", { db, maxIdle: "2s" }).run(lateBooking);
+    const warnings = (await warningsOf(() => assert.rejects(pay(), /max_idle/))).join();
+    assert.match(warnings, /audited.*LH0573/);
+    assert.doesNotMatch(warnings, /lateBooking/);
   });
 }
 

@@ -22,6 +22,8 @@ const ignore = (): void => undefined;
  */
 export class AdapterConnection implements Borrowed {
   readonly connection = new EventEmitter();
+  /** That of the latest transaction. It outlasts a rollback, so that a late query on `tx` is not taken for another's. */
+  sender: unknown;
   readonly #adapter: AnyAdapter;
   readonly #limit: WaitLimit;
   /** The engine's statement that restores the session's settings. Only MySQL has one. */
@@ -45,10 +47,6 @@ export class AdapterConnection implements Borrowed {
     this.#restore = invoke("databaseSql", NO_HANDLE, request).text();
     // An error that nobody listens to would be thrown.
     this.connection.on("error", ignore);
-  }
-
-  get sender(): unknown {
-    return this.#transaction?.sender;
   }
 
   /** A `transaction` of the application's own may send statements before it calls the work. */
@@ -82,6 +80,7 @@ export class AdapterConnection implements Borrowed {
       throw error;
     }
     this.#transaction = transaction;
+    this.sender = transaction.sender;
   }
 
   /** Returns the work's `tx`. */
