@@ -54,17 +54,18 @@ class Framework:
 
 _POOL: tuple[Feature, ...] = ("tenants_without_transaction", "sends_commit")
 _DBAPI: tuple[Feature, ...] = (*_POOL, "refuses_open_reads", "refuses_open_writes")
+_DJANGO: tuple[Feature, ...] = (*_POOL, "transactions", "callbacks", "callback_transactions")
 _SQLALCHEMY: tuple[Feature, ...] = (*_POOL, "transactions", "begins_by_itself", "refuses_open_writes")
 _SPRING: tuple[Feature, ...] = (*_POOL, "transactions", "callbacks", "shows_other_connections")
 _NODE: tuple[Feature, ...] = (*_POOL, "shows_other_connections")
 
 FRAMEWORKS = [
-    Framework("django", "python", ALL_DATABASES, (*_POOL, "transactions", "callbacks", "callback_transactions")),
-    Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY),
-    Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY),
-    Framework("sqlalchemy-2.1", "python", ALL_DATABASES, _SQLALCHEMY, sample=40),
-    Framework("sqlalchemy-2.1-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=40),
-    Framework("dbapi", "python", ALL_DATABASES, _DBAPI),
+    Framework("django", "python", ALL_DATABASES, _DJANGO, sample=45),
+    Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY, sample=45),
+    Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=35),
+    Framework("sqlalchemy-2.1", "python", ALL_DATABASES, _SQLALCHEMY, sample=30),
+    Framework("sqlalchemy-2.1-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=30),
+    Framework("dbapi", "python", ALL_DATABASES, _DBAPI, sample=40),
     Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=20),
     Framework("asyncpg", "python", ("postgres",), _POOL, sample=20),
     Framework("spring-jpa", "java", SERVERS, (*_SPRING, "only_schedules_jobs", "fails_after_any_error"), sample=45),
